@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, ClassVar, Literal
 
 from pydantic import ConfigDict, TypeAdapter
@@ -23,6 +23,7 @@ class Report:
         host: what there is for guests.
         guests: all that there is a trace of, wanted or not.
         problems: why a guest is not as it should be, as far as the agent could not mend that.
+        failed_migrations: why each failed, by its id, for as long as it is wanted.
     """
 
     __pydantic_config__: ClassVar = ConfigDict(extra="forbid")
@@ -34,6 +35,7 @@ class Report:
     host: Host
     guests: dict[Id, Found]
     problems: dict[Id, str]
+    failed_migrations: dict[Id, str] = field(default_factory=dict)
     version: Literal[1] = 1
 
 

@@ -19,6 +19,8 @@ CONTROL, CHANGED = "compute", "compute.changed"
 """Where agents tell how their hosts are and hear what is wanted, and the topic that wakes them."""
 DEVICES_MAX = 24
 """Disks and interfaces of one guest: as many as have a place on its bus."""
+MEMORY_STEP_MIB = 128
+"""The memory of a running guest grows by multiples of this: Linux takes no smaller blocks."""
 
 _STRICT = ConfigDict(extra="forbid")
 
@@ -32,6 +34,7 @@ class Power(StrEnum):
 
     ON = "on"
     PAUSED = "paused"
+    SUSPENDED = "suspended"  # its memory is in a file of its host, and it has no process
     OFF = "off"
 
 
@@ -43,6 +46,8 @@ class Disk:
         id: of its attachment. The same volume, attached again, is another disk.
         uri: an NBD export on a Unix socket, `nbd+unix:///NAME?socket=PATH`.
         serial: by which the guest knows it: the beginning of the volume's id.
+        size_bytes: of the volume; a guest that knows it as smaller is told that it grew.
+        is_read_only: whether the guest may only read it.
     """
 
     __pydantic_config__: ClassVar = _STRICT
@@ -50,6 +55,30 @@ class Disk:
     id: Id
     uri: Annotated[str, Field(pattern=r"^nbd\+unix:///[\w.~%-]+\?socket=/[\w.~%/-]+$")]
     serial: Annotated[str, Field(pattern=r"^[0-9a-f-]{0,20}$")] = ""
+    size_bytes: Count = 0
+    is_read_only: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Migration:
+    """A live migration, as one of its two hosts is told of it.
+
+    Neither host starts or resumes the guest while it is told so. Control ends a migration by a
+    document without it for one host, where the guest then goes on, and a tombstone for the other.
+
+    Attributes:
+        id: of the migration; one that failed is not tried again.
+        key: 32 random bytes in hex, by which the destination knows the source.
+        destination: for the source, `Host.address` of the other host; empty for the destination.
+        is_forced: whether the guest is paused, so that the rest of its memory gets there.
+    """
+
+    __pydantic_config__: ClassVar = _STRICT
+
+    id: Id
+    key: Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
+    destination: Annotated[str, Field(pattern=r"^([\w.:\[\]-]+:\d{1,5})?$")] = ""
+    is_forced: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,8 +91,14 @@ class Guest:
             earlier start is switched off first: so a reboot is done once, whatever is repeated.
         grace_s: how long it may take to switch itself off, before its power is cut.
         restarts: whether it is started again when it ended though nobody asked for that.
+        vcpus: its processors.
+        memory_mib: its memory.
+        grows: whether it is started with room for more of both, and gets them while it runs.
         disks: it boots from the first.
         ports: of the networks that it is in.
+        has_config_drive: whether it is started with its metadata on a CD.
+        has_agent: whether it is started with a channel for QEMU's guest agent.
+        migration: that it is in.
     """
 
     __pydantic_config__: ClassVar = _STRICT
@@ -75,8 +110,12 @@ class Guest:
     restarts: bool = True
     vcpus: Annotated[int, Field(ge=1, le=255)]
     memory_mib: Annotated[int, Field(ge=16, le=2**24)]
+    grows: bool = False
     disks: Annotated[tuple[Disk, ...], Field(max_length=DEVICES_MAX)] = ()
     ports: Annotated[tuple[Id, ...], Field(max_length=DEVICES_MAX)] = ()
+    has_config_drive: bool = False
+    has_agent: bool = False
+    migration: Migration | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

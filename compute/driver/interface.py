@@ -8,11 +8,11 @@ takes its time, to switch itself off or to let go of a disk, it is asked again a
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol
 
-from compute.wanted import Disk, Guest
+from compute.wanted import MEMORY_STEP_MIB, Disk, Guest
 
 
 class DriverError(Exception):
@@ -38,7 +38,33 @@ class Phase(StrEnum):
     HALTED = "halted"  # switched itself off
     BROKEN = "broken"  # can never go on
     SILENT = "silent"  # is there, and does not answer
+    SAVED = "saved"  # has no process; `start` has it paused where it was
+    ARRIVING = "arriving"  # its memory is on the way here
+    ARRIVED = "arrived"  # is here whole, and has not run here yet: `resume` lets it
+    SENT = "sent"  # its memory went to another host; `resume` has it go on here instead
     DEAD = "dead"  # nothing but its folder is left
+
+
+class Feature(StrEnum):
+    """What not every driver can do."""
+
+    LIVE_MIGRATION = "live-migration"
+    LIVE_RESIZE = "live-resize"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Progress:
+    """How much of a guest's memory went to another host.
+
+    Attributes:
+        total_bytes: that it has.
+        sent_bytes: so far; what it changes meanwhile is sent again.
+        remaining_bytes: at this moment.
+    """
+
+    total_bytes: int = 0
+    sent_bytes: int = 0
+    remaining_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,6 +78,12 @@ class Found:
         devices: ids of its disks and ports.
         halves: ids of those that are being plugged in or out, or were when somebody died.
         reason: why it is dead, broken or silent, as far as is known.
+        sizes_bytes: of its disks as it knows them, by their ids.
+        vcpus: that it has.
+        vcpus_max: that it can have without a new start.
+        memory_mib: that it has.
+        memory_mib_max: that it can have without a new start.
+        progress: while it is being sent to another host.
     """
 
     phase: Phase
@@ -60,6 +92,21 @@ class Found:
     devices: frozenset[str] = frozenset()
     halves: frozenset[str] = frozenset()
     reason: str = ""
+    sizes_bytes: dict[str, int] = field(default_factory=dict)
+    vcpus: int = 0
+    vcpus_max: int = 0
+    memory_mib: int = 0
+    memory_mib_max: int = 0
+    progress: Progress | None = None
+
+    def can_grow_to(self, vcpus: int, memory_mib: int) -> bool:
+        """Return whether the guest can have this size without a new start."""
+        return (
+            self.phase is Phase.RUNNING
+            and self.vcpus <= vcpus <= self.vcpus_max
+            and self.memory_mib <= memory_mib <= self.memory_mib_max
+            and (memory_mib - self.memory_mib) % MEMORY_STEP_MIB == 0
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,6 +120,8 @@ class Host:
         cpu: the model that guests see.
         vcpus: processors of the host.
         memory_mib: of the host.
+        features: of its driver.
+        address: "host:port" where its agent takes migrations and serves consoles.
     """
 
     kind: str
@@ -81,6 +130,47 @@ class Host:
     cpu: str
     vcpus: int
     memory_mib: int
+    features: tuple[Feature, ...] = ()
+    address: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DiskCounters:
+    """What a guest did with a disk; the names are Nova's."""
+
+    read_bytes: int = 0
+    read_requests: int = 0
+    write_bytes: int = 0
+    write_requests: int = 0
+    errors_count: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Diagnostics:
+    """What a guest has used since its process began.
+
+    Attributes:
+        uptime_s: of the process.
+        cpu_times_ns: of each processor.
+        memory_mib: that it has.
+        memory_used_mib: of the host's.
+        disks: by their ids.
+        macs: of its interfaces.
+    """
+
+    uptime_s: int
+    cpu_times_ns: tuple[int, ...]
+    memory_mib: int
+    memory_used_mib: int
+    disks: dict[str, DiskCounters]
+    macs: tuple[str, ...]
+
+
+class Console(StrEnum):
+    """The consoles of a guest."""
+
+    VNC = "vnc"
+    SERIAL = "serial"
 
 
 class Tap(Protocol):
