@@ -1,8 +1,8 @@
 """What control wants of the agent on a host: one document for each network and each router.
 
 Documents are JSON on the bus. The agent is root and believes nothing that it reads, so a document
-holds ids, addresses and numbers only: no text of a user's, no path, no name of an interface. What
-does not parse is refused whole.
+holds ids, addresses, numbers and names of a narrow pattern: no path, no name of an interface. What
+does not parse is refused whole. Each host gets documents of its own, which say what is there.
 
 Revisions count all changes of a cloud; an epoch begins when control was restored from a copy. An
 agent takes no document that is older than what it carried out.
@@ -11,38 +11,54 @@ agent takes no document that is older than what it carried out.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Interface, IPv4Network
-from typing import Annotated, Any, ClassVar, Literal, TypeAlias
+from ipaddress import IPv4Address
+from typing import Annotated, Any, Literal, TypeAlias
 
-from pydantic import ConfigDict, Field, TypeAdapter
+from pydantic import Field, TypeAdapter
+
+from net.balancing import Balancer
+from net.values import (
+    Address,
+    Address6,
+    Amount,
+    CloudId,
+    Count,
+    Domain,
+    Id,
+    Interface,
+    Label,
+    Mac,
+    Mtu,
+    Number,
+    PortNumber,
+    Range,
+    Range6,
+    Strict,
+)
 
 PORTS_MAX = 10_000
-ICMP = 1
+ICMP, ICMP6 = 1, 58
 WITH_PORTS = frozenset((6, 17, 33, 132, 136))
 """TCP, UDP, DCCP, SCTP and UDP-Lite, which all begin with the ports of sender and receiver."""
 
-_STRICT = ConfigDict(extra="forbid")
+PHYSICAL_NAME = r"^[A-Za-z0-9_.-]{1,64}$"
+OPTION_NAME = r"^[A-Za-z0-9-]{1,64}$"
+OPTION_VALUE = r"^[A-Za-z0-9_.:/,@=+?&%~\[\] -]{0,255}$"
 
-CloudId = Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")]
-Id = Annotated[str, Field(pattern=r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")]
-Mac = Annotated[str, Field(pattern=r"^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$")]
-Mtu = Annotated[int, Field(ge=576, le=65_000)]
-Count = Annotated[int, Field(ge=0, lt=2**63)]
-Number = Annotated[int, Field(ge=0, le=65_535)]
+Mode: TypeAlias = Literal["slaac", "dhcpv6-stateless", "dhcpv6-stateful"]
+"""How guests come by their addresses of IPv6."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Route:
+class Route(Strict):
     """Where packets for other networks go."""
 
-    __pydantic_config__: ClassVar = _STRICT
-
-    to: IPv4Network
-    via: IPv4Address
+    to: Range
+    via: Address
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Subnet:
+class Subnet(Strict):
     """A range of a network's addresses.
 
     Attributes:
@@ -51,30 +67,76 @@ class Subnet:
         is_served: whether guests get their addresses by DHCP.
         name_servers: that guests are told of; none means the network's own.
         routes: that guests are told of besides.
+        mode: of a served subnet of IPv6.
     """
 
-    __pydantic_config__: ClassVar = _STRICT
-
     id: Id
-    range: IPv4Network
-    gateway: IPv4Address | None = None
+    range: Range
+    gateway: Address | None = None
     is_served: bool = True
-    name_servers: Annotated[tuple[IPv4Address, ...], Field(max_length=20)] = ()
+    name_servers: Annotated[tuple[Address, ...], Field(max_length=20)] = ()
     routes: Annotated[tuple[Route, ...], Field(max_length=100)] = ()
+    mode: Mode = "dhcpv6-stateful"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Pair:
+class Pair(Strict):
     """Addresses besides its own that a guest may send from."""
 
-    __pydantic_config__: ClassVar = _STRICT
-
     mac: Mac
-    range: IPv4Network
+    range: Range
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Port:
+class Limit(Strict):
+    """How much may pass in one direction; what is more is dropped.
+
+    Attributes:
+        kbps: thousands of bits a second.
+        kpps: thousands of packets a second.
+    """
+
+    kbps: Amount | None = None
+    burst_kbits: Amount = 0
+    kpps: Amount | None = None
+    burst_kpackets: Amount = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Qos(Strict):
+    """Quality of service; directions are seen from the guest.
+
+    Attributes:
+        dscp: that packets which it sends are marked with.
+        egress_kbps_min: its share of the physical interface of a flat network.
+    """
+
+    egress: Limit | None = None
+    ingress: Limit | None = None
+    dscp: Annotated[int, Field(ge=0, le=63)] | None = None
+    egress_kbps_min: Amount = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Parent(Strict):
+    """The port of a trunk that carries a subport's frames, and their tag there."""
+
+    port: Id
+    network: Id
+    vlan: Annotated[int, Field(ge=1, le=4094)]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Option(Strict):
+    """An option of DHCP for one port, by its number or by the name that dnsmasq has for it."""
+
+    name: Annotated[str, Field(pattern=OPTION_NAME)]
+    value: Annotated[str, Field(pattern=OPTION_VALUE)]
+    version: Literal[4, 6] = 4
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Port(Strict):
     """Something that is plugged into a network.
 
     Attributes:
@@ -85,24 +147,32 @@ class Port:
         is_up: whether frames pass at all.
         is_guarded: whether it is held to its addresses and to security groups.
         pairs: what a guarded guest may send from besides.
-        groups: its security groups; without any, it can reach others and nobody can reach it.
+        groups: its security groups; without any, nothing passes.
+        is_here: whether it is on this host. A guest that moves is on two; the service is on all.
+        name: in DNS.
+        parent: of a subport.
+        is_trunk: whether it is the parent of subports.
     """
-
-    __pydantic_config__: ClassVar = _STRICT
 
     id: Id
     role: Literal["guest", "router", "service"]
     mac: Mac
-    addresses: Annotated[tuple[IPv4Address, ...], Field(max_length=50)] = ()
+    addresses: Annotated[tuple[Address, ...], Field(max_length=50)] = ()
     router: Id | None = None
     is_up: bool = True
     is_guarded: bool = True
     pairs: Annotated[tuple[Pair, ...], Field(max_length=100)] = ()
     groups: Annotated[tuple[Id, ...], Field(max_length=100)] = ()
+    is_here: bool = True
+    name: Label | None = None
+    options: Annotated[tuple[Option, ...], Field(max_length=100)] = ()
+    qos: Qos | None = None
+    parent: Parent | None = None
+    is_trunk: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rule:
+class Rule(Strict):
     """What a security group lets through.
 
     Attributes:
@@ -111,52 +181,69 @@ class Rule:
         first: lowest port at the receiver; of ICMP the type.
         last: highest port at the receiver; of ICMP the code.
         remote: addresses of the other side; none means all.
-        group: the other side belongs to this security group.
+        group: the other side belongs to this security group or address group.
+        version: of IP.
     """
-
-    __pydantic_config__: ClassVar = _STRICT
 
     direction: Literal["in", "out"]
     protocol: Annotated[int, Field(ge=0, le=255)] | None = None
     first: Number | None = None
     last: Number | None = None
-    remote: IPv4Network | None = None
+    remote: Range | None = None
     group: Id | None = None
+    version: Literal[4, 6] = 4
 
     def __post_init__(self) -> None:
         """Refuse what no packet can be judged by."""
-        if self.first is not None and self.protocol not in (ICMP, *WITH_PORTS):
+        if self.first is not None and self.protocol not in (ICMP, ICMP6, *WITH_PORTS):
             raise ValueError(f"protocol {self.protocol} has no ports")
+        if self.remote is not None and self.remote.version != self.version:
+            raise ValueError(f"{self.remote} is no range of IPv{self.version}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Group:
-    """A security group.
+class Group(Strict):
+    """A security group, or an address group: one that has members only.
 
     Attributes:
         rules: of which one must let a packet through.
         members: addresses of all its ports, where a rule asks for them.
+        is_stateful: whether replies pass without a rule of their own.
     """
-
-    __pydantic_config__: ClassVar = _STRICT
 
     id: Id
     rules: Annotated[tuple[Rule, ...], Field(max_length=1000)] = ()
-    members: Annotated[tuple[IPv4Network, ...], Field(max_length=PORTS_MAX)] = ()
+    members: Annotated[tuple[Range, ...], Field(max_length=20 * PORTS_MAX)] = ()
+    is_stateful: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Network:
+class Segment(Strict):
+    """What carries a network's frames beyond one host.
+
+    Attributes:
+        number: the VNI, or the tag of the VLAN.
+        physical: name of a physical network; the host's own settings say which interface that is.
+        peers: tunnel addresses of the other hosts; without any, there is no tunnel.
+    """
+
+    kind: Literal["vxlan", "vlan", "flat"]
+    number: Annotated[int, Field(ge=0, lt=2**24)] = 0
+    physical: Annotated[str, Field(pattern=PHYSICAL_NAME)] | None = None
+    peers: Annotated[tuple[Address, ...], Field(max_length=PORTS_MAX)] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Network(Strict):
     """A network of guests, or an external one.
 
     Attributes:
         gone: ports that were deleted. A port that neither this nor `ports` names stays as it is:
             control may have been restored from a copy that did not know it yet.
         uplinks: addresses that the host itself has in it. From there on packets leave as the
-            host's own.
+            host's own. Only one host has them.
+        domain: of its ports' names.
     """
-
-    __pydantic_config__: ClassVar = _STRICT
 
     mtu: Mtu
     kind: Literal["network"] = "network"
@@ -164,11 +251,22 @@ class Network:
     ports: Annotated[tuple[Port, ...], Field(max_length=PORTS_MAX)] = ()
     gone: Annotated[tuple[Id, ...], Field(max_length=PORTS_MAX)] = ()
     groups: Annotated[tuple[Group, ...], Field(max_length=PORTS_MAX)] = ()
-    uplinks: Annotated[tuple[IPv4Interface, ...], Field(max_length=10)] = ()
+    uplinks: Annotated[tuple[Interface, ...], Field(max_length=100)] = ()
+    segment: Segment | None = None
+    domain: Domain | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Leg:
+class Prefix(Strict):
+    """A subnet of IPv6 that a router advertises."""
+
+    range: Range6
+    mode: Mode
+    name_servers: Annotated[tuple[Address6, ...], Field(max_length=20)] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Leg(Strict):
     """A router's interface.
 
     Attributes:
@@ -177,28 +275,43 @@ class Leg:
         addresses: with the length of their subnet's prefix.
     """
 
-    __pydantic_config__: ClassVar = _STRICT
-
     id: Id
     network: Id
     mac: Mac
     mtu: Mtu
-    addresses: Annotated[tuple[IPv4Interface, ...], Field(min_length=1, max_length=50)]
+    addresses: Annotated[tuple[Interface, ...], Field(min_length=1, max_length=50)]
+    advertised: Annotated[tuple[Prefix, ...], Field(max_length=50)] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Floating:
+class Floating(Strict):
     """An address outside that stands for one inside."""
-
-    __pydantic_config__: ClassVar = _STRICT
 
     outside: IPv4Address
     inside: IPv4Address
+    qos: Qos | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Router:
-    """A router.
+class Forwarding(Strict):
+    """Ports of an address outside that stand for ports of one inside.
+
+    Attributes:
+        protocol: its number; one of `WITH_PORTS`.
+        outside_ports: the first and the last.
+        inside_ports: as many, or one for all.
+    """
+
+    protocol: Annotated[int, Field(ge=0, le=255)]
+    outside: IPv4Address
+    outside_ports: tuple[PortNumber, PortNumber]
+    inside: IPv4Address
+    inside_ports: tuple[PortNumber, PortNumber]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Router(Strict):
+    """A router. It is on one host; all others get a tombstone.
 
     Attributes:
         legs: in networks of guests.
@@ -208,25 +321,28 @@ class Router:
         floating: addresses that stand for guests.
         routes: to networks behind others.
         is_up: whether packets pass at all.
+        qos: of what passes the gateway without a floating address.
     """
-
-    __pydantic_config__: ClassVar = _STRICT
 
     kind: Literal["router"] = "router"
     legs: Annotated[tuple[Leg, ...], Field(max_length=1000)] = ()
     gateway: Leg | None = None
-    next_hop: IPv4Address | None = None
+    next_hop: Address | None = None
+    next_hop_v6: Address | None = None
     hides: bool = True
     floating: Annotated[tuple[Floating, ...], Field(max_length=PORTS_MAX)] = ()
     routes: Annotated[tuple[Route, ...], Field(max_length=1000)] = ()
     is_up: bool = True
+    forwardings: Annotated[tuple[Forwarding, ...], Field(max_length=PORTS_MAX)] = ()
+    qos: Qos | None = None
+    balancers: Annotated[tuple[Balancer, ...], Field(max_length=1000)] = ()
 
 
 Thing: TypeAlias = Annotated[Network | Router, Field(discriminator="kind")]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Document:
+class Document(Strict):
     """What should be of one network or router.
 
     Attributes:
@@ -236,8 +352,6 @@ class Document:
         id: of the network or router.
         thing: what should be; none is a tombstone, and only that removes anything.
     """
-
-    __pydantic_config__: ClassVar = _STRICT
 
     cloud: CloudId
     epoch: Count

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import socket
 import struct
-from ipaddress import IPv4Address
+
+from net.values import Address
 
 _ETHERNET, _IP, _ARP, _REQUEST = 1, 0x0800, 0x0806, 1
 
 
-def announce(name: str, mac: str, address: IPv4Address) -> None:
+def announce(name: str, mac: str, address: Address) -> None:
     """Announce an address by an interface of this thread's namespace.
 
     A floating address may have been another router's a moment ago, as its neighbours remember.

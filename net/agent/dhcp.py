@@ -13,6 +13,7 @@ from pathlib import Path
 
 from net.agent.shape import Server
 from net.naming import LAN
+from net.values import Address
 from net.wanted import Network, Port, Subnet
 
 DOMAIN = "openstacklocal"
@@ -100,17 +101,17 @@ def _options(network: Network, subnet: Subnet) -> Iterator[str]:
         yield f"{tag},option:classless-static-route,{','.join(ways)}"
 
 
-def _guests(network: Network) -> Iterator[tuple[Port, IPv4Address]]:
+def _guests(network: Network) -> Iterator[tuple[Port, Address]]:
     for port in network.ports:
         for address in port.addresses:
             yield port, address
 
 
-def _own_addresses(network: Network) -> tuple[IPv4Address, ...]:
+def _own_addresses(network: Network) -> tuple[Address, ...]:
     return tuple(a for port in network.ports if port.role == "service" for a in port.addresses)
 
 
-def _name(address: IPv4Address) -> str:
+def _name(address: Address) -> str:
     return f"host-{str(address).replace('.', '-')}"
 
 

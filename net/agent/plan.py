@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
-from ipaddress import IPv4Interface
 from typing import TypeAlias
 
 from net.agent.rules.table import Stamp
 from net.agent.shape import Link, Server, Shape, Way
+from net.values import Interface
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class Give:
     """Give an interface an address."""
 
     name: str
-    address: IPv4Interface
+    address: Interface
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ class Take:
     """Take an address from an interface."""
 
     name: str
-    address: IPv4Interface
+    address: Interface
 
 
 @dataclass(frozen=True, slots=True)

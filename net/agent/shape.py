@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import Literal
 
 from net.agent.rules.table import Stamp
+from net.values import Address, Interface, Range
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class Link:
     mtu: int
     mac: str = ""
     bridge: str = ""
-    addresses: frozenset[IPv4Interface] = frozenset()
+    addresses: frozenset[Interface] = frozenset()
     far: End | None = None
     is_up: bool = True
 
@@ -61,8 +61,8 @@ class Link:
 class Way:
     """A route; by default to everywhere."""
 
-    to: IPv4Network
-    via: IPv4Address
+    to: Range
+    via: Address
 
 
 @dataclass(frozen=True, slots=True)

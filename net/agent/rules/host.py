@@ -8,10 +8,10 @@ routers keep guests away from the host themselves.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from ipaddress import IPv4Interface
 
 from net.agent.rules.table import chain, named_set, quoted, table, without_table
 from net.naming import short
+from net.values import Interface
 
 
 def host_table(cloud: str) -> str:
@@ -24,7 +24,7 @@ def host_stamps(cloud: str) -> str:
     return f"{host_table(cloud)}_stamp"
 
 
-def host_rules(cloud: str, uplinks: Mapping[str, frozenset[IPv4Interface]]) -> str:
+def host_rules(cloud: str, uplinks: Mapping[str, frozenset[Interface]]) -> str:
     """Return the rule set of the host's namespace.
 
     Args:

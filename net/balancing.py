@@ -1,0 +1,154 @@
+"""What control wants of a load balancer: a part of its router's document, in Octavia's terms.
+
+Control leaves out what is switched off. Only here does a document hold free text of a user's; the
+agent escapes every byte of it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from net.values import Address, Amount, Domain, Id, PortNumber, Range, Strict
+
+TEXT = r"^[^\x00-\x1f\x7f]{1,2048}$"
+TOKEN = r"^[A-Za-z0-9_.-]{1,255}$"  # noqa: S105 - the name of a header or cookie
+
+Text = Annotated[str, Field(pattern=TEXT)]
+Token = Annotated[str, Field(pattern=TOKEN)]
+Pem = Annotated[str, Field(max_length=65_536)]
+Seconds = Annotated[int, Field(ge=1, le=2_000_000)]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Member(Strict):
+    """A server behind a balancer.
+
+    Attributes:
+        weight: its share of new connections.
+        is_backup: whether it is used only while all others are down.
+    """
+
+    id: Id
+    address: Address
+    port: PortNumber
+    weight: Annotated[int, Field(ge=0, le=256)] = 1
+    is_backup: bool = False
+    monitor_address: Address | None = None
+    monitor_port: PortNumber | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Monitor(Strict):
+    """A health check.
+
+    Attributes:
+        rise: successes in a row after which a member is up.
+        fall: failures in a row after which it is down.
+        codes: statuses of HTTP that are a success: `200`, `200,202` or `200-204`.
+        domain: sent as `Host`.
+    """
+
+    kind: Literal["TCP", "HTTP", "HTTPS", "TLS-HELLO"]
+    delay_s: Seconds = 5
+    timeout_s: Seconds = 5
+    rise: Annotated[int, Field(ge=1, le=10)] = 3
+    fall: Annotated[int, Field(ge=1, le=10)] = 3
+    method: Annotated[str, Field(pattern=r"^[A-Z]{3,7}$")] = "GET"
+    path: Text = "/"
+    codes: Annotated[str, Field(pattern=r"^[0-9]{3}(-[0-9]{3}|(,[0-9]{3}){0,20})$")] = "200"
+    http_version: Literal["1.0", "1.1"] = "1.0"
+    domain: Domain | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pool(Strict):
+    """Members that share the load.
+
+    Attributes:
+        persistence: what leads a client to the same member again.
+        cookie: the application's, for `APP_COOKIE`.
+        uses_tls: whether members are spoken to by TLS.
+    """
+
+    id: Id
+    protocol: Literal["TCP", "HTTP", "HTTPS", "PROXY", "PROXYV2"] = "TCP"
+    algorithm: Literal["ROUND_ROBIN", "LEAST_CONNECTIONS", "SOURCE_IP"] = "ROUND_ROBIN"
+    members: Annotated[tuple[Member, ...], Field(max_length=5000)] = ()
+    monitor: Monitor | None = None
+    persistence: Literal["SOURCE_IP", "HTTP_COOKIE", "APP_COOKIE"] | None = None
+    cookie: Token | None = None
+    uses_tls: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Condition(Strict):
+    """What a request must be like: an L7 rule.
+
+    Attributes:
+        key: name of the header or cookie.
+    """
+
+    kind: Literal["HOST_NAME", "PATH", "FILE_TYPE", "HEADER", "COOKIE"]
+    comparison: Literal["EQUAL_TO", "STARTS_WITH", "ENDS_WITH", "CONTAINS", "REGEX"]
+    value: Text
+    key: Token | None = None
+    is_inverted: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Policy(Strict):
+    """What happens to requests that meet all conditions; without any, to none.
+
+    Attributes:
+        url: or prefix, to redirect to.
+    """
+
+    action: Literal["REJECT", "REDIRECT_TO_POOL", "REDIRECT_TO_URL", "REDIRECT_PREFIX"]
+    conditions: Annotated[tuple[Condition, ...], Field(max_length=50)] = ()
+    pool: Id | None = None
+    url: Text | None = None
+    status: Literal[301, 302, 303, 307, 308] = 302
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Listener(Strict):
+    """A port that a balancer listens at.
+
+    Attributes:
+        pool: gets what no policy takes.
+        policies: the first that fits counts.
+        certificates: each with its chain and key. The first is the default, others go by SNI.
+        allowed: addresses of clients; none means all.
+        headers: that are added to requests.
+    """
+
+    id: Id
+    protocol: Literal["TCP", "HTTP", "HTTPS", "TERMINATED_HTTPS"]
+    port: PortNumber
+    pool: Id | None = None
+    policies: Annotated[tuple[Policy, ...], Field(max_length=1000)] = ()
+    certificates: Annotated[tuple[Pem, ...], Field(max_length=25)] = field(default=(), repr=False)
+    allowed: Annotated[tuple[Range, ...], Field(max_length=1000)] = ()
+    headers: tuple[Literal["X-Forwarded-For", "X-Forwarded-Port", "X-Forwarded-Proto"], ...] = ()
+    connections_max: Amount | None = None
+    client_timeout_ms: Amount = 50_000
+    connect_timeout_ms: Amount = 5000
+    member_timeout_ms: Amount = 50_000
+    inspect_timeout_ms: Amount = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Balancer(Strict):
+    """A load balancer.
+
+    Attributes:
+        address: its virtual IP, in a subnet that the router has an interface in.
+    """
+
+    id: Id
+    address: Address
+    listeners: Annotated[tuple[Listener, ...], Field(max_length=200)] = ()
+    pools: Annotated[tuple[Pool, ...], Field(max_length=1000)] = ()
