@@ -1,0 +1,178 @@
+"""The volumes of a cluster, as commands and agents reach them through any of its nodes."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from atoll.supervisor.answer import ask
+from atoll.world import Network
+from storage.data_folder import StorageFolder
+from storage.volume.errors import UnreachableError, error_named
+from storage.volume.model import (
+    DEFAULT_POOL,
+    AttachmentInfo,
+    Limits,
+    Mode,
+    Rate,
+    Room,
+    SnapshotInfo,
+    Usage,
+    VolumeInfo,
+)
+
+START_DEADLINE_S: Final = 10.0
+RETRY_S: Final = 0.1
+
+
+class VolumeClient:
+    """The volumes of one pool.
+
+    Every method raises VolumeError or a subclass if it cannot be done, DamagedError if data is
+    lost, and UnreachableError if the outcome is unknown. On cancel: it may be done.
+
+    Args:
+        network: connects to the node's `nbd` process.
+        data: the folder of a running node.
+        pool: the name space.
+    """
+
+    def __init__(self, network: Network, data: Path, pool: str = DEFAULT_POOL) -> None:
+        self._network = network
+        self._socket = StorageFolder(data).volume_control
+        self._pool = pool
+
+    async def volumes(self) -> list[VolumeInfo]:
+        """Return all volumes, by name."""
+        return [_volume(one) for one in await self._ask("volumes")]
+
+    async def get(self, name: str) -> VolumeInfo:
+        """Return a volume."""
+        return _volume(await self._ask("get", name=name))
+
+    async def create(self, name: str, size_bytes: int) -> VolumeInfo:
+        """Make a volume of zeroes."""
+        return _volume(await self._ask("create", name=name, size_bytes=size_bytes))
+
+    async def resize(self, name: str, size_bytes: int) -> VolumeInfo:
+        """Make a volume larger. Clients see it when they connect anew."""
+        return _volume(await self._ask("resize", name=name, size_bytes=size_bytes))
+
+    async def snapshot(self, name: str, snapshot: str) -> VolumeInfo:
+        """Keep the present state of a volume, which may be in use."""
+        return _volume(await self._ask("snapshot", name=name, snapshot=snapshot))
+
+    async def clone(
+        self, name: str, new: str, *, snapshot: str | None = None, size_bytes: int = 0
+    ) -> VolumeInfo:
+        """Make a volume of a snapshot or of the present state. The source can be deleted then.
+
+        Args:
+            name: of the source.
+            new: the name of the clone, which appears whole or not at all.
+            snapshot: of the source.
+            size_bytes: of the clone, if it is to be larger.
+        """
+        return _volume(
+            await self._ask("clone", name=name, new=new, snapshot=snapshot, size_bytes=size_bytes)
+        )
+
+    async def revert(
+        self, name: str, snapshot: str | None = None, *, source: str | None = None
+    ) -> VolumeInfo:
+        """Give a detached volume the size and content of a snapshot.
+
+        Args:
+            name: of the volume.
+            snapshot: of the source; None for its present state.
+            source: a volume that is related by cloning; None for the volume itself.
+        """
+        return _volume(await self._ask("revert", name=name, snapshot=snapshot, source=source))
+
+    async def flatten(self, name: str) -> VolumeInfo:
+        """Write all data of a volume again, in order, so that it shares none. It may be in use."""
+        return _volume(await self._ask("flatten", name=name))
+
+    async def delete(self, name: str, snapshot: str | None = None) -> None:
+        """Remove a detached volume without snapshots, or a snapshot."""
+        await self._ask("delete", name=name, snapshot=snapshot)
+
+    async def attach(
+        self,
+        name: str,
+        attachment: str,
+        mode: Mode = Mode.ALONE,
+        *,
+        is_read_only: bool = False,
+        is_remote: bool = False,
+    ) -> AttachmentInfo:
+        """Serve a volume on this node. While the attachment lasts, repeating gives the same.
+
+        Args:
+            name: of the volume.
+            attachment: a name for it.
+            mode: what to do about other attachments that write.
+            is_read_only: any number of these can be beside any others.
+            is_remote: serve it over TCP with TLS.
+        """
+        told = await self._ask(
+            "attach",
+            name=name,
+            attachment=attachment,
+            mode=mode,
+            is_read_only=is_read_only,
+            is_remote=is_remote,
+        )
+        return AttachmentInfo(**told)
+
+    async def detach(self, name: str, attachment: str) -> VolumeInfo:
+        """End an attachment of any node, if it is there. Its clients are cut off."""
+        return _volume(await self._ask("detach", name=name, attachment=attachment))
+
+    async def limit(self, name: str, limits: Limits) -> VolumeInfo:
+        """Replace the limits of a volume, which may be in use."""
+        return _volume(await self._ask("limit", name=name, limits=asdict(limits)))
+
+    async def usage(self, name: str) -> dict[str, Usage]:
+        """Return the bytes of a volume (under "") and of its snapshots. It reads their maps."""
+        return {key: Usage(**one) for key, one in (await self._ask("usage", name=name)).items()}
+
+    async def room(self) -> Room:
+        """Return how much is used and free."""
+        return Room(**await self._ask("room"))
+
+    async def set_quota(self, size_bytes: int) -> None:
+        """Limit the sum of the sizes of the pool's volumes; 0 for no limit."""
+        await self._ask("set_quota", size_bytes=size_bytes)
+
+    async def _ask(self, operation: str, **arguments: object) -> Any:
+        question = json.dumps({"do": operation, "pool": self._pool, **arguments})
+        deadline_s = trio.current_time() + START_DEADLINE_S
+        while True:
+            try:
+                answer = await ask(self._network, self._socket, question)
+                break
+            except OSError as error:
+                is_starting = isinstance(error, ConnectionRefusedError)
+                if not is_starting or trio.current_time() > deadline_s:
+                    reason = f"the process that has the volumes does not answer: {error}"
+                    raise UnreachableError(reason) from error
+                await trio.sleep(RETRY_S)
+        if "error" in answer:
+            raise error_named(answer.get("kind", ""), answer["error"])
+        return answer["result"]
+
+
+def _volume(told: dict[str, Any]) -> VolumeInfo:
+    return VolumeInfo(
+        told["name"],
+        told["size_bytes"],
+        told["clients"],
+        tuple(AttachmentInfo(**one) for one in told["attachments"]),
+        tuple(SnapshotInfo(**one) for one in told["snapshots"]),
+        Limits(**{key: Rate(**one) for key, one in told["limits"].items()}),
+    )

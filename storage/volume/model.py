@@ -1,0 +1,119 @@
+"""What users of volumes ask for and are told."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+DEFAULT_POOL: Final = "default"
+"""A pool is a name space of volumes. This is the one of `atoll volume`."""
+
+
+class Mode(StrEnum):
+    """What a new attachment does about others that write."""
+
+    ALONE = "alone"
+    """It is refused."""
+    BESIDE = "beside"
+    """All see the same bytes, as the two ends of a live migration must."""
+    TAKE_OVER = "take-over"
+    """They end, even if their node does not answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rate:
+    """A token bucket.
+
+    Attributes:
+        per_s: the sustained rate; 0 for no limit.
+        burst: how much may be saved up and used at once; 0 for the amount of one second.
+    """
+
+    per_s: int = 0
+    burst: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """The quality of service of a volume, for all of its clients together."""
+
+    total_iops: Rate = Rate()
+    read_iops: Rate = Rate()
+    write_iops: Rate = Rate()
+    total_bytes: Rate = Rate()
+    read_bytes: Rate = Rate()
+    write_bytes: Rate = Rate()
+
+
+@dataclass(frozen=True, slots=True)
+class AttachmentInfo:
+    """An attachment.
+
+    Attributes:
+        name: as its maker chose it.
+        node: the address of the node that serves it.
+        is_read_only: whether writes are refused.
+        export: its name in NBD. It holds a secret, and is refused for ever once it has ended.
+        socket: the path of the Unix socket; None if another node serves it.
+        uri: for clients of NBD; None if another node serves it.
+    """
+
+    name: str
+    node: str
+    is_read_only: bool
+    export: str
+    socket: str | None
+    uri: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotInfo:
+    """A snapshot. The owner of the data folder can read its `uri` without an attachment."""
+
+    name: str
+    size_bytes: int
+    made_s: int
+    uri: str
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeInfo:
+    """A volume. `clients` counts the connections to the node that was asked."""
+
+    name: str
+    size_bytes: int
+    clients: int
+    attachments: tuple[AttachmentInfo, ...]
+    snapshots: tuple[SnapshotInfo, ...]
+    limits: Limits
+
+
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """The exact bytes of data in a volume or snapshot, in one copy.
+
+    Attributes:
+        used_bytes: written and not trimmed.
+        unique_bytes: shared with no other volume or snapshot; deleting it frees these.
+    """
+
+    used_bytes: int
+    unique_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
+class Room:
+    """The room of a pool.
+
+    Attributes:
+        free_bytes: how much more guests can write to the devices that answer.
+        stored_bytes: what the volumes of all pools take, in one copy.
+        provisioned_bytes: the sum of the sizes of the pool's volumes.
+        quota_bytes: the limit of that sum; 0 for none.
+    """
+
+    free_bytes: int
+    stored_bytes: int
+    provisioned_bytes: int
+    quota_bytes: int
