@@ -7,6 +7,7 @@ from pathlib import Path
 
 from atoll.config import Config
 from atoll.control.addresses import enabled_services
+from atoll.control.agents import runs_agent
 from atoll.registry import SERVICES
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
@@ -23,10 +24,12 @@ AGENT = RoleInstance("compute", "compute", is_missed=False)
 
 def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     """Return the agent and the first steps, or what is missing for them."""
-    if SERVICE not in enabled_services(config, SERVICES):
+    if not runs_agent(config, SERVICE):
         return Bootstrap()
     if lack := lack_of_guests():
         return Bootstrap(lacks=(lack,))
+    if not enabled_services(config, SERVICES):  # a host that joined
+        return Bootstrap((AGENT,))
     if lack_of_networks(data, world) or lack_of_programs():  # which others tell
         return Bootstrap((AGENT,))
     if not first_image().exists():

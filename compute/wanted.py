@@ -53,7 +53,7 @@ class Disk:
     __pydantic_config__: ClassVar = _STRICT
 
     id: Id
-    uri: Annotated[str, Field(pattern=r"^nbd\+unix:///[\w.~%-]+\?socket=/[\w.~%/-]+$")]
+    uri: Annotated[str, Field(pattern=r"^nbd\+unix:///[\w.~%:-]+\?socket=/[\w.~%/-]+$")]
     serial: Annotated[str, Field(pattern=r"^[0-9a-f-]{0,20}$")] = ""
     size_bytes: Count = 0
     is_read_only: bool = False
@@ -77,7 +77,7 @@ class Migration:
 
     id: Id
     key: Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
-    destination: Annotated[str, Field(pattern=r"^([\w.:\[\]-]+:\d{1,5})?$")] = ""
+    destination: Annotated[str, Field(pattern=r"^([\w.:\[\]-]+:\d{1,5}|/.+)?$")] = ""
     is_forced: bool = False
 
 

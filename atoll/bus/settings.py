@@ -45,7 +45,16 @@ class BusSettings:
         "On machines without services of their own: the `bus.listen` of those that have them.",
         check=_addresses_complaint,
     )
-    host: str = setting("", "This machine's name on the bus; by default its host name.")
+    host: str = setting(
+        "",
+        "This machine's name on the bus; by default its host name. A machine without services is a "
+        "host for servers only if this is set, as `atoll node join --host` does.",
+    )
+    address: str = setting(
+        "",
+        "The IP address at which other hosts reach this one; by default that of `bus.listen`, or "
+        "else of `server.listen`.",
+    )
     deadline_s: float = setting(
         10.0, "Longest wait until the bus has taken a message.", low=0.1, high=3600
     )

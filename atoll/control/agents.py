@@ -19,13 +19,14 @@ from atoll.bus.hub import Hub
 from atoll.bus.memory import MemoryBus
 from atoll.bus.remote import HubAddress, RemoteBus
 from atoll.cluster import secret_of
-from atoll.config import Config
+from atoll.config import Config, ServerSettings
 from atoll.control.addresses import enabled_services
 from atoll.data_folder import DataFolder
 from atoll.node_tls import NodesSettings
 from atoll.registry import AGENTS, SERVICES
 from atoll.roles import RoleContext
 from atoll.world import Listener, World
+from atoll.world.own_address import reachable
 
 ROOT = 0
 
@@ -33,6 +34,26 @@ ROOT = 0
 def host_name(config: Config) -> str:
     """Return this machine's name on the bus. Agents on this machine receive as "ROLE.NAME"."""
     return config[BusSettings].host or os.uname().nodename
+
+
+def host_address(config: Config) -> str:
+    """Return the IP address at which other hosts reach this machine."""
+    settings = config[BusSettings]
+    listen = settings.listen or config[ServerSettings].listen
+    return settings.address or reachable(listen).rpartition(":")[0].strip("[]")
+
+
+def has_other_hosts(config: Config) -> bool:
+    """Return whether the bus reaches beyond this machine."""
+    settings = config[BusSettings]
+    return bool(settings.url or settings.listen or settings.homes)
+
+
+def runs_agent(config: Config, service: str) -> bool:
+    """Return whether this machine has a service's agent: beside it, or as a host that joined."""
+    if here := enabled_services(config, SERVICES):
+        return service in here
+    return bool(config[BusSettings].host) and has_other_hosts(config)
 
 
 def write_credentials(config: Config, data: Path, world: World) -> None:

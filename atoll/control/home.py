@@ -10,6 +10,7 @@ import json
 from collections.abc import AsyncIterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import TypeVar
 
 from atoll.config import Config
 from atoll.control.addresses import STORE
@@ -19,9 +20,11 @@ from atoll.object_store import Account
 from atoll.registry import CONFIG_SECTIONS, HOME_SETTINGS, load
 from atoll.world import Disk, read_file
 
-FILE_NAME = "control.json"
+FILE_NAME, HOST_FILE_NAME = "control.json", "host.json"
 FILE_SIZE_BYTES_MAX = 4096
 SERVICE, HOMES = "control", "homes"
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,15 +46,37 @@ class Home:
 HERE, NOWHERE = "", "-"
 
 
+@dataclass(frozen=True, slots=True)
+class Host:
+    """A node that joined as a host for servers.
+
+    Attributes:
+        name: on the bus.
+        address: the IP address at which other hosts reach it.
+    """
+
+    name: str
+    address: str
+    version: int = 1
+
+
+def write_host(disk: Disk, data: Path, host: Host) -> None:
+    """Note that a node is a host for servers."""
+    disk.replace(data / HOST_FILE_NAME, json.dumps(asdict(host)).encode() + b"\n")
+
+
 def read_home(disk: Disk, data: Path) -> Home | None:
     """Return the home that a node has noted; None before the first restore.
 
     Raises:
         RefusedError: the file is damaged.
     """
-    path = data / FILE_NAME
+    return _read(disk, data / FILE_NAME, Home)
+
+
+def _read(disk: Disk, path: Path, kind: type[T]) -> T | None:
     try:
-        return Home(**json.loads(read_file(disk, path, FILE_SIZE_BYTES_MAX)))
+        return kind(**json.loads(read_file(disk, path, FILE_SIZE_BYTES_MAX)))
     except FileNotFoundError:
         return None
     except (ValueError, TypeError) as error:
@@ -69,6 +94,9 @@ def settle(config: Config, disk: Disk, data: Path) -> Config:
     Raises:
         RefusedError: the node's note is damaged.
     """
+    if host := _read(disk, data / HOST_FILE_NAME, Host):
+        named = {"bus.host": host.name, "bus.address": host.address}
+        config = config.replace(str(data / HOST_FILE_NAME), named)
     home = read_home(disk, data)
     if home is None:
         return config
