@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING
 import trio
 
 from atoll.config import Config
+from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.failures import UnavailableError
+from atoll.jobs.wire import FOLDER
 from atoll.log import get_logger
 from atoll.object_store import Account
 from atoll.world import World
@@ -21,6 +23,8 @@ from storage.model.index import IndexFailedError
 from storage.model.path import RESERVED_PREFIX
 
 if TYPE_CHECKING:
+    from storage.node.running import Running
+    from storage.placement.epochs import Epochs
     from storage.proxy.engine import Engine
 
 OPEN_DEADLINE_S = 30.0
@@ -33,16 +37,40 @@ class _Attempt:
     """One attempt to open the engine, and who waits for it."""
 
     is_over: trio.Event = field(default_factory=trio.Event)
-    engine: Engine | None = None
+    running: Running | None = None
     reason: str = ""
 
 
 class Accounts:
     """The accounts of services and of projects; see `atoll.object_store.ObjectStore`."""
 
-    def __init__(self, engine: Callable[[], Awaitable[Engine]]) -> None:
-        """Take what returns the engine when it is needed."""
+    def __init__(
+        self,
+        engine: Callable[[], Awaitable[Engine]],
+        running: Callable[[], Awaitable[Running]] | None = None,
+        epochs: Epochs | None = None,
+    ) -> None:
+        """Take what returns the engine and its node, and where a worker counts its requests."""
         self._engine = engine
+        self._running = running
+        self._epochs = epochs
+
+    async def running(self) -> Running:
+        """Return the node through which this process reaches the store.
+
+        Raises:
+            UnavailableError: there is none.
+        """
+        if self._running is None:
+            raise UnavailableError("The store has no node here.")
+        return await self._running()
+
+    async def workers(self) -> Path | None:
+        """Return where this machine's workers take jobs."""
+        if self._running is None:
+            await trio.lowlevel.checkpoint()
+            return None
+        return DataFolder((await self._running()).data).run / FOLDER
 
     def service(self, name: str) -> Account:
         """Return the account of a service."""
@@ -81,7 +109,11 @@ class SharedEngine:
         self._is_wanted = trio.Event()
 
     async def get(self) -> Engine:
-        """Return the engine, which is opened where it is not yet.
+        """Return the engine; see `running`."""
+        return (await self.running()).node.store
+
+    async def running(self) -> Running:
+        """Return the node, which is opened where it is not yet.
 
         Raises:
             UnavailableError: it cannot be opened, or not in time.
@@ -90,9 +122,9 @@ class SharedEngine:
         self._is_wanted.set()
         with trio.move_on_after(OPEN_DEADLINE_S):
             await attempt.is_over.wait()
-        if attempt.engine is None:
+        if attempt.running is None:
             raise UnavailableError(f"The store is not there: {attempt.reason or 'no answer'}.")
-        return attempt.engine
+        return attempt.running
 
     async def run(self) -> None:
         """Open the engine each time that it is wanted and not there, until cancelled."""
@@ -115,12 +147,12 @@ class SharedEngine:
             IndexFailedError: a new device's index is not made yet.
         """
         from storage.node.node import open_node
-        from storage.node.running import CONTROL_SLOT, find_node
+        from storage.node.running import CONTROL_SLOT, Running, find_node
 
         folder = await self._world.threads.run(find_node, self._data)
         async with open_node(self._world, folder.root, self._config, CONTROL_SLOT) as node:
             await node.peers.meet_all()
-            attempt.engine = node.store
+            attempt.running = Running(self._world, folder.root, self._config, node)
             attempt.is_over.set()
             await trio.sleep_forever()
 
@@ -131,5 +163,5 @@ async def open_store(world: World, data: Path, config: Config) -> AsyncIterator[
     engine = SharedEngine(world, data, config)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(engine.run)
-        yield Accounts(engine.get)
+        yield Accounts(engine.get, engine.running)
         nursery.cancel_scope.cancel()

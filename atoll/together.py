@@ -1,0 +1,21 @@
+"""Runs tasks that succeed or fail as one."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import trio
+
+
+@asynccontextmanager
+async def together() -> AsyncIterator[trio.Nursery]:
+    """Open a nursery that raises its first error as it is, and not in a group."""
+    try:
+        async with trio.open_nursery() as nursery:
+            yield nursery
+    except ExceptionGroup as group:
+        first: Exception = group
+        while isinstance(first, ExceptionGroup):
+            first = first.exceptions[0]
+        raise first from first.__cause__
