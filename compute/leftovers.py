@@ -31,8 +31,9 @@ async def _switch_off(folder: Path, world: World) -> None:
         with trio.move_on_after(SHUTDOWN_S):
             while await _press_power(driver):
                 await trio.sleep(_LOOK_S)
-        for id_ in await driver.find():
-            await driver.cut_power(id_)
+        for id_, found in (await driver.find()).items():
+            if found.phase is not Phase.SAVED:
+                await driver.cut_power(id_)
 
 
 async def _press_power(driver: Driver) -> bool:

@@ -28,3 +28,18 @@ class ComputeSettings:
     memory_reserved_mib: int = setting(
         512, "Memory of each host that guests do not get, in MiB.", low=0, high=2**24
     )
+    port: int = setting(
+        6203,
+        "Where a host among several takes live migrations and serves consoles, at `bus.address`.",
+        low=1,
+        high=65_535,
+    )
+    evacuates: bool = setting(
+        True, "Start the servers of a host on other hosts once it has been silent for 45 s."
+    )
+    offloads_shelved: bool = setting(
+        True, "Take a shelved server off its host at once, and not only at `shelveOffload`."
+    )
+    reclaim_after_s: int = setting(
+        0, "How long a deleted server can be restored; 0 deletes at once.", low=0, high=2**31
+    )

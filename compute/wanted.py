@@ -17,6 +17,8 @@ from pydantic import ConfigDict, Field, TypeAdapter
 
 CONTROL, CHANGED = "compute", "compute.changed"
 """Where agents tell how their hosts are and hear what is wanted, and the topic that wakes them."""
+DRIVES = "compute.drives"
+"""Where agents fetch config drives."""
 DEVICES_MAX = 24
 """Disks and interfaces of one guest: as many as have a place on its bus."""
 MEMORY_STEP_MIB = 128

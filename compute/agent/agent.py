@@ -7,33 +7,23 @@ first `Resume` may have been given to another host meanwhile.
 
 from __future__ import annotations
 
-import os
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import ExitStack
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 
 import trio
 
-from atoll.bus import Body, Bus, Message
-from atoll.failures import Failure, NotFoundError
+from atoll.bus import Bus, Message
+from atoll.failures import Failure
 from atoll.log import get_logger
-from compute.agent.following import Following
-from compute.agent.plan import (
-    CutPower,
-    Forget,
-    Pause,
-    PlugDisk,
-    PlugPort,
-    PressPower,
-    Resume,
-    Start,
-    Step,
-    Unplug,
-    plan,
-)
-from compute.driver.interface import Driver, DriverError, Found, Phase, Tap
+from compute.agent.answers import Answers
+from compute.agent.door import Door
+from compute.agent.following import Following, Wish
+from compute.agent.moving import Moves
+from compute.agent.plan import CutPower, Forget, PressPower, Step, Suspend, Unplug, plan
+from compute.agent.steps import Steps, TakeTap
+from compute.driver.interface import Driver, DriverError, Found, Phase
 from compute.report import Report
-from compute.wanted import CHANGED, Guest
+from compute.wanted import CHANGED
 
 LOOK_INTERVAL_S = 10.0
 REPEAT_S = 1.0
@@ -41,11 +31,8 @@ REPEAT_S = 1.0
 STABLE_S = 60.0
 """A guest that ran so long is started again at once when it ends."""
 REST_S_MAX = 60.0
-STARTS_AT_ONCE = 4
-CONSOLE_SIZE_BYTES_MAX = 256 * 1024
-
-TakeTap = Callable[[str], Awaitable[Tap]]
-"""Returns the tap of a port, once its rules stand; raises `Failure`."""
+RETRY_S_MAX = 8.0
+"""After a step that failed: the disk or port that it lacked may be back at any moment."""
 
 log = get_logger()
 
@@ -73,7 +60,7 @@ class _Case:
     def note(self, found: Found | None) -> None:
         """Take in how the guest is: one that ended by itself has failed."""
         now = trio.current_time()
-        if found is not None and found.phase is not Phase.DEAD:
+        if found is not None and found.phase not in (Phase.DEAD, Phase.SAVED):
             self.there_since = self.there_since or now
         elif self.there_since is not None:
             if now - self.there_since >= STABLE_S:
@@ -81,10 +68,10 @@ class _Case:
             self.there_since = None
             self.fail(found.reason if found and found.reason else "its process ended")
 
-    def fail(self, reason: str) -> None:
+    def fail(self, reason: str, rest_s_max: float = REST_S_MAX) -> None:
         """Try again later: at once the first time, then after a pause that doubles."""
-        now = trio.current_time()
-        self.rests_until = now + (min(2.0**self.failures, REST_S_MAX) if self.failures else 0)
+        rest_s = min(2**self.failures, rest_s_max) if self.failures else 0
+        self.rests_until = trio.current_time() + rest_s
         self.failures += 1
         self.problem = reason
 
@@ -100,6 +87,7 @@ class Agent:
         take_tap: TakeTap,
         following: Following,
         bus: Bus,
+        door: Door | None = None,
     ) -> None:
         """Know nothing yet.
 
@@ -110,23 +98,28 @@ class Agent:
             take_tap: has the taps of their ports.
             following: knows what is wanted.
             bus: leads to control.
+            door: for consoles and live migrations; without it there are none.
         """
         self._cloud = cloud
         self._name = name
         self._driver = driver
-        self._take_tap = take_tap
+        self._door = door
+        self._steps = Steps(cloud, driver, take_tap, bus)
+        self._moves = Moves(driver, self._steps, door, self._wake)
         self._following = following
         self._bus = bus
         self._cases: dict[str, _Case] = {}
         self._found: Mapping[str, Found] = {}
-        self._starts = trio.CapacityLimiter(STARTS_AT_ONCE)
         self._woken = trio.Event()
 
     async def run(self) -> None:
         """Look after guests for ever. On cancel: they go on as they are."""
         own = f"compute.{self._name}"
         async with trio.open_nursery() as nursery:
-            await nursery.start(self._bus.serve, own, self._answer)
+            if self._door:
+                await nursery.start(self._door.serve)
+            answers = Answers(self._driver, self._door, lambda id_: id_ in self._found, nursery)
+            await nursery.start(self._bus.serve, own, answers.answer)
             await nursery.start(self._bus.listen, own, CHANGED, self._hear)
             while True:
                 self._woken = trio.Event()
@@ -148,32 +141,43 @@ class Agent:
 
     async def _look(self, nursery: trio.Nursery) -> float:
         """Begin what is to be done; return after how long to look again, whatever happens."""
+        # What is found of these may be out of date by the time that control has answered.
+        busy = self._moves.busy() | {id_ for id_, case in self._cases.items() if case.is_busy}
         self._found = await self._driver.find()
         if not await self._following.ask(await self._report()):
             return REPEAT_S
-        delay_s, now = LOOK_INTERVAL_S, trio.current_time()
+        delay_s = LOOK_INTERVAL_S
         for id_, wish in list(self._following.wishes.items()):
-            found, case = self._found.get(id_), self._cases.get(id_)
-            if wish.guest is None and found is None:
-                self._following.wishes.pop(id_)
-                self._cases.pop(id_, None)
-                continue
-            if case is None or (case.revision != wish.revision and not case.is_busy):
-                case = self._cases[id_] = _Case(wish.revision)
-            if case.is_busy:
-                continue
-            if found is not None and not self._is_ours(found):
-                case.problem = "what runs in its place was not started by this cloud"
-                continue
-            case.note(found)
-            steps = plan(wish.guest, found, now - wish.since)
-            if steps and now < case.rests_until:
-                delay_s = min(delay_s, case.rests_until - now)
-            elif steps:
-                case.is_busy = True
-                nursery.start_soon(self._carry_out, id_, case, steps)
-                delay_s = min(delay_s, REPEAT_S)
+            self._moves.steer(id_, wish.guest, nursery)
+            delay_s = min(delay_s, REPEAT_S if id_ in busy else self._tend(id_, wish, nursery))
         return delay_s
+
+    def _tend(self, guest_id: str, wish: Wish, nursery: trio.Nursery) -> float:
+        """Begin what is to be done for one guest; return after how long to look at it again."""
+        found, case = self._found.get(guest_id), self._cases.get(guest_id)
+        if wish.guest is None and found is None:
+            self._following.wishes.pop(guest_id)
+            self._cases.pop(guest_id, None)
+            return LOOK_INTERVAL_S
+        if case is None or case.revision != wish.revision:
+            case = self._cases[guest_id] = _Case(wish.revision)
+        if found is not None and not self._is_ours(found):
+            case.problem = "what runs in its place was not started by this cloud"
+            return LOOK_INTERVAL_S
+        if wish.guest and wish.guest.migration:
+            self._moves.follow(wish.guest, wish.guest.migration, found, nursery)
+            return REPEAT_S
+        case.note(found)
+        now = trio.current_time()
+        if not (steps := plan(wish.guest, found, now - wish.since)):
+            return LOOK_INTERVAL_S
+        if now < case.rests_until:
+            return case.rests_until - now
+        if found and found.phase is Phase.STALLED:  # it stalls again at once while its disk is away
+            case.rests_until = now + REPEAT_S
+        case.is_busy = True
+        nursery.start_soon(self._carry_out, guest_id, case, steps)
+        return REPEAT_S
 
     def _is_ours(self, found: Found) -> bool:
         """Return whether a guest may be changed. One whose start was broken off tells nothing."""
@@ -181,13 +185,15 @@ class Agent:
         return is_unmarked or found.cloud == self._cloud
 
     async def _report(self) -> Report:
+        host = await self._driver.describe()
         return Report(
             cloud=self._cloud,
             name=self._name,
             epoch=self._following.epoch,
             revision=self._following.revision,
-            host=await self._driver.describe(),
-            guests=dict(self._found),
+            host=replace(host, address=self._door.address if self._door else ""),
+            guests={id_: self._moves.told(id_, found) for id_, found in self._found.items()},
+            failed_migrations=self._moves.failures(),
             problems={id_: case.problem for id_, case in self._cases.items() if case.problem},
         )
 
@@ -195,66 +201,25 @@ class Agent:
         """Do what was planned for a guest, and have the result looked at."""
         try:
             for step in steps:
-                await self._do(guest_id, step)
-                if isinstance(step, CutPower | Forget):
+                await self._steps.do(guest_id, step)
+                if isinstance(step, CutPower | Forget | Suspend):
                     case.there_since = None
             case.problem = ""
         except (DriverError, Failure) as error:
-            case.fail(str(error))
+            case.fail(str(error), RETRY_S_MAX)
             log.warning("a guest is not as it should be", guest=guest_id, reason=str(error))
         finally:
             case.is_busy = False
         if not all(isinstance(step, PressPower | Unplug) for step in steps):
             self._woken.set()  # else the guest takes its time, and the driver says when it is done
 
-    async def _do(self, guest_id: str, step: Step) -> None:
-        driver = self._driver
-        match step:
-            case Start(guest):
-                await self._start(guest)
-            case Resume():
-                await driver.resume(guest_id)
-            case Pause():
-                await driver.pause(guest_id)
-            case PressPower():
-                await driver.press_power(guest_id)
-            case CutPower():
-                await driver.cut_power(guest_id)
-            case Forget():
-                await driver.forget(guest_id)
-            case PlugDisk(disk):
-                await driver.plug_disk(guest_id, disk)
-            case PlugPort(port_id):
-                tap = await self._take_tap(port_id)
-                try:
-                    await driver.plug_port(guest_id, port_id, tap)
-                finally:
-                    os.close(tap.fd)
-            case Unplug(device_id):
-                await driver.unplug(guest_id, device_id)
-
-    async def _start(self, guest: Guest) -> None:
-        taps: dict[str, Tap] = {}
-        with ExitStack() as stack:
-            for port_id in guest.ports:
-                taps[port_id] = await self._take_tap(port_id)
-                stack.callback(os.close, taps[port_id].fd)
-            async with self._starts:
-                await self._driver.start(self._cloud, guest, taps)
+    def _wake(self) -> None:
+        self._woken.set()
 
     async def _hear(self, message: Message) -> None:
         """Look again when control says that something changed here."""
         if self._name in message.body["hosts"]:
             self._woken.set()
-
-    async def _answer(self, message: Message) -> Body:
-        """Show the end of a guest's console."""
-        guest_id = str(message.body["console"])
-        if guest_id not in self._found:
-            raise NotFoundError("guest", guest_id)
-        size_bytes = min(int(message.body["size_bytes"]), CONSOLE_SIZE_BYTES_MAX)
-        written = await self._driver.read_console(guest_id, size_bytes)
-        return {"text": written.decode(errors="replace")}
 
     async def _wait_change(self) -> None:
         """Wait until control or the driver says that something changed."""

@@ -63,11 +63,31 @@ class Unplug:
     device_id: str
 
 
-Step: TypeAlias = (
-    Start | Resume | Pause | PressPower | CutPower | Forget | PlugDisk | PlugPort | Unplug
-)
+@dataclass(frozen=True, slots=True)
+class Suspend:
+    """Keep its memory on disk, and end its process."""
 
-_STOPPED = frozenset((Phase.READY, Phase.PAUSED, Phase.STALLED))
+
+@dataclass(frozen=True, slots=True)
+class Grow:
+    """Give it more processors or memory."""
+
+    vcpus: int
+    memory_mib: int
+
+
+@dataclass(frozen=True, slots=True)
+class GrowDisk:
+    """Tell it that a disk grew."""
+
+    disk: Disk
+
+
+_OfPower: TypeAlias = Start | Resume | Pause | Suspend | PressPower | CutPower | Forget
+Step: TypeAlias = _OfPower | PlugDisk | PlugPort | Unplug | Grow | GrowDisk
+
+STOPPED = frozenset((Phase.READY, Phase.PAUSED, Phase.STALLED, Phase.ARRIVED))
+"""Where a guest is whole, and waits for `Resume`."""
 
 
 def plan(wanted: Guest | None, found: Found | None, wanted_for_s: float) -> list[Step]:
@@ -80,9 +100,11 @@ def plan(wanted: Guest | None, found: Found | None, wanted_for_s: float) -> list
     """
     if wanted is None:
         return [] if found is None else [Forget()]
+    if wanted.migration is not None:
+        return []  # it may be the other host's at any moment
     if found is None or found.phase is Phase.DEAD:
         return _begin(wanted, found)
-    if found.phase is Phase.STARTING:
+    if found.phase in (Phase.STARTING, Phase.ARRIVING):
         return []
     if wanted.power is Power.OFF or found.starts < wanted.starts:
         return [_end(wanted, found, wanted_for_s)]
@@ -90,6 +112,12 @@ def plan(wanted: Guest | None, found: Found | None, wanted_for_s: float) -> list
         return [CutPower()]
     if found.phase in (Phase.HALTED, Phase.BROKEN, Phase.SILENT):
         return []  # control hears of it
+    if found.phase is Phase.SAVED:
+        return [] if wanted.power is Power.SUSPENDED else [Start(wanted)]
+    if found.phase is Phase.SENT:  # in vain; QEMU takes its disks back only by running
+        return [Resume()] if wanted.power is Power.ON else [Resume(), Pause()]
+    if wanted.power is Power.SUSPENDED:
+        return [Suspend()]
     return list(_adjust(wanted, found))
 
 
@@ -120,7 +148,13 @@ def _adjust(wanted: Guest, found: Found) -> Iterator[Step]:
     for port_id in wanted.ports:
         if port_id not in found.devices:
             yield PlugPort(port_id)
-    if wanted.power is Power.ON and found.phase in _STOPPED:
+    if wanted.power is Power.ON and found.phase in STOPPED:
         yield Resume()
     if wanted.power is Power.PAUSED and found.phase is Phase.RUNNING:
         yield Pause()
+    size = wanted.vcpus, wanted.memory_mib
+    if size != (found.vcpus, found.memory_mib) and found.can_grow_to(*size):
+        yield Grow(*size)
+    for disk in wanted.disks:
+        if found.sizes_bytes.get(disk.id, disk.size_bytes) < disk.size_bytes:
+            yield GrowDisk(disk)

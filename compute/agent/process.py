@@ -9,10 +9,12 @@ from functools import partial
 import trio
 
 from atoll.cluster import read_cluster
-from atoll.control.agents import host_name, open_agent_bus
+from atoll.control.agents import has_other_hosts, host_address, host_name, open_agent_bus
 from atoll.errors import OperatorError, RefusedError
+from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from compute.agent.agent import Agent
+from compute.agent.door import Door
 from compute.agent.following import Following
 from compute.agent.place import guests_folder
 from compute.driver.interface import Driver
@@ -42,12 +44,22 @@ async def main(context: RoleContext) -> None:
     ):
         following = Following(cloud, bus, world.disk, guests.with_name("epoch"))
         tap = partial(take_tap, taps_socket(cloud), deadline_s=TAP_DEADLINE_S)
-        agent = Agent(cloud, host_name(config), driver, tap, following, bus)
+        agent = Agent(cloud, host_name(config), driver, tap, following, bus, _door(context))
         context.status = agent.status
         nursery.start_soon(agent.run)
         context.ready()
         await context.stopping.wait()
         nursery.cancel_scope.cancel()
+
+
+def _door(context: RoleContext) -> Door:
+    """Return this host's door; a cloud of one machine opens no port for it."""
+    config = context.config
+    address = str(guests_folder(context.data).with_name("door"))
+    if has_other_hosts(config):
+        ip = host_address(config)
+        address = f"{f'[{ip}]' if ':' in ip else ip}:{config[ComputeSettings].port}"
+    return Door(context.world, address, config[NodesSettings])
 
 
 @asynccontextmanager

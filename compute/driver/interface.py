@@ -1,6 +1,6 @@
 """What an agent can do with guests, whatever runs them; one suite of tests holds all drivers to it.
 
-Each verb may be repeated and returns soon: none waits for what only the guest can do. Where a guest
+Each verb may be repeated, and none waits for what only the guest can do. Where a guest
 takes its time, to switch itself off or to let go of a disk, it is asked again and again until
 `find` tells that it has.
 """
@@ -12,7 +12,21 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol
 
+from atoll.world import Stream
+from compute.streams import Buffered
 from compute.wanted import MEMORY_STEP_MIB, Disk, Guest
+
+NO_AGENT = "it has no guest agent; its image needs hw_qemu_guest_agent=yes"
+GROWTH_MAX = 8
+"""A guest that grows has room for so many times what it was started with."""
+_VCPUS_MAX, _MEMORY_MIB_MAX = 255, 512 * 1024  # without x2APIC, and within 40 bits of address
+
+
+def room_to_grow(guest: Guest) -> tuple[int, int]:
+    """Return how many processors and MiB of memory a guest can come to have without a new start."""
+    factor = GROWTH_MAX if guest.grows else 1
+    memory_mib = max(guest.memory_mib, min(factor * guest.memory_mib, _MEMORY_MIB_MAX))
+    return min(factor * guest.vcpus, _VCPUS_MAX), memory_mib
 
 
 class DriverError(Exception):
@@ -40,7 +54,7 @@ class Phase(StrEnum):
     SILENT = "silent"  # is there, and does not answer
     SAVED = "saved"  # has no process; `start` has it paused where it was
     ARRIVING = "arriving"  # its memory is on the way here
-    ARRIVED = "arrived"  # is here whole, and has not run here yet: `resume` lets it
+    ARRIVED = "arrived"  # as agents tell of one that is here whole, until its migration ends
     SENT = "sent"  # its memory went to another host; `resume` has it go on here instead
     DEAD = "dead"  # nothing but its folder is left
 
@@ -84,6 +98,7 @@ class Found:
         memory_mib: that it has.
         memory_mib_max: that it can have without a new start.
         progress: while it is being sent to another host.
+        migration_id: of the live migration by which it came here, if any.
     """
 
     phase: Phase
@@ -98,6 +113,7 @@ class Found:
     memory_mib: int = 0
     memory_mib_max: int = 0
     progress: Progress | None = None
+    migration_id: str = ""
 
     def can_grow_to(self, vcpus: int, memory_mib: int) -> bool:
         """Return whether the guest can have this size without a new start."""
@@ -120,6 +136,7 @@ class Host:
         cpu: the model that guests see.
         vcpus: processors of the host.
         memory_mib: of the host.
+        booted_s: when it booted, in seconds since 1970.
         features: of its driver.
         address: "host:port" where its agent takes migrations and serves consoles.
     """
@@ -130,6 +147,7 @@ class Host:
     cpu: str
     vcpus: int
     memory_mib: int
+    booted_s: int = 0
     features: tuple[Feature, ...] = ()
     address: str = ""
 
@@ -201,13 +219,18 @@ class Driver(Protocol):
     async def changed(self) -> None:
         """Return when a guest may have changed by itself since `find` was last called."""
 
-    async def start(self, cloud: str, guest: Guest, taps: Mapping[str, Tap]) -> None:
+    async def start(
+        self, cloud: str, guest: Guest, taps: Mapping[str, Tap], drive: bytes = b""
+    ) -> None:
         """Have a guest ready to run, unless it is there. On cancel: it is there or it is not.
+
+        One that was suspended in the same start gets its memory back.
 
         Args:
             cloud: whose it is.
             guest: with the disks that it begins with.
             taps: of its ports, by their ids.
+            drive: the image of its config drive, if it has one.
 
         Raises:
             DriverError: it cannot be started, with the reason; nothing runs.
@@ -235,7 +258,7 @@ class Driver(Protocol):
         """
 
     async def cut_power(self, guest_id: str) -> None:
-        """End a guest at once, whatever it does; its disks stay. On cancel: it may be there yet.
+        """End a guest at once, also a saved one; its disks stay. On cancel: it may be there yet.
 
         Raises:
             DriverError: the kernel does not let it end.
@@ -271,3 +294,68 @@ class Driver(Protocol):
 
     async def read_console(self, guest_id: str, size_bytes_max: int) -> bytes:
         """Return the end of what a guest wrote to its serial console; none of an unknown one."""
+
+    async def open_console(self, guest_id: str, console: Console) -> Stream:
+        """Return a connection to a console: RFB without authentication, or the serial line.
+
+        Raises:
+            DriverError: the guest is not there.
+        """
+
+    async def suspend(self, guest_id: str) -> None:
+        """Keep a guest's memory on disk, and end its process. On cancel: it may be there yet.
+
+        Raises:
+            DriverError: its memory cannot be kept; `resume` has it go on.
+        """
+
+    async def grow(self, guest_id: str, vcpus: int, memory_mib: int) -> None:
+        """Give a guest a size that it `can_grow_to`. On cancel: it may have a part of it.
+
+        Raises:
+            DriverError: the host has not that much.
+        """
+
+    async def grow_disk(self, guest_id: str, disk: Disk) -> None:
+        """Tell a guest the new size of one of its disks.
+
+        Raises:
+            DriverError: what is served is smaller.
+        """
+
+    async def send(self, guest_id: str, stream: Buffered) -> None:
+        """Send a guest to another host's `receive`. On cancel: it goes on, or is `SENT`.
+
+        Raises:
+            DriverError: it could not be sent whole; `resume` has it go on.
+        """
+
+    async def receive(
+        self, cloud: str, guest: Guest, taps: Mapping[str, Tap], stream: Buffered
+    ) -> None:
+        """Have a guest, stopped, as a stream has it up to its end. On cancel: it may be there.
+
+        Raises:
+            DriverError: it cannot be here, with the reason; nothing runs.
+        """
+
+    async def diagnose(self, guest_id: str) -> Diagnostics:
+        """Return what a guest has used.
+
+        Raises:
+            DriverError: it is not there, or does not answer.
+        """
+
+    async def set_password(self, guest_id: str, user: str, password: str) -> None:
+        """Have the agent in a guest set a user's password. On cancel: it may be set.
+
+        Raises:
+            DriverError: it has no agent, or that does not do so.
+        """
+
+    async def interrupt(self, guest_id: str) -> None:
+        """Send a guest a non-maskable interrupt.
+
+        Raises:
+            DriverError: it is not there, or does not answer.
+        """

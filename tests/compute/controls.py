@@ -13,8 +13,10 @@ from atoll.bus import Message
 from atoll.bus.memory import MemoryBus
 from atoll.failures import UnavailableError
 from atoll.world import World
-from compute.agent.agent import Agent, TakeTap
+from compute.agent.agent import Agent
+from compute.agent.door import Door
 from compute.agent.following import Following
+from compute.agent.steps import TakeTap
 from compute.driver.interface import Driver, Phase
 from compute.report import Report
 from compute.report import parse as parse_report
@@ -105,11 +107,16 @@ class Control:
 
 @asynccontextmanager
 async def agent(
-    control: Control, driver: Driver, world: World, memory: Path, take_tap: TakeTap = no_tap
+    control: Control,
+    driver: Driver,
+    world: World,
+    memory: Path,
+    take_tap: TakeTap = no_tap,
+    door: Door | None = None,
 ) -> AsyncIterator[Agent]:
     """Have an agent look after a host until the end of the block."""
     following = Following(CLOUD, control.bus, world.disk, memory)
-    running = Agent(CLOUD, HOST, driver, take_tap, following, control.bus)
+    running = Agent(CLOUD, HOST, driver, take_tap, following, control.bus, door)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(running.run)
         yield running

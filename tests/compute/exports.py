@@ -56,6 +56,13 @@ class Export:
             assert self._process.poll() is None
             time.sleep(0.01)
 
+    def grow(self, size_bytes: int) -> None:
+        """Serve it larger; clients have to connect again."""
+        self.end()
+        with self._disk.open("ab") as file:
+            file.truncate(size_bytes)
+        self.serve()
+
     def end(self) -> None:
         """Kill the process that serves it."""
         self._process.kill()

@@ -5,6 +5,7 @@ import os
 import signal
 import struct
 import uuid
+from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
@@ -50,7 +51,7 @@ def guest(*disks: Disk, **facts: object) -> Guest:
 class Rig(Protocol):
     """A host with disks and taps."""
 
-    def open(self) -> AbstractAsyncContextManager[Driver]:
+    def open(self, host: str = "guests") -> AbstractAsyncContextManager[Driver]:
         """Have a driver, as an agent that has just started."""
 
     def new_disk(self, *, boots: bool = False) -> Disk:
@@ -58,6 +59,9 @@ class Rig(Protocol):
 
     def lose(self, disk: Disk) -> None:
         """Have a disk not served any more."""
+
+    def grow(self, disk: Disk) -> None:
+        """Have a disk served with the size that it names."""
 
     def new_tap(self) -> Tap:
         """Return the tap of a port."""
@@ -70,11 +74,15 @@ class SimulatedRig:
     """A simulated host."""
 
     def __init__(self) -> None:
-        self._driver = SimulatedDriver(boot_s=0.1, answer_s=0.02)
+        self._hosts = defaultdict(lambda: SimulatedDriver(boot_s=0.1, answer_s=0.02))
+        self._driver = self._hosts["guests"]
+
+    def grow(self, disk: Disk) -> None:
+        pass
 
     @asynccontextmanager
-    async def open(self) -> AsyncIterator[Driver]:
-        yield self._driver
+    async def open(self, host: str = "guests") -> AsyncIterator[Driver]:
+        yield self._hosts[host]
 
     def new_disk(self, *, boots: bool = False) -> Disk:
         return Disk(id=new_id(), uri=f"nbd+unix:///{new_id()}?socket=/none")
@@ -101,9 +109,9 @@ class QemuRig:
         self._exports: dict[str, Export] = {}
 
     @asynccontextmanager
-    async def open(self) -> AsyncIterator[Driver]:
+    async def open(self, host: str = "guests") -> AsyncIterator[Driver]:
         settings = ComputeSettings(accelerator="tcg")
-        async with open_qemu(self._folder / "guests", settings, real_world()) as driver:
+        async with open_qemu(self._folder / host, settings, real_world()) as driver:
             yield driver
 
     def new_disk(self, *, boots: bool = False) -> Disk:
@@ -122,6 +130,9 @@ class QemuRig:
 
     def kill(self, guest_id: str) -> None:
         os.kill(int(self.process(guest_id).name), signal.SIGKILL)
+
+    def grow(self, disk: Disk) -> None:
+        self._exports[disk.id].grow(disk.size_bytes)
 
     def serve(self, disk: Disk) -> None:
         """Have a disk served again."""

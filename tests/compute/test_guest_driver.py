@@ -1,13 +1,17 @@
 """What agents rely on, whichever driver runs the guests."""
 
 from collections.abc import Callable, Iterator
+from contextlib import aclosing, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trio
 from rigs import CLOUD, PATIENCE_S, QemuRig, Rig, SimulatedRig, guest, has_booted, new_id
 
-from compute.driver.interface import Driver, DriverError, Found, Phase
+from compute.driver.interface import Console, Driver, DriverError, Feature, Found, Phase
+from compute.streams import Buffered, SocketEnd
+from compute.wanted import Guest
 
 QEMU = pytest.param("qemu", marks=[pytest.mark.sandbox, pytest.mark.slow])
 
@@ -39,8 +43,9 @@ async def test_a_guest_runs_only_when_it_is_told_to(rig: Rig) -> None:
         disk = rig.new_disk()
         one = guest(disk, starts=3)
         await driver.start(CLOUD, one, {})
-        ready = Found(phase=Phase.READY, cloud=CLOUD, starts=3, devices=frozenset((disk.id,)))
-        assert await driver.find() == {one.id: ready}
+        (found,) = (await driver.find()).values()
+        assert (found.phase, found.cloud, found.starts) == (Phase.READY, CLOUD, 3)
+        assert (found.devices, found.vcpus, found.memory_mib) == ({disk.id}, 1, 128)
         await driver.resume(one.id)
         await driver.start(CLOUD, one, {})
         assert await phase(driver, one.id) is Phase.RUNNING
@@ -113,3 +118,93 @@ async def test_a_guest_that_has_booted_does_what_it_is_asked(rig: Rig) -> None:
         await driver.press_power(one.id)
         await becomes(driver, one.id, lambda found: found.phase is Phase.HALTED)
         await driver.forget(one.id)
+
+
+async def test_a_suspended_guest_comes_back_until_its_power_is_cut(rig: Rig) -> None:
+    one = guest(rig.new_disk())
+    async with rig.open() as driver:
+        await driver.start(CLOUD, one, {}, bytes(4096))
+        await driver.resume(one.id)
+        await driver.suspend(one.id)
+        await driver.suspend(one.id)
+    async with rig.open() as driver:
+        assert await phase(driver, one.id) is Phase.SAVED
+        await driver.start(CLOUD, one, {})
+        assert await phase(driver, one.id) is Phase.PAUSED
+        await driver.resume(one.id)
+        rig.kill(one.id)  # what was saved no longer fits its disk
+        await becomes(driver, one.id, lambda found: found.phase is Phase.DEAD)
+        await driver.start(CLOUD, one, {})
+        await driver.suspend(one.id)
+        await driver.cut_power(one.id)
+        assert await phase(driver, one.id) is Phase.DEAD
+        await driver.forget(one.id)
+
+
+async def test_a_guest_answers_questions_and_learns_that_its_disk_grew(rig: Rig) -> None:
+    disk = rig.new_disk()
+    one = guest(disk, vcpus=2)
+    async with rig.open() as driver:
+        await driver.start(CLOUD, one, {})
+        await driver.resume(one.id)
+        async with aclosing(await driver.open_console(one.id, Console.VNC)) as screen:
+            assert await screen.receive() == b"RFB 003.008\n"
+        used = await driver.diagnose(one.id)
+        assert (len(used.cpu_times_ns), used.memory_mib, set(used.disks)) == (2, 128, {disk.id})
+        with pytest.raises(DriverError, match="hw_qemu_guest_agent"):
+            await driver.set_password(one.id, "root", "secret")
+        larger = replace(disk, size_bytes=2**28)
+        rig.grow(larger)
+        await driver.grow_disk(one.id, larger)
+        assert (await driver.find())[one.id].sizes_bytes == {disk.id: 2**28}
+        await driver.interrupt(one.id)
+        await driver.forget(one.id)
+
+
+async def move(rig: Rig, source: Driver, destination: Driver, one: Guest) -> str:
+    """Send a guest to another host; return why that does not have it, if so."""
+    out, into = (Buffered(SocketEnd(end)) for end in trio.socket.socketpair())
+
+    async def send() -> None:
+        async with aclosing(out):
+            with suppress(DriverError):
+                await source.send(one.id, out)
+
+    async with trio.open_nursery() as nursery, aclosing(into):
+        nursery.start_soon(send)
+        try:
+            await destination.receive(CLOUD, one, {id_: rig.new_tap() for id_ in one.ports}, into)
+        except DriverError as error:
+            return str(error)
+    return ""
+
+
+async def test_a_guest_moves_with_all_that_it_was_given(rig: Rig) -> None:
+    first, second, lost, port_id = rig.new_disk(), rig.new_disk(), rig.new_disk(), new_id()
+    one = guest(first, ports=(port_id,), grows=True, has_agent=True)
+    async with rig.open("other") as source, rig.open() as destination:
+        if Feature.LIVE_MIGRATION not in (await source.describe()).features:
+            pytest.skip("this driver says that it does not move guests")
+        await source.start(CLOUD, one, {port_id: rig.new_tap()}, bytes(4096))
+        await source.resume(one.id)
+        await source.plug_disk(one.id, second)
+        assert (await source.find())[one.id].can_grow_to(3, 512)
+        for size in ((2, 256), (3, 512), (3, 512)):
+            await source.grow(one.id, *size)
+        disks = (replace(first, id=new_id()), replace(second, id=new_id()))
+        one = replace(one, vcpus=3, memory_mib=512, disks=disks)
+        rig.lose(lost)
+        astray = replace(one, disks=(disks[0], replace(second, uri=lost.uri)))
+        assert lost.uri.partition("=")[2] in await move(rig, source, destination, astray)
+        assert await phase(destination, one.id) is Phase.DEAD
+        await becomes(source, one.id, lambda found: found.progress is None)
+        await source.resume(one.id)
+        assert await move(rig, source, destination, one) == ""
+        assert await phase(source, one.id) is Phase.SENT
+        found = (await destination.find())[one.id]
+        assert (found.phase, found.vcpus, found.memory_mib) == (Phase.PAUSED, 3, 512)
+        assert found.devices == {disks[0].id, disks[1].id, port_id}
+        await source.forget(one.id)
+        await destination.resume(one.id)
+        assert (await destination.find())[one.id].can_grow_to(8, 1024)
+        await destination.forget(one.id)

@@ -16,6 +16,7 @@ from compute.agent.plan import (
     Resume,
     Start,
     Step,
+    Suspend,
     Unplug,
     plan,
 )
@@ -40,6 +41,8 @@ def after(found: Found | None, step: Step, *, hears: bool) -> Found | None:
             return replace(found, phase=Phase.RUNNING)
         case Pause():
             return replace(found, phase=Phase.PAUSED)
+        case Suspend():
+            return Found(phase=Phase.SAVED, starts=found.starts)
         case PressPower():
             return replace(found, phase=Phase.HALTED) if hears else found
         case CutPower():
@@ -82,7 +85,7 @@ BEGINNINGS = [
             (frozenset(), frozenset((ROOT.id, STRANGER))),
             (frozenset(), frozenset((PORT,))),
         )
-        if phase is not Phase.STARTING
+        if phase not in (Phase.STARTING, Phase.ARRIVING, Phase.ARRIVED)
     ),
 ]
 
@@ -94,6 +97,7 @@ def test_every_way_leads_to_what_is_wanted(power: Power, grace_s: int) -> None:
     goals = {
         Power.ON: {Phase.RUNNING, Phase.HALTED, Phase.SILENT},
         Power.PAUSED: {Phase.PAUSED, Phase.READY, Phase.STALLED, Phase.HALTED, Phase.SILENT},
+        Power.SUSPENDED: {Phase.SAVED, Phase.HALTED, Phase.SILENT},
         Power.OFF: {Phase.DEAD},
     }
     for beginning in BEGINNINGS:

@@ -7,8 +7,17 @@ from collections.abc import Mapping
 from typing import Any
 
 from compute.driver.interface import Tap
-from compute.driver.qemu.devices import device_name, disk_device, disk_node, port_device
-from compute.driver.qemu.folder import CONSOLE_SIZE_BYTES_MAX, Spec
+from compute.driver.qemu.devices import (
+    DIMMS_MAX,
+    MIB,
+    device_name,
+    dimm,
+    disk_device,
+    disk_node,
+    port_device,
+    slot_key,
+)
+from compute.driver.qemu.folder import CONSOLE_SIZE_BYTES_MAX, DRIVE, Spec
 from compute.driver.qemu.users import GuestUsers
 
 PROGRAM = "qemu-system-x86_64"
@@ -20,6 +29,8 @@ _DMI = "manufacturer=OpenStack Foundation,product=OpenStack Nova,family=Virtual 
 """By this cloud-init knows where it is."""
 _OPEN_FILES_MAX = 1024
 _THREADS_MAX = 512
+_OVERHEAD_MIB, _STACK_MIB = 1024, 8
+"""What QEMU may map beside its guest's memory, and for the thread of each processor."""
 _CODE_CACHE_MIB_MIN, _CODE_CACHE_MIB_MAX = 32, 256
 
 
@@ -31,17 +42,22 @@ def command_line(
     Args:
         spec: what is started.
         users: of whom the guest runs as one.
-        fds: descriptors that it inherits, by their names in its folder.
+        fds: descriptors that it inherits, by their names in its folder; "state" brings its memory.
         taps: of its ports.
     """
+    memory_mib = (spec.memory_mib_max or spec.guest.memory_mib) + _OVERHEAD_MIB
+    memory_mib += _STACK_MIB * (spec.vcpus_max or spec.guest.vcpus)
     return [
         *("setsid", "--fork", "sh", "-c", LAUNCH, "sh"),
         *users.command(spec.user),
         *("prlimit", "--core=0", f"--fsize={4 * CONSOLE_SIZE_BYTES_MAX}"),
+        f"--data={memory_mib * MIB}",
         *(f"--nofile={_OPEN_FILES_MAX}", f"--nproc={_THREADS_MAX}", "--"),
         *(PROGRAM, "-nodefaults", "-no-user-config", "-S", "-no-shutdown", "-sandbox", _SANDBOX),
         *_machine(spec),
+        *_size(spec),
         *_channels(fds),
+        *_extras(spec, fds),
         *_devices(spec, taps),
     ]
 
@@ -54,10 +70,39 @@ def _machine(spec: Spec) -> list[str]:
         *("-name", f"guest={guest.id},debug-threads=on", "-uuid", guest.id),
         *("-machine", spec.machine, "-cpu", spec.cpu),
         *("-accel", emulation if spec.accelerator == "tcg" else spec.accelerator),
-        *("-smp", str(guest.vcpus), "-m", f"{guest.memory_mib}M"),
         *("-smbios", f"type=1,{_DMI},serial={guest.id},uuid={guest.id}"),
         *("-boot", "strict=on", "-vga", "std", "-display", "none", "-vnc", "none"),
+        *("-usb", "-device", "usb-tablet"),  # so that the guest's pointer is where the viewer's is
     ]
+
+
+def _size(spec: Spec) -> list[str]:
+    processors, memory = str(spec.guest.vcpus), f"{spec.guest.memory_mib}M"
+    if spec.vcpus_max:
+        processors += f",maxcpus={spec.vcpus_max},sockets={spec.vcpus_max}"
+    if spec.memory_mib_max > spec.guest.memory_mib:
+        memory += f",slots={DIMMS_MAX},maxmem={spec.memory_mib_max}M"
+    words = ["-smp", processors, "-m", memory]
+    for number, size_mib in enumerate(spec.dimms_mib):
+        backend, device = dimm(number, size_mib)
+        words += ("-object", _json(backend), "-device", _json(device))
+    return words
+
+
+def _extras(spec: Spec, fds: Mapping[str, int]) -> list[str]:
+    """Return what not every guest has. A config drive is a CD, so that it takes no disk's name."""
+    words: list[str] = []
+    if DRIVE in fds:
+        file = "driver=file,node-name=config,filename=/dev/fdset/2,read-only=on,locking=off"
+        words += ("-add-fd", f"fd={fds[DRIVE]},set=2", "-blockdev", file)
+        words += ("-device", "ide-cd,drive=config")
+    if spec.guest.has_agent:
+        words += ("-chardev", f"socket,id=agent,fd={fds['agent']},server=on,wait=off")
+        words += ("-device", "virtio-serial-pci")
+        words += ("-device", "virtserialport,chardev=agent,name=org.qemu.guest_agent.0")
+    if "state" in fds:
+        words += ("-incoming", f"fd:{fds['state']}")
+    return words
 
 
 def _channels(fds: Mapping[str, int]) -> list[str]:
@@ -75,14 +120,17 @@ def _channels(fds: Mapping[str, int]) -> list[str]:
 
 
 def _devices(spec: Spec, taps: Mapping[str, Tap]) -> list[str]:
+    def slot(key: str) -> dict[str, str]:
+        return {"addr": f"{spec.slots[key]:x}"} if key in spec.slots else {}
+
     words = ["-device", "virtio-rng-pci"]
     for number, disk in enumerate(spec.guest.disks):
         words += ("-blockdev", _json(disk_node(disk, spec.folders)))
-        words += ("-device", _json(disk_device(disk, is_first=number == 0)))
+        words += ("-device", _json(disk_device(disk, is_first=number == 0) | slot(slot_key(disk))))
     for port_id in spec.guest.ports:
         tap = taps[port_id]
         words += ("-netdev", f"tap,id={device_name(port_id)},fd={tap.fd}")
-        words += ("-device", _json(port_device(port_id, tap)))
+        words += ("-device", _json(port_device(port_id, tap) | slot(port_id)))
     return words
 
 

@@ -17,6 +17,10 @@ RECONNECT_S = 5
 """So long a guest's reads and writes wait for a disk that went away. Then the guest is stopped
 before it hears of a failure, and goes on from there. QEMU's monitor may have to wait as long."""
 
+MIB = 2**20
+DIMMS_MAX = 16
+"""So often the memory of a guest can grow before it needs a new start."""
+
 _NAME_LENGTH = 27
 _ARGUMENT = re.compile(r"qemu-system-\w+: (?:-\w+ (?:{.*}|\S+): )?")
 
@@ -61,6 +65,7 @@ def disk_node(disk: Disk, folders: Mapping[str, int]) -> dict[str, Any]:
         "export": unquote(urlsplit(disk.uri).path[1:]),
         "reconnect-delay": RECONNECT_S,
         "discard": "unmap",
+        "read-only": disk.is_read_only,
     }
 
 
@@ -85,6 +90,7 @@ def disk_device(disk: Disk, *, is_first: bool = False) -> dict[str, Any]:
         "id": name,
         "drive": name,
         "serial": disk.serial,
+        "num-queues": 1,  # by default one a processor, which differs once a guest has grown
         "werror": "stop",
         "rerror": "stop",
         **({"bootindex": 1} if is_first else {}),
@@ -102,3 +108,14 @@ def port_device(port_id: str, tap: Tap) -> dict[str, Any]:
         "host_mtu": tap.mtu,
         "romfile": "",  # nothing boots from the network
     }
+
+
+def slot_key(disk: Disk) -> str:
+    """Return what a disk is known by on any host, whatever its attachment there."""
+    return disk.serial or disk.id
+
+
+def dimm(number: int, size_mib: int) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return added memory as the host has it, for `object-add`, and as the guest does."""
+    backend = {"qom-type": "memory-backend-ram", "id": f"memory{number}", "size": size_mib * MIB}
+    return backend, {"driver": "pc-dimm", "id": f"dimm{number}", "memdev": backend["id"]}

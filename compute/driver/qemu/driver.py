@@ -2,32 +2,58 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import aclosing, asynccontextmanager, contextmanager
 from pathlib import Path
 
 import trio
+from pydantic import ValidationError
 
 from atoll.errors import OperatorError
-from atoll.world import World
-from compute.driver.interface import DriverError, Found, Host, Phase, Tap
+from atoll.world import DiskError, Stream, World
+from compute.driver.interface import (
+    NO_AGENT,
+    Console,
+    Diagnostics,
+    DriverError,
+    Feature,
+    Found,
+    Host,
+    Phase,
+    Tap,
+    room_to_grow,
+)
+from compute.driver.qemu import growing, transfer
 from compute.driver.qemu.command_line import command_line
-from compute.driver.qemu.devices import socket_of
-from compute.driver.qemu.folder import GuestFolder, HeldError, Spec, open_folders
+from compute.driver.qemu.devices import MIB, socket_of
+from compute.driver.qemu.diagnostics import diagnose
+from compute.driver.qemu.folder import (
+    CONSOLE_SIZE_BYTES_MAX,
+    SAVED,
+    SPEC,
+    GuestFolder,
+    HeldError,
+    Spec,
+    open_folders,
+)
+from compute.driver.qemu.guest_agent import set_password
 from compute.driver.qemu.machine import LOOK_DEADLINE_S, QUIT_DEADLINE_S, Machine
 from compute.driver.qemu.monitor import LostError, RefusedError
 from compute.driver.qemu.process import LOOK_S, UnkillableError, ended, kill, launch
 from compute.driver.qemu.program import Program, examine
+from compute.driver.qemu.saved import SavedState
 from compute.driver.qemu.users import GuestUsers
+from compute.driver.this_host import this_host
 from compute.settings import ComputeSettings
+from compute.streams import Buffered, SocketEnd, pour
 from compute.wanted import Disk, Guest
 
 START_DEADLINE_S = 30.0
+DISK_RESERVED_MIB = 1024
+"""What suspended guests leave free of the host's disk."""
 _ID = re.compile(r"[0-9a-f-]{36}")
-_MIB = 2**20
 
 
 @asynccontextmanager
@@ -66,6 +92,7 @@ class QemuDriver:
         self._folder = folder
         self._program = program
         self._users = users
+        self._world = world
         self._files = world.disk
         self._nursery = nursery
         self._machines: dict[str, Machine] = {}
@@ -75,15 +102,10 @@ class QemuDriver:
 
     async def describe(self) -> Host:
         """Return what the host has."""
-        major, minor, micro = self._program.version
-        return Host(
-            kind="QEMU",
-            version=1_000_000 * major + 1000 * minor + micro,
-            accelerator=self._program.accelerator,
-            cpu=self._program.cpu,
-            vcpus=len(os.sched_getaffinity(0)),
-            memory_mib=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // _MIB,
-        )
+        program = self._program
+        major, minor, micro = program.version
+        version = 1_000_000 * major + 1000 * minor + micro
+        return this_host("QEMU", version, program.accelerator, program.cpu, tuple(Feature))
 
     async def find(self) -> Mapping[str, Found]:
         """Return all guests that there is a trace of."""
@@ -98,36 +120,31 @@ class QemuDriver:
         """Return when a guest may have changed by itself."""
         await self._change.wait()
 
-    async def start(self, cloud: str, guest: Guest, taps: Mapping[str, Tap]) -> None:
+    async def start(
+        self, cloud: str, guest: Guest, taps: Mapping[str, Tap], drive: bytes = b""
+    ) -> None:
         """Have a guest ready to run, unless it is there."""
-        if guest.id in self._starting:
-            return
         folder = self._of(guest.id)
-        self._starting.add(guest.id)
-        try:
-            folder.make()
-            async with folder.open_for_start() as fds:
-                with open_folders(socket_of(disk).parent for disk in guest.disks) as folders:
-                    spec = self._specify(cloud, guest, folder, folders)
-                    folder.write(spec)
-                    command = command_line(spec, self._users, fds, taps)
-                    ports = (taps[port].fd for port in guest.ports)
-                    inherited = (*fds.values(), *folders.values(), *ports)
-                    await launch(folder, command, inherited, fds["log"])
-            machine = await self._reach(guest.id)
-            await machine.begin()
-        except HeldError:
+        if guest.id in self._starting or folder.is_held():
             return
-        except (OSError, OperatorError, LostError) as error:
-            await self.cut_power(guest.id)
-            raise DriverError(guest.id, folder.last_words() or str(error)) from error
-        finally:
-            self._starting.discard(guest.id)
+        before = folder.read()
+        with _blaming(guest.id):
+            if folder.is_saved() and before and before.guest.starts == guest.starts:
+                file = self._files.open(folder.path / SAVED)
+                async with aclosing(SavedState(self._world, file)) as saved:
+                    if not await saved.is_sound():
+                        raise RefusedError("its saved memory is damaged; a hard reboot drops it")
+                    await self.receive(cloud, guest, taps, Buffered(saved))
+            else:
+                folder.drop_saved()
+                await self._launch(cloud, guest, taps, drive)
 
     async def resume(self, guest_id: str) -> None:
         """Let a guest run."""
         with _blaming(guest_id):
-            await (await self._reach(guest_id)).resume()
+            machine = await self._reach(guest_id)
+            self._of(guest_id).drop_saved()
+            await machine.resume()
 
     async def pause(self, guest_id: str) -> None:
         """Stop a guest's processors."""
@@ -141,19 +158,15 @@ class QemuDriver:
 
     async def cut_power(self, guest_id: str) -> None:
         """End a guest at once; its disks stay."""
-        folder, machine = self._of(guest_id), self._machines.get(guest_id)
-        if machine is not None and not machine.is_over:
-            await machine.quit()
-            if await ended(folder, QUIT_DEADLINE_S):
-                return
         with _blaming(guest_id):
-            await kill(folder)
+            self._of(guest_id).drop_saved()
+            await self._end(guest_id)
 
     async def forget(self, guest_id: str) -> None:
         """End a guest and remove its folder."""
         await self.cut_power(guest_id)
         self._of(guest_id).remove()
-        self._machines.pop(guest_id, None)
+        self._reaching.pop(guest_id, None)
 
     async def plug_disk(self, guest_id: str, disk: Disk) -> None:
         """Give a guest a disk."""
@@ -175,6 +188,132 @@ class QemuDriver:
         await trio.lowlevel.checkpoint()
         return self._of(guest_id).read_console(size_bytes_max)
 
+    async def open_console(self, guest_id: str, console: Console) -> Stream:
+        """Return a connection to a console of a guest."""
+        with _blaming(guest_id):
+            machine = await self._reach(guest_id)
+            if console is Console.VNC:
+                return SocketEnd(await machine.open_screen())
+            return SocketEnd(await self._of(guest_id).connect("serial"))
+
+    async def suspend(self, guest_id: str) -> None:
+        """Keep a guest's memory on disk, and end its process."""
+        folder = self._of(guest_id)
+        with _blaming(guest_id):
+            if not folder.is_saved():  # else it has not run since
+                machine = await self._reach(guest_id)
+                size_mib = (await machine.look()).memory_mib
+                if self._files.free_bytes(folder.path) < (size_mib + DISK_RESERVED_MIB) * MIB:
+                    raise RefusedError(f"its host has no room on disk for {size_mib} MiB of memory")
+                await machine.pause()
+                file = self._files.create(folder.path)
+                async with aclosing(SavedState(self._world, file)) as saved:
+                    await self.send(guest_id, Buffered(saved))
+                    await saved.keep(folder.path / SAVED)
+            await self._end(guest_id)
+
+    async def grow(self, guest_id: str, vcpus: int, memory_mib: int) -> None:
+        """Give a guest more processors or memory."""
+        with _blaming(guest_id):
+            machine = await self._reach(guest_id)
+            await growing.grow(machine.monitor, machine.spec, vcpus, memory_mib)
+
+    async def grow_disk(self, guest_id: str, disk: Disk) -> None:
+        """Tell a guest the new size of a disk."""
+        with _blaming(guest_id):
+            await growing.grow_disk((await self._reach(guest_id)).monitor, disk)
+
+    async def send(self, guest_id: str, stream: Buffered) -> None:
+        """Send a guest to another process."""
+        folder = self._of(guest_id)
+        with _blaming(guest_id):
+            machine = await self._reach(guest_id)
+            spec = await transfer.present_spec(machine.monitor, machine.spec)
+            await stream.send_frame(SPEC.dump_json(spec))
+            await stream.send_frame(folder.read_drive())
+            await stream.send_frame(folder.read_console(CONSOLE_SIZE_BYTES_MAX))
+            await transfer.emit(machine.monitor, stream)
+
+    async def receive(
+        self, cloud: str, guest: Guest, taps: Mapping[str, Tap], stream: Buffered
+    ) -> None:
+        """Have a guest as another process sends it."""
+        folder = self._of(guest.id)
+        ours, theirs = trio.socket.socketpair()
+        with ours, theirs, _blaming(guest.id):
+            sent = SPEC.validate_json(await stream.receive_frame())
+            drive, console = await stream.receive_frame(), await stream.receive_frame()
+            await self._launch(cloud, guest, taps, drive, (sent, theirs.fileno()))
+            theirs.close()
+            try:
+                folder.inherit_console(console)
+                await pour(stream, SocketEnd(ours), transfer.SILENCE_S_MAX)
+                ours.close()
+                await transfer.loaded((await self._reach(guest.id)).monitor)
+            except (OSError, DiskError, LostError) as error:
+                await kill(folder)
+                raise RefusedError(folder.last_words() or str(error)) from error
+
+    async def diagnose(self, guest_id: str) -> Diagnostics:
+        """Return what a guest has used."""
+        with _blaming(guest_id):
+            machine = await self._reach(guest_id)
+            return await diagnose(machine.monitor, self._of(guest_id).pid() or 0)
+
+    async def set_password(self, guest_id: str, user: str, password: str) -> None:
+        """Have the agent in a guest set a user's password."""
+        with _blaming(guest_id):
+            if not (await self._reach(guest_id)).spec.guest.has_agent:
+                raise RefusedError(NO_AGENT)
+            await set_password(await self._of(guest_id).connect("agent"), user, password)
+
+    async def interrupt(self, guest_id: str) -> None:
+        """Send a guest a non-maskable interrupt."""
+        with _blaming(guest_id):
+            await (await self._reach(guest_id)).monitor.ask("inject-nmi")
+
+    async def _launch(
+        self,
+        cloud: str,
+        guest: Guest,
+        taps: Mapping[str, Tap],
+        drive: bytes,
+        incoming: tuple[Spec, int] | None = None,
+    ) -> None:
+        """Start a guest's process: a new one, or as it was sent, with its memory on a socket."""
+        folder = self._of(guest.id)
+        self._starting.add(guest.id)
+        try:
+            folder.make()
+            async with folder.open_for_start(drive) as fds:
+                with open_folders(socket_of(disk).parent for disk in guest.disks) as folders:
+                    spec = self._specify(cloud, guest, folder, folders)
+                    if incoming:
+                        spec, fds["state"] = transfer.adopt(incoming[0], spec), incoming[1]
+                    folder.write(spec)
+                    command = command_line(spec, self._users, fds, taps)
+                    ports = (taps[port].fd for port in guest.ports)
+                    inherited = (*fds.values(), *folders.values(), *ports)
+                    await launch(folder, command, inherited, fds["log"])
+            await (await self._reach(guest.id)).begin()
+        except HeldError:
+            return
+        except (OSError, OperatorError, LostError) as error:
+            await self._end(guest.id)
+            raise DriverError(guest.id, folder.last_words() or str(error)) from error
+        finally:
+            self._starting.discard(guest.id)
+
+    async def _end(self, guest_id: str) -> None:
+        """End a guest's process; in good order if it lets us."""
+        folder, machine = self._of(guest_id), self._machines.pop(guest_id, None)
+        async with self._reaching[guest_id]:
+            if machine is not None and not machine.is_over:
+                await machine.quit()
+                if await ended(folder, QUIT_DEADLINE_S):
+                    return
+            await kill(folder)
+
     async def _look(self, guest_id: str, found: dict[str, Found]) -> None:
         """Note how a guest is."""
         folder = self._of(guest_id)
@@ -185,13 +324,15 @@ class QemuDriver:
         try:
             found[guest_id] = await (await self._reach(guest_id, LOOK_DEADLINE_S)).look()
         except LostError as error:
+            if folder.is_held():
+                phase, reason = Phase.SILENT, str(error)
+            elif folder.is_saved():
+                phase, reason = Phase.SAVED, ""
+            else:
+                phase, reason = Phase.DEAD, folder.last_words()
             spec = folder.read()
-            is_there = folder.is_held()
-            found[guest_id] = Found(
-                phase=Phase.SILENT if is_there else Phase.DEAD,
-                cloud=spec.cloud if spec else "",
-                starts=spec.guest.starts if spec else 0,
-                reason=str(error) if is_there else folder.last_words(),
+            found[guest_id] = (
+                spec.found(phase, reason) if spec else Found(phase=phase, reason=reason)
             )
 
     async def _reach(self, guest_id: str, deadline_s: float = START_DEADLINE_S) -> Machine:
@@ -227,6 +368,7 @@ class QemuDriver:
         taken = {spec.user for spec in others if spec is not None}
         before = folder.read()
         is_free = before is not None and before.user not in taken
+        vcpus_max, memory_mib_max = room_to_grow(guest) if guest.grows else (0, 0)
         return Spec(
             cloud=cloud,
             guest=guest,
@@ -235,6 +377,8 @@ class QemuDriver:
             accelerator=self._program.accelerator,
             user=before.user if before and is_free else self._users.free_number(taken),
             folders=folders,
+            vcpus_max=vcpus_max,
+            memory_mib_max=memory_mib_max,
         )
 
     def _change_seen(self) -> None:
@@ -252,5 +396,5 @@ def _blaming(guest_id: str) -> Iterator[None]:
     """Say which guest it was that something went wrong with."""
     try:
         yield
-    except (LostError, RefusedError, UnkillableError) as error:
+    except (LostError, RefusedError, UnkillableError, OSError, DiskError, ValidationError) as error:
         raise DriverError(guest_id, str(error)) from error

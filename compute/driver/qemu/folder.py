@@ -5,6 +5,9 @@
     qmp, qmp2     its monitor: for the agent, and for people
     serial        its serial console
     console.log   what the guest wrote there last; console.log.1 is what it wrote before
+    agent         the channel to the agent inside the guest
+    drive.iso     its config drive
+    saved         its memory, while it is suspended
     log           what QEMU itself said
 
 QEMU inherits all of them opened and cannot reach the folder: it belongs to the agent.
@@ -17,7 +20,7 @@ import json
 import os
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, Literal, TypeAlias
 
@@ -26,10 +29,13 @@ from pydantic import Field, TypeAdapter
 
 from atoll.world import Disk as FileSystem
 from atoll.world import read_file
+from compute.driver.interface import Found, Phase
 from compute.driver.qemu.devices import explain
+from compute.streams import FRAME_SIZE_BYTES_MAX
 from compute.wanted import CloudId, Guest
 
-SOCKETS = ("qmp", "qmp2", "serial")
+SOCKETS = ("qmp", "qmp2", "serial", "agent")
+DRIVE, SAVED = "drive.iso", "saved"
 CONSOLE_SIZE_BYTES_MAX = 512 * 1024
 """Of each of the two files that a guest's console has."""
 WORDS_SIZE_BYTES_MAX = 4096
@@ -50,19 +56,38 @@ class Spec:
         accelerator: "kvm" or "tcg".
         user: number of the user that it runs as.
         folders: where its disks are served, each with the descriptor by which it gets there.
+        vcpus_max: that a guest which grows has room for.
+        memory_mib_max: likewise.
+        dimms_mib: memory that it was given in an earlier process.
+        slots: where it had its disks and ports there, on its PCI bus; see `devices.slot_key`.
     """
 
     cloud: CloudId
     guest: Guest
-    machine: str
+    machine: Annotated[str, Field(pattern=r"^[\w.-]+$")]
     cpu: str
     accelerator: Accelerator
     user: Annotated[int, Field(ge=0)]
     folders: dict[str, int]
+    vcpus_max: int = 0
+    memory_mib_max: int = 0
+    dimms_mib: tuple[int, ...] = ()
+    slots: dict[str, int] = field(default_factory=dict)
     version: Literal[1] = 1
 
+    def found(self, phase: Phase, reason: str = "") -> Found:
+        """Return what is known of the guest without asking it."""
+        migration = self.guest.migration
+        return Found(
+            phase=phase,
+            reason=reason,
+            cloud=self.cloud,
+            starts=self.guest.starts,
+            migration_id=migration.id if migration else "",
+        )
 
-_SPEC = TypeAdapter(Spec)
+
+SPEC = TypeAdapter(Spec)
 
 
 class HeldError(Exception):
@@ -87,15 +112,34 @@ class GuestFolder:
 
     def write(self, spec: Spec) -> None:
         """Keep what the guest is about to be started with, durably."""
-        self._files.replace(self.path / "spec.json", _SPEC.dump_json(spec, indent=1))
+        self._files.replace(self.path / "spec.json", SPEC.dump_json(spec, indent=1))
 
     def read(self) -> Spec | None:
         """Return what the guest was started with, or None where nobody can tell."""
         try:
             data = read_file(self._files, self.path / "spec.json", _SPEC_SIZE_BYTES_MAX)
-            return _SPEC.validate_python(json.loads(data))
+            return SPEC.validate_python(json.loads(data))
         except (FileNotFoundError, ValueError):
             return None
+
+    def is_saved(self) -> bool:
+        """Return whether the guest's memory is kept here."""
+        return (self.path / SAVED).exists()
+
+    def drop_saved(self) -> None:
+        """Forget the guest's memory, durably: once it runs, that no longer fits its disks."""
+        if self.is_saved():
+            self._files.unlink(self.path / SAVED)
+            self._files.sync_folder(self.path)
+
+    def read_drive(self) -> bytes:
+        """Return the config drive that the guest was started with, if any."""
+        return self._tail(DRIVE, FRAME_SIZE_BYTES_MAX)
+
+    def inherit_console(self, written: bytes) -> None:
+        """Begin the console with what the guest wrote elsewhere, unless it has one here."""
+        if written and not self.read_console(1):
+            self._files.replace(self.path / "console.log.1", written)
 
     def is_held(self) -> bool:
         """Return whether the guest's process lives."""
@@ -116,10 +160,13 @@ class GuestFolder:
         return int(text) if text.strip().isdigit() else None
 
     @asynccontextmanager
-    async def open_for_start(self) -> AsyncIterator[dict[str, int]]:
+    async def open_for_start(self, drive: bytes) -> AsyncIterator[dict[str, int]]:
         """Have descriptors for a new process, by name; the lock goes with "pid".
 
         Nobody can connect to the sockets before QEMU itself listens.
+
+        Args:
+            drive: the image of the guest's config drive, if it has one.
 
         Raises:
             HeldError: the guest's process lives.
@@ -132,6 +179,11 @@ class GuestFolder:
                     self.path / name, os.O_CREAT | os.O_WRONLY | flags | _OWN, 0o600
                 )
                 stack.callback(os.close, fds[name])
+            self._files.unlink(self.path / DRIVE)
+            if drive:
+                self._files.replace(self.path / DRIVE, drive)
+                fds[DRIVE] = os.open(self.path / DRIVE, os.O_RDONLY | _OWN)
+                stack.callback(os.close, fds[DRIVE])
             folder = stack.enter_context(_way_to(self.path))
             for name in SOCKETS:
                 self._files.unlink(self.path / name)

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
+from itertools import count
 from typing import Any
 
 import trio
 
-from compute.driver.interface import Found, Phase, Tap
+from compute.driver.interface import Found, Phase, Progress, Tap
 from compute.driver.qemu.devices import (
+    DIMMS_MAX,
     device_id,
     device_name,
     disk_device,
@@ -18,6 +21,7 @@ from compute.driver.qemu.devices import (
     port_device,
 )
 from compute.driver.qemu.folder import Spec
+from compute.driver.qemu.growing import measure
 from compute.driver.qemu.monitor import LostError, Monitor, RefusedError
 from compute.driver.qemu.qmp import Event
 from compute.wanted import Disk
@@ -27,17 +31,27 @@ QUIT_DEADLINE_S = 3.0
 _PHASES = {
     "prelaunch": Phase.READY,
     "paused": Phase.PAUSED,
+    "inmigrate": Phase.ARRIVING,
+    "finish-migrate": Phase.PAUSED,
+    "postmigrate": Phase.SENT,
     "shutdown": Phase.HALTED,
     "io-error": Phase.STALLED,
     "guest-panicked": Phase.BROKEN,
     "internal-error": Phase.BROKEN,
 }
-_TELLING = frozenset(("SHUTDOWN", "STOP", "RESUME", "DEVICE_DELETED", "GUEST_PANICKED"))
+_TELLING = frozenset(
+    ("SHUTDOWN", "STOP", "RESUME", "DEVICE_DELETED", "GUEST_PANICKED", "MIGRATION")
+)
+_ANNOUNCEMENTS = {"initial": 50, "step": 25, "max": 500, "rounds": 20}  # pauses in ms
 _PLUGGED = "/machine/peripheral"
 
 
 class Machine:
-    """A guest's running process. Its methods raise what `Monitor.ask` does."""
+    """A guest's running process. Its methods raise what `Monitor.ask` does.
+
+    Attributes:
+        monitor: the connection to it.
+    """
 
     def __init__(
         self, connection: trio.socket.SocketType, spec: Spec | None, changed: Callable[[], None]
@@ -49,66 +63,112 @@ class Machine:
             spec: what it was started with, if anybody can tell.
             changed: is called when something happened to it.
         """
-        self._cloud = spec.cloud if spec else ""
-        self._starts = spec.guest.starts if spec else 0
+        self._spec = spec
+        self._is_leaving = False
+        self._screens = count()
         self._folders = spec.folders if spec else {}
         self._changed = changed
-        self._monitor = Monitor(connection, self._hear)
+        self.monitor = Monitor(connection, self._hear)
 
     @property
     def is_over(self) -> bool:
         """Whether it has ended."""
-        return self._monitor.is_over
+        return self.monitor.is_over
+
+    @property
+    def spec(self) -> Spec:
+        """What it was started with; raises `RefusedError` where nobody can tell."""
+        if self._spec is None:
+            raise RefusedError("its spec.json is damaged")
+        return self._spec
 
     async def listen(self) -> None:
         """Hear what happens to it, until it ends."""
-        await self._monitor.run()
+        await self.monitor.run()
         self._changed()
 
     async def begin(self) -> None:
         """Wait until it takes commands."""
-        await self._monitor.begin()
+        await self.monitor.begin()
 
     async def look(self) -> Found:
         """Return how it is."""
-        phase, reason = Phase.SILENT, "its monitor does not answer"
-        whole: frozenset[str] = frozenset()
-        parts: frozenset[str] = frozenset()
+        reason = "its monitor does not answer"
         with trio.move_on_after(LOOK_DEADLINE_S):
             try:
-                await self._monitor.begin()
-                status = (await self._monitor.ask("query-status"))["status"]
-                whole, parts = frozenset(await self._plugged()), await self._nodes()
-                phase, reason = _PHASES.get(status, Phase.RUNNING), ""
-                if phase is Phase.BROKEN:
-                    reason = f"its processors stopped for good ({status})"
-            except LostError as error:
+                return await self._look()
+            except (LostError, RefusedError) as error:
                 reason = str(error)
-        return Found(
-            phase=phase,
-            cloud=self._cloud,
-            starts=self._starts,
+        return self._found(Phase.SILENT, reason)
+
+    async def _look(self) -> Found:
+        await self.monitor.begin()
+        status = (await self.monitor.ask("query-status"))["status"]
+        phase = _PHASES.get(status, Phase.RUNNING)
+        reason = f"its processors stopped for good ({status})" if phase is Phase.BROKEN else ""
+        whole, sizes_bytes = frozenset(await self._plugged()), await self._nodes()
+        found = replace(
+            self._found(phase, reason),
             devices=whole,
-            halves=parts - whole,
-            reason=reason,
+            halves=frozenset(sizes_bytes) - whole,
+            sizes_bytes=sizes_bytes,
+            progress=await self._progress() if self._is_leaving else None,
+        )
+        if self._spec is None:
+            return found
+        vcpus, dimms_mib = await measure(self.monitor, self._spec)
+        memory_mib = self._spec.guest.memory_mib + sum(dimms_mib)
+        room_mib = self._spec.memory_mib_max if len(dimms_mib) < DIMMS_MAX else 0
+        return replace(
+            found,
+            vcpus=vcpus,
+            vcpus_max=max(vcpus, self._spec.vcpus_max),
+            memory_mib=memory_mib,
+            memory_mib_max=max(memory_mib, room_mib),
+        )
+
+    def _found(self, phase: Phase, reason: str) -> Found:
+        return self._spec.found(phase, reason) if self._spec else Found(phase=phase, reason=reason)
+
+    async def _progress(self) -> Progress | None:
+        ram = (await self.monitor.ask("query-migrate")).get("ram")
+        if ram is None:
+            return None
+        return Progress(
+            total_bytes=ram["total"],
+            sent_bytes=ram["transferred"],
+            remaining_bytes=ram["remaining"],
         )
 
     async def resume(self) -> None:
-        """Let its processors run."""
-        await self._monitor.ask("cont")
+        """Let its processors run. One that came from another host tells its networks so."""
+        await self.monitor.ask("cont")
+        if self._spec and self._spec.guest.migration:
+            await self.monitor.ask("announce-self", _ANNOUNCEMENTS)
+
+    async def open_screen(self) -> trio.socket.SocketType:
+        """Return a connection to its VNC server, which listens nowhere."""
+        name = f"screen{next(self._screens)}"
+        ours = await self.monitor.hand_socket(name)
+        try:
+            await self.monitor.ask("add_client", {"protocol": "vnc", "fdname": name})
+        except BaseException:
+            ours.close()
+            raise
+        return ours
 
     async def pause(self) -> None:
         """Stop its processors."""
-        await self._monitor.ask("stop")
+        await self.monitor.ask("stop")
 
     async def press_power(self) -> None:
         """Press its power button."""
-        await self._monitor.ask("system_powerdown")
+        await self.monitor.ask("system_powerdown")
 
     async def quit(self) -> None:
         """Have it end now, its disks closed in good order."""
         with suppress(LostError, RefusedError):
-            await self._monitor.ask("quit", deadline_s=QUIT_DEADLINE_S)
+            await self.monitor.ask("quit", deadline_s=QUIT_DEADLINE_S)
 
     async def plug_disk(self, disk: Disk) -> None:
         """Plug a disk in, also one that is half there."""
@@ -117,8 +177,8 @@ class Machine:
             return
         await self._drop_node(name)
         try:
-            await self._monitor.ask("blockdev-add", disk_node(disk, self._folders))
-            await self._monitor.ask("device_add", disk_device(disk))
+            await self.monitor.ask("blockdev-add", disk_node(disk, self._folders))
+            await self.monitor.ask("device_add", disk_device(disk))
         except RefusedError as error:
             await self._drop_node(name)
             raise RefusedError(explain(str(error), self._folders)) from error
@@ -129,10 +189,10 @@ class Machine:
         if port_id in await self._plugged():
             return
         await self._drop_netdev(name)
-        await self._monitor.ask("getfd", {"fdname": name}, fds=(tap.fd,))
-        await self._monitor.ask("netdev_add", {"type": "tap", "id": name, "fd": name})
+        await self.monitor.ask("getfd", {"fdname": name}, fds=(tap.fd,))
+        await self.monitor.ask("netdev_add", {"type": "tap", "id": name, "fd": name})
         try:
-            await self._monitor.ask("device_add", port_device(port_id, tap))
+            await self.monitor.ask("device_add", port_device(port_id, tap))
         except RefusedError:
             await self._drop_netdev(name)
             raise
@@ -147,28 +207,30 @@ class Machine:
         if "net" in kind:
             await self._drop_netdev(name)  # no frame passes from now on, and the tap is free
         with suppress(RefusedError):  # it was asked already, and not long ago
-            await self._monitor.ask("device_del", {"id": name})
+            await self.monitor.ask("device_del", {"id": name})
 
     async def _plugged(self) -> Mapping[str, str]:
         """Return the kinds of the disks and ports that the guest has, by their ids."""
-        entries: list[dict[str, Any]] = await self._monitor.ask("qom-list", {"path": _PLUGGED})
+        entries: list[dict[str, Any]] = await self.monitor.ask("qom-list", {"path": _PLUGGED})
         found = ((device_id(entry["name"]), entry["type"]) for entry in entries)
         return {id_: kind for id_, kind in found if id_ is not None}
 
-    async def _nodes(self) -> frozenset[str]:
-        """Return the disks that are open, whether the guest has them or not."""
-        nodes = await self._monitor.ask("query-named-block-nodes", {"flat": True})
-        ids = (device_id(node["node-name"]) for node in nodes)
-        return frozenset(id_ for id_ in ids if id_ is not None)
+    async def _nodes(self) -> dict[str, int]:
+        """Return the sizes of the disks that are open, whether the guest has them or not."""
+        nodes = await self.monitor.ask("query-named-block-nodes", {"flat": True})
+        found = ((device_id(node["node-name"]), node["image"]["virtual-size"]) for node in nodes)
+        return {id_: size_bytes for id_, size_bytes in found if id_ is not None}
 
     async def _drop_node(self, name: str) -> None:
         with suppress(RefusedError):  # there is none
-            await self._monitor.ask("blockdev-del", {"node-name": name})
+            await self.monitor.ask("blockdev-del", {"node-name": name})
 
     async def _drop_netdev(self, name: str) -> None:
         with suppress(RefusedError):  # there is none
-            await self._monitor.ask("netdev_del", {"id": name})
+            await self.monitor.ask("netdev_del", {"id": name})
 
     def _hear(self, event: Event) -> None:
+        if event.name == "MIGRATION":
+            self._is_leaving = event.data.get("status") == "active"
         if event.name in _TELLING:
             self._changed()

@@ -132,6 +132,17 @@ class Monitor:
             raise RefusedError(question.answer.error)
         return question.answer.value
 
+    async def hand_socket(self, name: str) -> trio.socket.SocketType:
+        """Return one end of a socket pair; QEMU has the other by a name. Raises as `ask` does."""
+        ours, theirs = trio.socket.socketpair()
+        with theirs:
+            try:
+                await self.ask("getfd", {"fdname": name}, fds=(theirs.fileno(),))
+            except BaseException:
+                ours.close()
+                raise
+        return ours
+
     async def _send(self, data: bytes, fds: Sequence[int]) -> None:
         async with self._sending:
             rest = data

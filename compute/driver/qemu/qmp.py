@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 LINE_SIZE_BYTES_MAX = 4 * 2**20
+_MALFORMED = (AttributeError, KeyError, OverflowError, RecursionError, TypeError, ValueError)
 
 
 class GarbledError(Exception):
@@ -82,7 +83,7 @@ class Dialogue:
             if line.strip():
                 try:
                     yield _read(json.loads(line))
-                except (AttributeError, KeyError, TypeError, ValueError) as error:
+                except _MALFORMED as error:
                     raise GarbledError(f"no QMP: {bytes(line[:200])!r}") from error
 
 
@@ -93,5 +94,5 @@ def _read(said: Mapping[str, Any]) -> Saying:
     if "event" in said:
         return Event(said["event"], said.get("data", {}))
     if "error" in said:
-        return Answer(said.get("id", 0), None, str(said["error"]["desc"]) or "it failed")
-    return Answer(said["id"], said["return"])
+        return Answer(int(said.get("id", 0)), None, str(said["error"]["desc"]) or "it failed")
+    return Answer(int(said["id"]), said["return"])

@@ -1,0 +1,86 @@
+"""Carries the steps of a plan out: by the driver, with taps and config drives from elsewhere."""
+
+from __future__ import annotations
+
+import os
+from base64 import b64decode
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import ExitStack, asynccontextmanager
+
+import trio
+
+from atoll.bus import Bus
+from compute.agent import plan
+from compute.agent.following import CALL_DEADLINE_S
+from compute.driver.interface import Driver, Tap
+from compute.streams import Buffered
+from compute.wanted import DRIVES, Guest
+
+STARTS_AT_ONCE = 4
+
+TakeTap = Callable[[str], Awaitable[Tap]]
+"""Returns the tap of a port, once its rules stand; raises `Failure`."""
+
+
+class Steps:
+    """Changes the guests of one host. Its methods raise `DriverError` and `Failure`."""
+
+    def __init__(self, cloud: str, driver: Driver, take_tap: TakeTap, bus: Bus) -> None:
+        self._cloud = cloud
+        self._driver = driver
+        self._take_tap = take_tap
+        self._bus = bus
+        self._starts = trio.CapacityLimiter(STARTS_AT_ONCE)
+
+    async def do(self, guest_id: str, step: plan.Step) -> None:
+        """Do one step. On cancel: the next look tells how far it got."""
+        driver = self._driver
+        match step:
+            case plan.Start(guest):
+                await self._start(guest)
+            case plan.Resume():
+                await driver.resume(guest_id)
+            case plan.Pause():
+                await driver.pause(guest_id)
+            case plan.Suspend():
+                await driver.suspend(guest_id)
+            case plan.PressPower():
+                await driver.press_power(guest_id)
+            case plan.CutPower():
+                await driver.cut_power(guest_id)
+            case plan.Forget():
+                await driver.forget(guest_id)
+            case plan.PlugDisk(disk):
+                await driver.plug_disk(guest_id, disk)
+            case plan.PlugPort(port_id):
+                async with self._taps([port_id]) as taps:
+                    await driver.plug_port(guest_id, port_id, taps[port_id])
+            case plan.Unplug(device_id):
+                await driver.unplug(guest_id, device_id)
+            case plan.Grow(vcpus, memory_mib):
+                await driver.grow(guest_id, vcpus, memory_mib)
+            case plan.GrowDisk(disk):
+                await driver.grow_disk(guest_id, disk)
+
+    async def receive(self, guest: Guest, stream: Buffered) -> None:
+        """Take a guest from another host, in place of what is left of an earlier stay."""
+        await self._driver.forget(guest.id)
+        async with self._taps(guest.ports) as taps:
+            await self._driver.receive(self._cloud, guest, taps, stream)
+
+    async def _start(self, guest: Guest) -> None:
+        drive = b""
+        if guest.has_config_drive:
+            answer = await self._bus.call(DRIVES, {"server": guest.id}, deadline_s=CALL_DEADLINE_S)
+            drive = b64decode(answer["image"])
+        async with self._taps(guest.ports) as taps, self._starts:
+            await self._driver.start(self._cloud, guest, taps, drive)
+
+    @asynccontextmanager
+    async def _taps(self, port_ids: Iterable[str]) -> AsyncIterator[dict[str, Tap]]:
+        taps: dict[str, Tap] = {}
+        with ExitStack() as stack:
+            for port_id in port_ids:
+                taps[port_id] = await self._take_tap(port_id)
+                stack.callback(os.close, taps[port_id].fd)
+            yield taps

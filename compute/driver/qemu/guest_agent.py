@@ -1,0 +1,38 @@
+"""QEMU's agent inside a guest. It speaks QMP without a greeting, and is the guest's: not trusted.
+
+https://www.qemu.org/docs/master/interop/qemu-ga-ref.html
+"""
+
+from __future__ import annotations
+
+from base64 import b64encode
+
+import trio
+
+from compute.driver.qemu.monitor import LostError, Monitor, RefusedError
+
+_PING_DEADLINE_S = 5.0
+_REASON_LENGTH_MAX = 200
+
+
+async def set_password(connection: trio.socket.SocketType, user: str, password: str) -> None:
+    """Have the password of a user set, and close the connection. On cancel: it may be set.
+
+    Raises:
+        RefusedError: there is no agent, or it does not do so.
+    """
+    agent, reason = Monitor(connection, lambda _: None), ""
+    asked = {"username": user, "password": b64encode(password.encode()).decode(), "crypted": False}
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(agent.run)
+        try:
+            # Without this, the password would wait in the channel for an agent that starts later.
+            await agent.ask("guest-ping", deadline_s=_PING_DEADLINE_S)
+            await agent.ask("guest-set-user-password", asked)
+        except LostError:
+            reason = "its guest agent does not answer"
+        except RefusedError as error:
+            reason = f"its guest agent says: {str(error)[:_REASON_LENGTH_MAX]}"
+        nursery.cancel_scope.cancel()
+    if reason:
+        raise RefusedError(reason)

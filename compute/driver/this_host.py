@@ -1,0 +1,24 @@
+"""What the machine that we run on has for guests, whichever driver runs them."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from compute.driver.interface import Feature, Host
+
+
+def this_host(
+    kind: str, version: int, accelerator: str, cpu: str, features: tuple[Feature, ...]
+) -> Host:
+    """Return this machine with a hypervisor; see `Host`."""
+    return Host(
+        kind=kind,
+        version=version,
+        accelerator=accelerator,
+        cpu=cpu,
+        features=features,
+        vcpus=len(os.sched_getaffinity(0)),
+        memory_mib=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 2**20,
+        booted_s=int(Path("/proc/stat").read_bytes().partition(b"\nbtime")[2].split()[0]),
+    )
