@@ -86,6 +86,17 @@ AGENTS: Mapping[str, Sequence[str]] = MappingProxyType(
 )
 """Role of agents → addresses of the services that it may call on the bus (docs/service.md)."""
 
+JOBS: Mapping[str, str] = MappingProxyType(
+    {
+        "image.fetch_text": "image.jobs.work:fetch_text",
+        "image.remove": "image.jobs.work:remove",
+        "image.send": "image.jobs.work:send",
+        "image.take": "image.jobs.work:take",
+        "image.take_part": "image.jobs.work:take_part",
+    }
+)
+"""Job of the store's workers → ``async def job(site, order[, peer])``; see `atoll.jobs`."""
+
 HOME_SETTINGS: Mapping[str, str] = MappingProxyType({"identity.home": "/identity"})
 """Setting that tells other machines where a service runs → its path below the services' address."""
 
@@ -126,6 +137,7 @@ CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
         "s3": "storage.s3.settings:S3Settings",
         "multipart": "storage.proxy.multipart.multipart:MultipartSettings",
         "identity": "identity.settings:IdentitySettings",
+        "image": "image.settings:ImageSettings",
         "net": "net.settings:NetSettings",
         "compute": "compute.settings:ComputeSettings",
         "dashboard": "dashboard.settings:DashboardSettings",

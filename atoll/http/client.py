@@ -8,8 +8,9 @@ decides whether to repeat it.
 from __future__ import annotations
 
 import ssl
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import aclosing
+from math import inf
 from typing import NamedTuple, TypeAlias
 from urllib.parse import SplitResult, urlsplit
 
@@ -54,6 +55,10 @@ class HttpAnswer(NamedTuple):
     body: bytes
 
 
+OnPiece: TypeAlias = Callable[[HttpAnswer], Awaitable[None]]
+"""Takes a successful answer while it arrives: each time with the next piece as its body."""
+
+
 class HttpClient:
     """Sends requests to one server, one at a time.
 
@@ -95,6 +100,7 @@ class HttpClient:
         headers: Iterable[tuple[str, str]],
         body: Body = b"",
         size_bytes: int | None = None,
+        on_piece: OnPiece | None = None,
     ) -> HttpAnswer:
         """Send one request.
 
@@ -106,6 +112,7 @@ class HttpClient:
             headers: all except Host and those that frame the body.
             body: bytes, or pieces of them.
             size_bytes: total size of a body in pieces; an unknown one is sent in chunks.
+            on_piece: gets the body of a successful answer instead, which may have any length.
 
         Raises:
             HttpUnreachableError: no connection could be made.
@@ -120,7 +127,7 @@ class HttpClient:
             body = _chunked(body)
         async with self._lock:
             try:
-                return await self._exchange(head, body, has_body=method != "HEAD")
+                return await self._exchange(head, body, on_piece, has_body=method != "HEAD")
             except BaseException as failure:
                 kind = HttpUnreachableError if self._stream is None else HttpFailedError
                 await self.aclose()
@@ -133,7 +140,9 @@ class HttpClient:
                     raise kind(f"{self.host}: {reason}") from error
                 raise error from error.__cause__
 
-    async def _exchange(self, head: bytes, body: Body, *, has_body: bool) -> HttpAnswer:
+    async def _exchange(
+        self, head: bytes, body: Body, on_piece: OnPiece | None, *, has_body: bool
+    ) -> HttpAnswer:
         if trio.current_time() - self._used_s > IDLE_S_MAX:
             await self.aclose()
         reading = _Reading(has_body=has_body, size_max=self._size_max)
@@ -142,7 +151,7 @@ class HttpClient:
             async with trio.open_nursery() as nursery:
                 sent = trio.Event()
                 nursery.start_soon(self._send, stream, head, body, patience, sent)
-                await self._receive(stream, reading, patience)
+                await self._receive(stream, reading, patience, on_piece)
                 nursery.cancel_scope.cancel()  # a server may answer before it has the whole request
         self._used_s = trio.current_time()
         if not (reading.keeps_connection and sent.is_set()):
@@ -163,11 +172,22 @@ class HttpClient:
                     patience.deadline = trio.current_time() + self._timeout_s
         sent.set()
 
-    async def _receive(self, stream: Stream, reading: _Reading, patience: trio.CancelScope) -> None:
+    async def _receive(
+        self,
+        stream: Stream,
+        reading: _Reading,
+        patience: trio.CancelScope,
+        on_piece: OnPiece | None,
+    ) -> None:
         """Receive an answer. Each piece that arrives extends the deadline for the next one."""
         begun_s = 0.0
         while not reading.is_complete:
             reading.take(await stream.receive())
+            if on_piece is not None and reading.status // 100 == 2:
+                patience.deadline = inf  # the server is not to blame for a slow taker
+                await on_piece(HttpAnswer(reading.status, reading.headers, bytes(reading.body)))
+                reading.body.clear()
+                patience.deadline = trio.current_time() + self._timeout_s
             now_s = trio.current_time()
             begun_s = begun_s or now_s
             until_s = min(now_s + self._timeout_s, begun_s + self._answer_s_max)

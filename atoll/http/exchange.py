@@ -9,6 +9,7 @@ import trio
 from atoll.http.asgi import Message, Scope
 from atoll.http.errors import ApplicationError, ClientDisconnectedError, ProtocolError
 from atoll.http.head import Request
+from atoll.http.loan import LEND, Borrow, Loan
 from atoll.http.response import CONTINUE, ResponseFramer, of_fault
 from atoll.http.service import Service
 from atoll.http.wire import Wire
@@ -33,6 +34,7 @@ class Exchange:
     """
 
     _body_delivered = False
+    _is_lent = False
     _fault: ProtocolError | None = None
     _disconnect_wait: trio.CancelScope | None = None
     _started_s = 0.0
@@ -145,8 +147,22 @@ class Exchange:
                 self._disconnect_wait.cancel()
         elif kind == "http.response.start":
             framer.start(message["status"], message.get("headers", ()))
+        elif kind == LEND:
+            await self._lend(message["borrow"])
         else:
             raise ApplicationError(f"{kind!r} is not a message of a response")
+
+    async def _lend(self, borrow: Borrow) -> None:
+        """Let somebody else move a body; see `atoll.http.loan`."""
+        self._is_lent = True
+        if self._framer.status:
+            await self._wire.send(self._framer.body(b"", more=True, keep_alive=False))
+        elif self._continue_due:
+            await self._send_continue()
+        descriptor = await self._wire.lend()
+        received = self._wire.parser.buffered()
+        sent_bytes = await borrow(Loan(descriptor, received, self._request.content_length))
+        self._framer.body_bytes += sent_bytes
 
     @property
     def _gone(self) -> bool:
@@ -161,7 +177,7 @@ class Exchange:
         # and nobody can tell which (RFC 9110 section 10.1.1). With an empty body there is no doubt,
         # but botocore would misread the next response, because its connection keeps this status
         # line.
-        if self._continue_due:
+        if self._continue_due or self._is_lent:
             return False
         parser = self._wire.parser
         if parser.body_done:

@@ -69,6 +69,10 @@ class RequestParser:
         """How many bytes of the current body were not returned yet; None if that is unknown."""
         return self._body_bytes_left if self._chunks is None else None
 
+    def buffered(self) -> bytes:
+        """Return the received bytes that were not returned yet, as they came."""
+        return self._data[self._position :]
+
     def feed(self, data: bytes) -> None:
         """Take received bytes."""
         if self._position < len(self._data):

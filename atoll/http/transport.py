@@ -55,6 +55,9 @@ class Transport(Protocol):
     async def send_eof(self) -> None:
         """Tell the client that nothing more follows, if that is possible without closing."""
 
+    async def lend(self) -> int:
+        """Send what waits, and return the socket's descriptor for somebody else to use."""
+
     def stop_receiving(self) -> None:
         """Receive nothing more, and wake a task that waits for data.
 
@@ -207,6 +210,12 @@ class SocketTransport:
         self._sock.shutdown(socket.SHUT_WR)
         await trio.lowlevel.checkpoint()
 
+    async def lend(self) -> int:
+        """Return the descriptor. Data that arrives for the borrower wakes nobody here."""
+        await self._drain()
+        self._leave_poller()
+        return self._handle
+
     def stop_receiving(self) -> None:
         """Shut down the receiving side of a silent client.
 
@@ -233,10 +242,13 @@ class SocketTransport:
             self._close()
         await trio.lowlevel.checkpoint()
 
-    def _close(self) -> None:
+    def _leave_poller(self) -> None:
         if self._poller is not None:
             self._poller.forget(self._handle)
             self._poller = None
+
+    def _close(self) -> None:
+        self._leave_poller()
         trio.lowlevel.notify_closing(self._sock)
         self._sock.close()
 

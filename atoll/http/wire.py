@@ -177,6 +177,10 @@ class Wire:
             if not sent:
                 self.broken = True
 
+    async def lend(self) -> int:
+        """Return the socket's descriptor, for somebody else to use."""
+        return await self._transport.lend()
+
     def stop_if_idle(self) -> None:
         """Accept no new request, unless the client has begun one."""
         if self.idle:

@@ -11,6 +11,7 @@ from contextlib import AbstractAsyncContextManager
 from enum import Enum
 from typing import NamedTuple, Protocol, TypeAlias
 
+from atoll.world import World
 from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
@@ -18,6 +19,7 @@ from storage.model.listing import Entry, Query
 from storage.model.object import ObjectRecord
 from storage.model.policies import Policies
 from storage.model.row import Counters
+from storage.model.timestamp import HybridClock
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.proxy.manifest import Manifest
 
@@ -142,6 +144,9 @@ class Engine(Protocol):
     Every method raises UnavailableError if too few replicas answer. Methods that write also raise
     StoreFullError, and OutcomeUnknownError if the write may or may not have happened.
     """
+
+    world: World
+    clock: HybridClock
 
     @property
     def policies(self) -> Policies:

@@ -58,6 +58,8 @@ class Store:
         settings: EngineSettings,
     ) -> None:
         self.unseal: Unseal = refuse
+        self.world = world
+        self.clock = clock
         self.hasher = hasher
         self._placement = placement
         ballots = Ballots(world, clock, voters, settings.attempts_max)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from hashlib import md5, sha256
 from urllib.parse import parse_qs, quote, unquote, urlsplit
 
-from atoll.http.client import Body, HttpAnswer, HttpClient, HttpFailedError
+from atoll.http.client import Body, HttpAnswer, HttpClient, HttpFailedError, OnPiece
 from atoll.world import World, wall_ms
 from storage.model.dates import iso
 from storage.model.timestamp import at_milliseconds
@@ -61,6 +61,7 @@ class RemoteBucket:
         headers: Mapping[str, str] | None = None,
         body: Body = b"",
         size_bytes: int | None = None,
+        on_piece: OnPiece | None = None,
     ) -> HttpAnswer:
         """Send a request for an object. On cancel: it is unknown whether it was carried out.
 
@@ -71,6 +72,7 @@ class RemoteBucket:
             headers: lower-case name → value.
             body: bytes, which are sent with their MD5, or an iterator of pieces.
             size_bytes: total size of a body in pieces.
+            on_piece: see `HttpClient.request`.
 
         Returns:
             The answer, with a status from 200 to 299, 404 or 412.
@@ -88,13 +90,17 @@ class RemoteBucket:
         signed = self._sign(method, path, asked, more)
         target = f"{path}?{asked}" if asked else path
         try:
-            answer = await self._client.request(method, target, signed, body, size_bytes)
+            answer = await self._client.request(method, target, signed, body, size_bytes, on_piece)
         except HttpFailedError as error:
             raise without_answer(error) from error
         if answer.status not in _ANSWERS and not 200 <= answer.status < 300:
             reason = answer.body[:500].decode("utf-8", "replace")
             raise _failure(answer.status)(f"{self._client.host} answered {answer.status}: {reason}")
         return answer
+
+    async def aclose(self) -> None:
+        """Close the connection, if there is one."""
+        await self._client.aclose()
 
     def _sign(
         self, method: str, path: str, query: str, headers: dict[str, str]
