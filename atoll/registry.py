@@ -79,7 +79,7 @@ ASGI_SERVER = "atoll.hosting:host"
 
 AGENTS: Mapping[str, Sequence[str]] = MappingProxyType(
     {
-        "compute": ("compute",),
+        "compute": ("compute", "compute.drives"),
         "net": ("net",),
         "volume": ("volume.reports", "volume.bytes"),
     }

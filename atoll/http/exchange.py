@@ -38,6 +38,7 @@ class Exchange:
     _fault: ProtocolError | None = None
     _disconnect_wait: trio.CancelScope | None = None
     _started_s = 0.0
+    _is_upgraded = False
 
     def __init__(self, service: Service, wire: Wire, request: Request, scope: Scope) -> None:
         self._service = service
@@ -64,7 +65,7 @@ class Exchange:
         """
         try:
             await self._service.app(self._scope, self.receive, self.send)
-            if not self._framer.complete and not self._gone:
+            if not self._framer.complete and not self._gone and not self._is_upgraded:
                 raise ApplicationError("the application left its response incomplete")
         except Exception as error:
             ours = _without_disconnects(error)
@@ -73,6 +74,8 @@ class Exchange:
         framer = self._framer
         if framer.complete and not self._gone:
             return await self._after_response()
+        if self._is_upgraded:
+            return Ending.LINGER
         return await self.refuse(self._fault or ProtocolError(500, "Internal Error"))
 
     async def refuse(self, fault: ProtocolError) -> Ending:
@@ -149,6 +152,10 @@ class Exchange:
             framer.start(message["status"], message.get("headers", ()))
         elif kind == LEND:
             await self._lend(message["borrow"])
+        elif kind == "atoll.upgrade" and not framer.head_sent:
+            # From here on `speak` has the connection, and writes the 101 (RFC 9110 section 7.8).
+            self._is_upgraded, framer.head_sent, framer.status = True, True, 101
+            await message["speak"](self._wire.hand_over())
         else:
             raise ApplicationError(f"{kind!r} is not a message of a response")
 

@@ -181,6 +181,10 @@ class Wire:
         """Return the socket's descriptor, for somebody else to use."""
         return await self._transport.lend()
 
+    def hand_over(self) -> Transport:
+        """Return the transport, for another protocol; no timeout of HTTP's applies to it."""
+        return self._transport
+
     def stop_if_idle(self) -> None:
         """Accept no new request, unless the client has begun one."""
         if self.idle:
