@@ -46,6 +46,7 @@ test: .venv/installed-test
 	{ echo "once more, alone: what failed beside others"; $(BIN)/pytest -q --lf --lfnf=none --alone -m "not long" $(ARGS); }
 
 test-long: .venv/compiled .venv-clients/installed build/tiny.qcow2 build/8145d16/.venv/installed-run
+	@for script in $(wildcard tools/long/*.sh); do $$script || exit; done
 	$(BIN)/pytest -v -m long $(ARGS)
 
 lint: .venv/installed-test

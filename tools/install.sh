@@ -71,7 +71,7 @@ if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
     missing="$missing $(tools/servers.sh --missing)"
 fi
 # shellcheck disable=SC2086 - a list of words
-[ -z "${missing# }" ] || apt_install $missing
+case $missing in *[!\ ]*) apt_install $missing ;; esac
 
 # The image for the first servers is built while the environment waits for its packages.
 image=
