@@ -1,0 +1,84 @@
+"""Reads the description in an OVA ("Open Virtualization Format", DMTF DSP0243) as properties."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NoReturn
+from xml.etree.ElementTree import Element, TreeBuilder
+from xml.parsers import expat
+
+from atoll.failures import InvalidError
+from image.content.sample import UnsafeImageError
+
+VALUE_LENGTH_MAX: Final = 255
+_TEXTS: Final = {
+    "ovf_name": "VirtualSystem/Name",
+    "ovf_os": "OperatingSystemSection/Description",
+    "ovf_product": "ProductSection/Product",
+    "ovf_vendor": "ProductSection/Vendor",
+    "ovf_version": "ProductSection/Version",
+    "ovf_annotation": "AnnotationSection/Annotation",
+}
+_PROCESSOR, _MEMORY = "3", "4"
+"""Resource types of CIM."""
+_POWERS: Final = {"byte": 0, "kilobytes": 10, "megabytes": 20, "gigabytes": 30, "": 20}
+
+
+def read_description(data: bytes) -> dict[str, str]:
+    """Return the properties of the machine that an OVF document describes.
+
+    Raises:
+        InvalidError: it is no such document, or refers to files outside of its archive.
+    """
+    root = _parse(data)
+    for file in root.iterfind("References/File"):
+        if re.search(r"^/|://|\.\./", href := file.get("href", "")):
+            raise UnsafeImageError(f"The OVA's description refers to {href[:100]!r}, outside it.")
+    if root.find(".//Disk[@parentRef]") is not None:
+        raise UnsafeImageError("The OVA's disk has a parent; flatten it before you upload it.")
+    found = {name: root.findtext(f".//{path}", "").strip() for name, path in _TEXTS.items()}
+    for system in root.iter("VirtualSystem"):
+        found["ovf_name"] = found["ovf_name"] or system.get("id", "")
+    for item in root.iterfind(".//VirtualHardwareSection/Item"):
+        kind = item.findtext("ResourceType", "").strip()
+        amount = item.findtext("VirtualQuantity", "").strip()
+        if not re.fullmatch(r"[0-9]{1,18}", amount):
+            continue
+        if kind == _PROCESSOR:
+            found.setdefault("ovf_vcpus", amount)
+        elif kind == _MEMORY and (power := _power(item)) is not None:
+            found.setdefault("ovf_memory_mib", str(int(amount) << power >> 20))
+    uefi = (".//Config[@key='firmware'][@value='efi']", ".//Firmware[@type='EFI']")
+    if any(root.find(path) is not None for path in uefi):  # as VMware and VirtualBox say it
+        found["hw_firmware_type"] = "uefi"
+    return {name: value[:VALUE_LENGTH_MAX] for name, value in found.items() if value}
+
+
+def _power(item: Element) -> int | None:
+    """Return the unit of memory as a power of two."""
+    unit = "".join(item.findtext("AllocationUnits", "").lower().split())
+    match = re.fullmatch(r"byte\*2\^([0-9]{1,2})", unit)
+    return int(match[1]) if match else _POWERS.get(unit)
+
+
+def _parse(data: bytes) -> Element:
+    """Return a document without its namespaces, which differ between versions and makers."""
+
+    def local(name: str) -> str:
+        return name.rpartition(":")[2]
+
+    def refuse(*_: object) -> NoReturn:
+        raise UnsafeImageError("The OVA's description has a DOCTYPE, which may name other files.")
+
+    builder, parser = TreeBuilder(), expat.ParserCreate()
+    parser.StartDoctypeDeclHandler = refuse
+    parser.StartElementHandler = lambda name, attributes: builder.start(
+        local(name), {local(key): value for key, value in attributes.items()}
+    )
+    parser.EndElementHandler = lambda name: builder.end(local(name))
+    parser.CharacterDataHandler = builder.data
+    try:
+        parser.Parse(data.lstrip(), True)
+    except (expat.ExpatError, LookupError, ValueError) as error:
+        raise InvalidError(f"The OVA's description is no XML: {error}.") from error
+    return builder.close()
