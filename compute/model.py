@@ -160,6 +160,11 @@ servers = Table(
     Column("revision", BigInteger, nullable=False, default=0, index=True),
     Column("found", JSON, nullable=False, default={}),
     _text("locked_by", 8),
+    _text("hostname"),
+    _text("admin_password"),
+    Column("password", Text, nullable=False, default=""),
+    Column("first_boot", JSON, nullable=False, default={}),
+    Column("personality", JSON, nullable=False, default=[]),
 )
 """Servers, also deleted ones, whose hours are told for some time. `power`, `starts`, `grace_s` and
 `is_defined` are what the host's agent is told; `found` is what it told last."""
@@ -177,6 +182,7 @@ disks = Table(
     _flag("is_hidden"),
     _flag("dies_with_server"),
     _text("state", 8),
+    _text("tag", 60),
     Column("uri", Text, nullable=False, default=""),
 )
 """Volumes that servers have, each attachment with an id of its own. `source` is what a volume is to
@@ -191,6 +197,7 @@ interfaces = Table(
     Column("asked", JSON, nullable=False, default={}),
     _flag("dies_with_server"),
     _text("state", 8),
+    _text("tag", 60),
 )
 """Ports that servers have, by the ids that they have as ports. `asked` is what a port is to be that
 is not there yet."""

@@ -47,11 +47,21 @@ class Address:
         ip: itself.
         subnet_id: where it comes from; empty for a floating one.
         is_floating: whether it stands outside for one inside.
+        cidr: of its subnet. This and the rest are there only where subnets were asked for.
+        gateway: of its subnet, if it has one.
+        dns: name servers.
+        routes: destination and next hop of each.
+        mode: how a guest learns it: "dhcp", "static", or an address mode of IPv6.
     """
 
     ip: str
     subnet_id: str = ""
     is_floating: bool = False
+    cidr: str = ""
+    gateway: str = ""
+    dns: tuple[str, ...] = ()
+    routes: tuple[tuple[str, str], ...] = ()
+    mode: str = "dhcp"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +77,7 @@ class Port:
         status: "ACTIVE" once packets pass.
         addresses: fixed ones, and floating ones that lead there.
         groups: names of its security groups, by their ids.
+        mtu: of its network, in bytes, where subnets were asked for.
     """
 
     id: str
@@ -77,6 +88,7 @@ class Port:
     status: str
     addresses: Sequence[Address]
     groups: Mapping[str, str]
+    mtu: int = 1500
 
 
 class SecurityGroups(Protocol):
@@ -182,7 +194,9 @@ class Networks(SecurityGroups, Protocol):
             Failure: the server does not have it.
         """
 
-    async def ports(self, server_ids: Collection[str]) -> Mapping[str, Sequence[Port]]:
+    async def ports(
+        self, server_ids: Collection[str], *, with_subnets: bool = False
+    ) -> Mapping[str, Sequence[Port]]:
         """Return the ports of servers, by the server's id, in the order in which they came."""
 
     async def groups(self, server_id: str) -> Sequence[Mapping[str, Any]]:

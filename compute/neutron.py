@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
+
+from sqlalchemy import select
 
 from compute.networks import Address, Asked, Owner, Port
 from compute.neutron_groups import NeutronGroups
+from net import model
 from net.service import groups as security_groups
 from net.service import guests
 from net.service.groups import GROUPS
@@ -61,12 +65,19 @@ class Neutron(NeutronGroups):
         """Take an address from a server."""
         await self._net.write(ITSELF, guests.remove_address, server_id, address)
 
-    async def ports(self, server_ids: Collection[str]) -> Mapping[str, Sequence[Port]]:
+    async def ports(
+        self, server_ids: Collection[str], *, with_subnets: bool = False
+    ) -> Mapping[str, Sequence[Port]]:
         """Return the ports of servers, by the server's id."""
-        found: dict[str, list[Port]] = {}
-        for row in await self._net.read(ITSELF, guests.show, server_ids):
-            found.setdefault(row["device_id"], []).append(_port(row))
-        return found
+
+        def work(transaction: Work) -> Mapping[str, Sequence[Port]]:
+            found: dict[str, list[Port]] = {}
+            for port in map(_port, guests.show(transaction, server_ids)):
+                shown = _with_subnets(transaction, port) if with_subnets else port
+                found.setdefault(port.server_id, []).append(shown)
+            return found
+
+        return await self._net.read(ITSELF, work)
 
     async def groups(self, server_id: str) -> Sequence[Mapping[str, Any]]:
         """Return the security groups of a server's ports, as the API of networks shows them."""
@@ -103,3 +114,21 @@ def _port(row: Ref) -> Port:
         addresses=(*fixed, *floating),
         groups=row["groups"],
     )
+
+
+def _with_subnets(work: Work, port: Port) -> Port:
+    """Return a port with all that a guest needs to configure it."""
+    (network,) = work.rows(select(model.networks).where(model.networks.c.id == port.network_id))
+    rows = work.rows(select(model.subnets).where(model.subnets.c.network_id == port.network_id))
+    subnets = {
+        row["id"]: {
+            "cidr": row["cidr"],
+            "gateway": row["gateway_ip"],
+            "dns": tuple(row["dns_nameservers"]),
+            "routes": tuple((one["destination"], one["nexthop"]) for one in row["host_routes"]),
+            "mode": row.get("ipv6_address_mode") or ("dhcp" if row["enable_dhcp"] else "static"),
+        }
+        for row in rows
+    }
+    addresses = [replace(one, **subnets.get(one.subnet_id, {})) for one in port.addresses]
+    return replace(port, addresses=addresses, mtu=network["mtu"])

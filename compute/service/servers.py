@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -85,6 +86,12 @@ def find_unlocked(work: Work, server_id: str) -> Ref:
     if found["locked_by"] and not work.caller.is_admin:
         raise LockedError(server_id)
     return found
+
+
+def hostname_of(server: Ref) -> str:
+    """Return what a server's guest calls itself: as it was told, or after the server's name."""
+    label = re.sub(r"[^a-z0-9-]", "", re.sub(r"[ _.]", "-", server["name"].lower()))
+    return str(server["hostname"] or label[:63].strip("-") or f"server-{server['id']}")
 
 
 def list_servers(work: Work, page: Page, *conditions: ColumnElement[bool]) -> list[Ref]:

@@ -198,7 +198,9 @@ class Wires:
         elif port_id in self.ports:
             self.ports[port_id].owner = None
 
-    async def of_servers(self, server_ids: Collection[str]) -> Mapping[str, Sequence[Port]]:
+    async def of_servers(
+        self, server_ids: Collection[str], *, with_subnets: bool = False
+    ) -> Mapping[str, Sequence[Port]]:
         await trio.lowlevel.checkpoint()
         found: dict[str, list[Port]] = {}
         for id_, port in self.ports.items():
