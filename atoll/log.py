@@ -99,6 +99,14 @@ def silence() -> None:
     _output = replace(_output, level=max(LEVELS.values()) + 1)
 
 
+def log_level(new: str = "") -> str:
+    """Return this process's level, after changing it if a new one is given."""
+    global _output
+    if new:
+        _output = replace(_output, level=LEVELS[new])
+    return next((name for name, level in LEVELS.items() if level >= _output.level), "error")
+
+
 def logs_json() -> bool:
     """Return whether this process logs JSON."""
     return _output.as_json
