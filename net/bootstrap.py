@@ -6,8 +6,7 @@ import os
 from pathlib import Path
 
 from atoll.config import Config
-from atoll.control.addresses import enabled_services
-from atoll.registry import SERVICES
+from atoll.control.agents import runs_agent
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
 from net.lack import has_agent, lack_of_networks
@@ -17,7 +16,7 @@ SERVICE = "network"
 
 def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     """Return the agent, or what is missing for one; root may run it as a unit of its own."""
-    if SERVICE not in enabled_services(config, SERVICES):
+    if not runs_agent(config, SERVICE):
         return Bootstrap()
     if lack := lack_of_networks(data, world):
         return Bootstrap(lacks=(lack,))

@@ -1,9 +1,11 @@
-"""``atoll net``: root's part of a cloud whose other processes are an ordinary user's."""
+"""``atoll net``: shows a host's networks, and runs their agent apart from a user's cloud."""
 
 from __future__ import annotations
 
+import json
 import sys
 from pathlib import Path
+from typing import Any
 
 import click
 
@@ -30,21 +32,27 @@ WantedBy=multi-user.target
 
 @click.group("net")
 def net_group() -> None:
-    """Run what makes networks, as root, apart from the rest."""
+    """Show this host's networks, or run their agent as root."""
 
 
 @net_group.command()
 @data_option
-def run(data: Path) -> None:
+@click.option(
+    "--config",
+    type=click.Path(dir_okay=False, path_type=Path),
+    default=Path("/etc/atoll/net.toml"),
+    show_default=True,
+    help="The agent's settings, in a file that only root can change.",
+)
+def run(data: Path, config: Path) -> None:
     """Make the networks of the cloud in DIR, in the foreground, until a signal comes.
 
     The networks stay then. `atoll down` removes them.
     """
-    from atoll.config import Config
     from atoll.world import real_world
-    from net.agent.unit import run_unit
+    from net.agent.unit import root_config, run_unit
 
-    run_unit(data.absolute(), Config(), real_world())
+    run_unit(data.absolute(), root_config(config), real_world())
 
 
 @net_group.command()
@@ -61,21 +69,73 @@ def install(data: Path, folder: Path) -> None:
 
     Restarting the unit interrupts no traffic.
     """
-    from atoll.cluster import read_cluster
-    from atoll.errors import OperatorError
     from atoll.units import command, quoted, write_unit
-    from atoll.world import real_world
     from net.naming import short
 
     root = data.absolute()
-    cluster = read_cluster(real_world().disk, root)
-    if cluster is None:
-        raise OperatorError(f"{root}: there is no cloud yet; start it first: atoll up")
     words = (str(Path(sys.argv[0]).absolute()), "net", "run", "--data", str(root))
     text = UNIT.format(folder=quoted(str(root)), command=command(words))
-    name = f"atoll-net-{short(cluster.cluster_id)}.service"
+    name = f"atoll-net-{short(_cloud(root))}.service"
     for line in write_unit(folder / name, text):
         click.echo(line)
     owner = Path(__file__).stat()
     if owner.st_uid:
         click.echo(f"note the program is user {owner.st_uid}'s, who can change what root runs")
+
+
+def _listing(subject: str, help_: str) -> None:
+    """Add the command that shows a subject."""
+
+    @net_group.command(subject, help=f"{help_}\n\nWith ID, only of what has an id that begins so.")
+    @click.argument("id_", metavar="[ID]", default="")
+    @data_option
+    @click.option("--json", "is_json", is_flag=True, help="Print JSON instead of a table.")
+    def show(id_: str, data: Path, is_json: bool) -> None:
+        keys = ("id", "network", "port")
+        rows = [r for r in _rows(data, subject) if any(r.get(k, "").startswith(id_) for k in keys)]
+        if is_json:
+            click.echo(json.dumps(rows, indent=2))
+        elif subject == "rules":
+            click.echo("\n".join(f"# {row['id']}\n{row['rules']}" for row in rows))
+        else:
+            click.echo(_table(rows) if rows else f"no {subject}")
+        if subject == "drift" and rows:
+            raise click.exceptions.Exit(1)
+
+
+_listing("networks", "Show the networks on this host.")
+_listing("routers", "Show the routers on this host.")
+_listing("ports", "Show the guests' ports on this host.")
+_listing("leases", "Show the addresses that guests have taken by DHCP.")
+_listing("rules", "Show the rules in the kernel, with counters of what they dropped.")
+_listing("drift", "Show where the kernel differs from what is wanted; exit with 1 if it does.")
+
+
+def _rows(data: Path, subject: str) -> list[dict[str, Any]]:
+    import trio
+
+    from atoll.errors import OperatorError
+    from atoll.failures import UnavailableError
+    from net.taps import inspect, taps_socket
+
+    try:
+        return trio.run(inspect, taps_socket(_cloud(data)), subject)
+    except UnavailableError as error:
+        raise OperatorError(str(error)) from error
+
+
+def _table(rows: list[dict[str, Any]]) -> str:
+    lines = [[*rows[0]], *([str(value) or "-" for value in row.values()] for row in rows)]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    return "\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
+
+
+def _cloud(data: Path) -> str:
+    from atoll.cluster import read_cluster
+    from atoll.errors import OperatorError
+    from atoll.world import real_world
+
+    cluster = read_cluster(real_world().disk, data)
+    if cluster is None:
+        raise OperatorError(f"{data}: there is no cloud yet; start it first: atoll up")
+    return cluster.cluster_id

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 from shutil import which
 
@@ -13,7 +14,7 @@ from atoll.supervisor.lock import holder
 from atoll.world import World
 from net.naming import unit_lock
 
-PROGRAMS = {"dnsmasq": "dnsmasq-base"}
+PROGRAMS = {"dnsmasq": "dnsmasq-base", "ip": "iproute2"}
 """Program → the Debian package that has it."""
 
 
@@ -27,9 +28,9 @@ def lack_of_networks(data: Path, world: World) -> str:
     return f"networks need an agent that is root: sudo {command}"
 
 
-def lack_of_programs() -> str:
+def lack_of_programs(programs: Mapping[str, str] = PROGRAMS) -> str:
     """Return what root's agent lacks and how to get it, or nothing."""
-    for program, package in PROGRAMS.items():
+    for program, package in programs.items():
         if which(program) is None:
             return f"networks need {program}: apt-get install {package}"
     if not Path("/sys/class/misc/tun").exists() and not Path("/dev/net/tun").exists():

@@ -2,9 +2,32 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from atoll.config.setting import setting
+
+_PHYSICAL = re.compile(r"([\w.-]{1,64}):([\w.-]{1,15})(?::(\d{1,7}))?", re.ASCII)
+_CONTROLLER = re.compile(r"([\w.-]+|\[[0-9a-fA-F:]+\]):\d{1,5}", re.ASCII)
+
+
+def parse_physical(text: str) -> tuple[str, str, int]:
+    """Return the name, the interface and the Mbit/s (or 0) of a physical network."""
+    name, interface, *speed = text.split(":")
+    return name, interface, int(speed[0]) if speed else 0
+
+
+def _physical_complaint(texts: tuple[str, ...]) -> str | None:
+    if not all(map(_PHYSICAL.fullmatch, texts)):
+        return 'must each be "name:interface" or "name:interface:mbps"'
+    parsed = [parse_physical(text) for text in texts]
+    if any(len({one[part] for one in parsed}) < len(parsed) for part in (0, 1)):
+        return "must name no network and no interface twice"
+    return None
+
+
+def _controller_complaint(text: str) -> str | None:
+    return 'must be "host:port"' if text and not _CONTROLLER.fullmatch(text) else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -16,4 +39,23 @@ class NetSettings:
         "How often an agent compares the whole host with what is wanted; changes come at once.",
         low=0.1,
         high=3600,
+    )
+    plugin: str = setting(
+        "linuxbridge",
+        "What carries frames on this host: `linuxbridge`, `openvswitch`, or an installed plug-in.",
+    )
+    physical_networks: tuple[str, ...] = setting(
+        (),
+        "This host's interfaces for flat and VLAN networks, as `name:interface`. A minimum "
+        "bandwidth needs the speed too: `name:interface:mbps`.",
+        check=_physical_complaint,
+    )
+    openflow_controller: str = setting(
+        "",
+        "With `openvswitch`: `host:port` of an OpenFlow controller that sets the networks' flows.",
+        check=_controller_complaint,
+    )
+    zone: str = setting("nova", "The availability zone of this host's routers.")
+    connections_max: int = setting(
+        16_384, "Connections that one address may have opened in a network.", low=16, high=2**24
     )

@@ -12,7 +12,6 @@ A request and its answer are one packet of JSON each, over a Unix socket of the 
 
 from __future__ import annotations
 
-import array
 import json
 import os
 from dataclasses import dataclass
@@ -22,16 +21,15 @@ from typing import Any
 import trio
 
 from atoll.failures import UnavailableError
+from net.metadata.wire import receive, send
 from net.naming import run_folder
 
 PACKET_SIZE_BYTES_MAX = 4096
 WITHDRAW = {"withdraw": True}
 """Asks an agent that is a unit of its own to take back all that it made."""
-WITHDRAWAL_DEADLINE_S = 60.0
+WORK_DEADLINE_S = 60.0
 LAST_WORDS_S = 1.0
 """After the deadline, in which the agent tells why there is no tap."""
-
-_DESCRIPTOR_SIZE_BYTES = array.array("i").itemsize
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,19 +67,9 @@ async def take_tap(path: Path, port_id: str, *, deadline_s: float) -> Tap:
     Raises:
         UnavailableError: it did not in time, somebody else holds it, or there is no agent.
     """
-    with trio.move_on_after(deadline_s + LAST_WORDS_S):
-        with trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_SEQPACKET) as connection:
-            try:
-                await connection.connect(str(path))
-                asked = {"port": port_id, "deadline_s": deadline_s}
-                await connection.send(json.dumps(asked).encode())
-                return await _receive(connection)
-            except OSError as error:
-                reason = error.strerror or type(error).__name__
-                raise UnavailableError(
-                    f"The network agent of this host does not answer at {path}: {reason}."
-                ) from error
-    raise UnavailableError(f"The network agent of this host does not answer at {path}.")
+    asked = {"port": port_id, "deadline_s": deadline_s}
+    answer, (fd,) = await _ask(path, asked, deadline_s + LAST_WORDS_S, descriptors=1)
+    return Tap(fd, answer["mac"], answer["mtu"])
 
 
 async def ask_to_withdraw(path: Path) -> None:
@@ -93,32 +81,41 @@ async def ask_to_withdraw(path: Path) -> None:
     Raises:
         UnavailableError: it does not, or is not there.
     """
-    with trio.move_on_after(WITHDRAWAL_DEADLINE_S):
+    await _ask(path, WITHDRAW, WORK_DEADLINE_S, descriptors=0)
+
+
+async def inspect(path: Path, subject: str) -> list[dict[str, Any]]:
+    """Return what the agent says of a subject of `atoll net`. On cancel: nothing happens.
+
+    Raises:
+        UnavailableError: it does not say, or is not there.
+    """
+    _, (fd,) = await _ask(path, {"inspect": subject}, WORK_DEADLINE_S, descriptors=1)
+    with os.fdopen(fd) as file:
+        rows: list[dict[str, Any]] = json.load(file)
+    return rows
+
+
+async def _ask(
+    path: Path, asked: dict[str, Any], deadline_s: float, *, descriptors: int
+) -> tuple[dict[str, Any], list[int]]:
+    """Return the agent's answer, and as many descriptors as belong to it."""
+    silence = f"The network agent of this host does not answer at {path}"
+    with trio.move_on_after(deadline_s):
         with trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_SEQPACKET) as connection:
             try:
                 await connection.connect(str(path))
-                await connection.send(json.dumps(WITHDRAW).encode())
-                answer = json.loads(await connection.recv(PACKET_SIZE_BYTES_MAX) or b'{"error":""}')
+                await send(connection, asked)
+                answer, fds = await receive(connection) or (
+                    {"error": "It ended the connection."},
+                    [],
+                )
             except OSError as error:
-                answer = {"error": str(error)}
-            if "error" in answer:
-                raise UnavailableError(f"The network agent does not withdraw: {answer['error']}")
-            return
-    raise UnavailableError("The network agent does not withdraw in time.")
-
-
-async def _receive(connection: trio.socket.SocketType) -> Tap:
-    data, ancillary, _, _ = await connection.recvmsg(
-        PACKET_SIZE_BYTES_MAX,
-        trio.socket.CMSG_SPACE(_DESCRIPTOR_SIZE_BYTES),
-        trio.socket.MSG_CMSG_CLOEXEC,
-    )
-    descriptors = array.array("i")
-    for _, _, rights in ancillary:
-        descriptors.frombytes(rights[: len(rights) - len(rights) % _DESCRIPTOR_SIZE_BYTES])
-    answer: dict[str, Any] = json.loads(data) if data else {"error": "It ended the connection."}
-    if len(descriptors) == 1 and "error" not in answer:
-        return Tap(descriptors[0], answer["mac"], answer["mtu"])
-    for descriptor in descriptors:
-        os.close(descriptor)
-    raise UnavailableError(str(answer.get("error", "The network agent sent no tap.")))
+                reason = error.strerror or type(error).__name__
+                raise UnavailableError(f"{silence}: {reason}.") from error
+        if len(fds) == descriptors and "error" not in answer:
+            return answer, fds
+        for fd in fds:
+            os.close(fd)
+        raise UnavailableError(str(answer.get("error", "The network agent sent no tap.")))
+    raise UnavailableError(f"{silence}.")

@@ -50,4 +50,4 @@ class Strict:
     """A part of a document: a field that it does not have is refused."""
 
     __slots__ = ()
-    __pydantic_config__: ClassVar = ConfigDict(extra="forbid")
+    __pydantic_config__: ClassVar = ConfigDict(extra="forbid", hide_input_in_errors=True)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import socket
 from typing import TypeAlias
 
-from net.agent.dhcp import DNS_PORT, METADATA
+from net.agent.rules.network import METADATA
+from net.agent.shapes.dnsmasq import DNS_PORT
 
 BACKLOG = 128
 Doors: TypeAlias = tuple[socket.socket, socket.socket, socket.socket]

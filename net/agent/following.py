@@ -7,6 +7,7 @@ is prepared, when the first document comes.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import trio
@@ -18,12 +19,14 @@ from atoll.log import get_logger
 from atoll.world import World
 from net.agent.answering import Answering
 from net.agent.report import Plugged, Report
+from net.agent.watching import Watch
 
 if TYPE_CHECKING:
     from net.agent.host import Host
+    from net.agent.observing import Observer
 
 CONTROL = "net"
-"""Where control answers agents: what is "wanted", and what they "report"."""
+"""Where control answers agents: what is "wanted", what they "report", and their "beat"."""
 
 CHANGED = "net.changed"
 """The topic that wakes the agents of some hosts."""
@@ -35,7 +38,7 @@ ASK_INTERVAL_S = 10.0
 """After which control is asked though it said nothing: what it said may have died with it."""
 
 RETRY_S = 2.0
-"""After which what went wrong is tried again, and what is new is said again."""
+"""After which what went wrong is tried again, what is new is said again, and servers are asked."""
 
 _CALL_DEADLINE_S = 10.0
 
@@ -46,7 +49,13 @@ class Agent:
     """Keeps one host as control wants it."""
 
     def __init__(
-        self, prepare: Callable[[], Host], name: str, bus: Bus, world: World, interval_s: float
+        self,
+        prepare: Callable[[], Host],
+        name: str,
+        bus: Bus,
+        world: World,
+        interval_s: float,
+        about: Body | None = None,
     ) -> None:
         """Know nothing yet.
 
@@ -57,9 +66,14 @@ class Agent:
             bus: leads to control.
             world: its threads.
             interval_s: how often everything is looked at, though nothing was changed.
+            about: what control is told of the host: its address, zone, physical networks, plug-in.
         """
         self._prepare = prepare
         self._host: Host | None = None
+        self._observer: Observer | None = None
+        self._observed: Body = {}
+        self._about = {"about": about} if about else {}
+        self._watch = Watch(self._call)
         self._name = name
         self._bus = bus
         self._world = world
@@ -68,6 +82,7 @@ class Agent:
         self._refused: dict[str, str] = {}
         self._report = Report({}, {}, ())
         self._told: Mapping[str, int] = {}
+        self._is_told = True
         self._answering = Answering(self._call)
         self._woken, self._settled = trio.Event(), trio.Event()
         self._touching = trio.Lock()  # held by who changes the host
@@ -88,29 +103,55 @@ class Agent:
         async with trio.open_nursery() as nursery:
             await nursery.start(self._listen)
             nursery.start_soon(self._answering.run)
-            due = trio.current_time()
+            nursery.start_soon(self._watch.run)
+            await nursery.start(self._bus.serve, f"{CONTROL}.{self._name}", self._probe)
+            check_at = ask_at = trio.current_time()
             while True:
-                self._woken = trio.Event()
-                changed = await self._ask()
-                is_due = trio.current_time() >= due
-                if changed or is_due:
-                    await self._settle(None if is_due else changed)
+                now, changed = trio.current_time(), set()
+                if self._woken.is_set() or now >= ask_at:
+                    self._woken, ask_at = trio.Event(), now + ASK_INTERVAL_S
+                    changed = await self._ask()
+                await self._settle(None if now >= check_at else changed)
+                if now >= check_at:
+                    check_at = trio.current_time() + self._interval_s
+                if not self._is_told:
                     await self._tell()
-                if is_due:
-                    due = trio.current_time() + self._interval_s
-                if self._report.problems or (self._host and self._host.has_news):
-                    due = min(due, trio.current_time() + RETRY_S)
-                with trio.move_on_at(min(due, trio.current_time() + ASK_INTERVAL_S)):
+                soon = trio.current_time() + (RETRY_S if self._host else ASK_INTERVAL_S)
+                with trio.move_on_at(min(check_at, ask_at, soon)):
                     await self._woken.wait()
                     await trio.sleep(GATHER_S)
 
     async def port(self, id_: str) -> Plugged:
         """Return a guest's port as soon as its rules stand. On cancel: nothing happens."""
-        while self._host is None or id_ not in self._host.ports:
+        while self._host is None or (port := self._host.ports.get(id_)) is None:
             settled = self._settled
             self._woken.set()  # control may have told others of it first
             await settled.wait()
-        return self._host.ports[id_]
+        return port
+
+    def why_not(self, port: str) -> str:
+        """Return why a port is not ready."""
+        problems = self._report.problems
+        for id_, network in self._host.networks().items() if self._host else ():
+            if any(one.id == port and one.is_here for one in network.ports):
+                reason = problems.get(id_) or problems.get("plugin") or "it is still being made"
+                return f"Network {id_} is not ready on this host: {reason}."
+        return f"Control does not want port {port} on this host."
+
+    async def inspect(self, subject: str) -> list[Mapping[str, object]]:
+        """Return the rows of a subject of `atoll net`. On cancel: nothing happens.
+
+        Raises:
+            KeyError: there is no such subject.
+        """
+        async with self._touching:
+            if self._host is None:
+                return []
+            from net.agent.inspecting import SUBJECTS
+
+            report = replace(self._report, problems={**self._refused, **self._report.problems})
+            rows = SUBJECTS[subject](self._host, report)
+            return await self._world.threads.run(lambda: list(rows))
 
     async def withdraw(self, remove: Callable[[], None]) -> None:
         """Forget everything, and have it removed; what is wanted later is made anew.
@@ -123,20 +164,35 @@ class Agent:
         async with self._touching:
             if self._host is not None:
                 self._host.close()
-            self._host = None
+            self._host = self._observer = None
             self._epoch, self._revision = -1, 0
             self._report, self._told = Report({}, {}, ()), {}
             self._answering.offer({})
             await self._world.threads.run(remove)
 
     async def _settle(self, ids: set[str] | None) -> None:
-        """Have the kernel agree, if there is anything to agree with."""
+        """Have the kernel agree in some things or in all, and see how the servers do."""
         async with self._touching:
-            if self._host is not None:
-                self._report = await self._world.threads.run(self._host.settle, ids)
-                self._answering.offer(self._host.doors)
-        self._settled.set()
-        self._settled = trio.Event()
+            self._is_told &= ids is not None
+            if (host := self._host) is None or self._observer is None:
+                return
+            if ids is None or ids or host.unsettled:
+                due = None if ids is None else ids | host.unsettled
+                self._report = await self._world.threads.run(host.settle, due)
+                self._answering.offer(host.doors)
+                self._settled.set()
+                self._settled, self._is_told = trio.Event(), False
+            observed = await self._world.threads.run(self._observer.look)
+            self._is_told &= observed == self._observed
+            self._observed = observed
+
+    async def _probe(self, message: Message) -> Body:
+        """Tell whether a port has a guest, and whether that answers at an address."""
+        asked = message.body["probe"]
+        if self._observer is None:
+            return {"is_attached": False, "answers": False}
+        names = (str(asked[name]) for name in ("network", "port", "address"))
+        return await self._observer.probe(self._world, *names)
 
     def status(self) -> Mapping[str, object]:
         """Return how things stand, for `atoll status`."""
@@ -169,9 +225,11 @@ class Agent:
         try:
             while True:
                 since = {"epoch": self._epoch, "revision": self._revision}
-                answer = await self._call({"wanted": since})
+                answer = await self._call({"wanted": since, **self._about})
+                self._watch.follow(answer.get("watch", ()))
                 if answer["documents"]:
-                    changed |= await self._take(answer["documents"])
+                    async with self._touching:
+                        changed |= await self._take(answer["documents"])
                 self._epoch, self._revision = int(answer["epoch"]), int(answer["revision"])
                 if not answer["more"]:
                     return changed
@@ -188,8 +246,11 @@ class Agent:
                 self._refused["host"] = str(error)
                 await self._tell()
                 raise
+        from net.agent.observing import Observer
         from net.wanted import parse
 
+        self._observer = self._observer or Observer(self._host)
+        self._is_told = False
         changed = set()
         for body in bodies:
             try:
@@ -213,9 +274,10 @@ class Agent:
             "done": done,
             "problems": {**self._refused, **report.problems},
             "unknown": list(report.unknown),
+            **self._observed,
         }
         try:
             await self._call({"report": told})
-            self._told = report.done
+            self._told, self._is_told = report.done, True
         except Failure as error:
             log.warning("cannot tell how things stand", reason=str(error))

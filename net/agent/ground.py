@@ -9,7 +9,7 @@ from pathlib import Path
 from atoll.errors import RefusedError
 from atoll.log import get_logger
 from net.agent.inside import inside
-from net.agent.nftables import RulesError, run
+from net.agent.kernel.nftables import RulesError, run
 from net.agent.rules.table import chain, table, without_table
 from net.lack import lack_of_programs
 from net.naming import HOST
@@ -23,7 +23,11 @@ _MODULE_DEADLINE_S = 10
 _TRIAL = "atoll_trial"
 _PARTS = (
     ("bridge", ("meta mark 1 accept",), "type filter hook forward priority filter;"),
-    ("inet", ("ct state new accept",), "type filter hook prerouting priority filter;"),
+    (
+        "inet",
+        ("ct state new ct count over 1 limit rate 1/second accept",),
+        "type filter hook prerouting priority filter;",
+    ),
     ("ip", ("masquerade",), "type nat hook postrouting priority srcnat;"),
 )
 """What rules need of the kernel, tried on tables that are gone again at once."""

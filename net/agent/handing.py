@@ -5,7 +5,6 @@ An agent that is a unit of its own also takes everything back when the cloud is 
 
 from __future__ import annotations
 
-import array
 import errno
 import json
 import os
@@ -20,6 +19,7 @@ from atoll.log import get_logger
 from atoll.world import World
 from net.agent.following import Agent
 from net.agent.report import Plugged
+from net.metadata.wire import send
 from net.taps import PACKET_SIZE_BYTES_MAX, WITHDRAW
 
 ASKERS_MAX = 1000
@@ -82,6 +82,8 @@ async def _serve(
             _, user, _ = _CREDENTIALS.unpack(raw)
             if user not in users:
                 log.warning("somebody who may not have it asks for a tap", user=user)
+                with trio.move_on_after(1):  # closing before the request is read loses the answer
+                    await connection.recv(PACKET_SIZE_BYTES_MAX)
                 await _refuse(connection, f"User {user} may have no taps.")
                 return
             async with limit:
@@ -100,23 +102,28 @@ async def _answer(
                 await agent.withdraw(remove)
                 await connection.send(b"{}")
                 return
+            if "inspect" in asked:
+                rows = await agent.inspect(asked["inspect"])
+                with os.fdopen(os.memfd_create("rows"), "w") as file:  # too large for a packet
+                    json.dump(rows, file)
+                    file.seek(0)
+                    await send(connection, {}, [file.fileno()])
+                return
             id_, deadline_s = str(asked["port"]), min(float(asked["deadline_s"]), DEADLINE_S_MAX)
         except (KeyError, TypeError, ValueError):
             await _refuse(connection, "This is no request for a tap.")
             return
-        reason = f"Control does not want port {id_} on this host."
+        reason = ""
         with trio.move_on_after(deadline_s):
             port = await agent.port(id_)
             reason = f"Somebody else holds the tap of port {id_}."
             fd = await _open(port, world)
             try:
-                answer = json.dumps({"mac": port.mac, "mtu": port.mtu}).encode()
-                rights = (trio.socket.SOL_SOCKET, trio.socket.SCM_RIGHTS, array.array("i", [fd]))
-                await connection.sendmsg([answer], [rights])
+                await send(connection, {"mac": port.mac, "mtu": port.mtu}, [fd])
             finally:
                 os.close(fd)
             return
-        await _refuse(connection, reason)
+        await _refuse(connection, reason or agent.why_not(id_))
 
 
 async def _open(port: Plugged, world: World) -> int:

@@ -1,4 +1,4 @@
-"""What security groups say of a connection, as the rules of the kernel would.
+"""What security groups and routers say of a connection, as the rules of the kernel would.
 
 Connections that were let in go on when the rule that let them in has gone. So after each change all
 that there are get judged anew, here.
@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from ipaddress import IPv4Address
 
-from net.wanted import ICMP, Group, Network, Rule
+from net.values import Address
+from net.wanted import ICMP, ICMP6, Group, Network, Router, Rule
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,13 +21,15 @@ class Flow:
         protocol: its number.
         number: the receiver's port; of ICMP the type.
         code: of ICMP.
+        translated: the same packet as a router passed it on.
     """
 
-    source: IPv4Address
-    target: IPv4Address
+    source: Address
+    target: Address
     protocol: int
     number: int | None = None
     code: int | None = None
+    translated: Flow | None = None
 
 
 class Judge:
@@ -64,8 +66,33 @@ class Judge:
         )
 
 
+def narrows(old: Network, new: Network) -> bool:
+    """Return whether a change may forbid what was allowed; most only add."""
+    groups, ports = {one.id: one for one in new.groups}, {one.id: one for one in new.ports}
+    return any(
+        (now := groups.get(group.id)) is None
+        or not ({*group.rules} <= {*now.rules} and {*group.members} <= {*now.members})
+        for group in old.groups
+    ) or any(ports.get(port.id) != port for port in old.ports)
+
+
+def translates(router: Router, flow: Flow) -> bool:
+    """Return whether a router still has the translation that a connection began with."""
+    after = flow.translated or flow
+    floating = [(one.outside, one.inside) for one in router.floating]
+    if after.target != flow.target:
+        return (flow.target, after.target) in floating or any(
+            (one.protocol, one.outside, one.inside) == (flow.protocol, flow.target, after.target)
+            and one.outside_ports[0] <= (flow.number or 0) <= one.outside_ports[1]
+            and one.inside_ports[0] <= (after.number or 0) <= one.inside_ports[1]
+            for one in router.forwardings
+        )
+    own = [one.ip for one in router.gateway.addresses] if router.gateway and router.hides else []
+    return after.source in (flow.source, *own) or (after.source, flow.source) in floating
+
+
 def _matches(
-    rule: Rule, direction: str, flow: Flow, other: IPv4Address, groups: Mapping[str, Group]
+    rule: Rule, direction: str, flow: Flow, other: Address, groups: Mapping[str, Group]
 ) -> bool:
     """Return whether a rule lets a connection through.
 
@@ -78,7 +105,7 @@ def _matches(
     """
     if rule.direction != direction or rule.protocol not in (None, flow.protocol):
         return False
-    if rule.remote is not None and other not in rule.remote:
+    if rule.version != other.version or (rule.remote is not None and other not in rule.remote):
         return False
     if rule.group is not None and (
         rule.group not in groups or not any(other in one for one in groups[rule.group].members)
@@ -86,7 +113,7 @@ def _matches(
         return False
     if rule.first is None:
         return True
-    if rule.protocol == ICMP:
+    if rule.protocol in (ICMP, ICMP6):
         return rule.first == flow.number and rule.last in (None, flow.code)
     last = rule.first if rule.last is None else rule.last
     return flow.number is not None and rule.first <= flow.number <= last

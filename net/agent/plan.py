@@ -7,12 +7,12 @@ port is known to be gone: whoever holds it would be cut off for good.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TypeAlias
 
 from net.agent.rules.table import Stamp
 from net.agent.shape import Link, Server, Shape, Way
-from net.values import Interface
+from net.values import Address, Interface
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +76,23 @@ class Take:
 
 
 @dataclass(frozen=True, slots=True)
+class Flood:
+    """Change the hosts that a tunnel sends to while it has not learned where a receiver is."""
+
+    name: str
+    more: frozenset[Address]
+    fewer: frozenset[Address]
+
+
+@dataclass(frozen=True, slots=True)
+class Queue:
+    """Give an interface the queues that keep its rates."""
+
+    name: str
+    link: Link
+
+
+@dataclass(frozen=True, slots=True)
 class Open:
     """Add a route."""
 
@@ -110,21 +127,21 @@ class Dismiss:
     server: Server
 
 
-Step: TypeAlias = (
-    Make | Set | Load | Plug | Tune | Unplug | Give | Take | Open | Close | Serve | Remind | Dismiss
-)
+LinkStep: TypeAlias = Plug | Tune | Unplug | Give | Take | Flood | Queue
+ServerStep: TypeAlias = Serve | Remind | Dismiss
+Step: TypeAlias = Make | Set | Load | LinkStep | Open | Close | ServerStep
 
 
 def plan(
-    wanted: Shape, found: Shape | None, *, gone: Collection[str], namespaces: Collection[str]
+    wanted: Shape, found: Shape | None, *, gone: Collection[str] = (), waiting: Collection[str] = ()
 ) -> tuple[Step, ...]:
     """Return the steps that lead from what was found to what is wanted.
 
     Args:
         wanted: with the stamp of its rules.
         found: nothing where there is no such namespace.
-        gone: names of taps whose ports were deleted.
-        namespaces: all that there are. A cable to another one has to wait until that is there.
+        gone: names of taps whose ports were deleted, or have left this host.
+        waiting: names of interfaces that cannot be made yet: what they lead to is not there.
     """
     there = found or Shape()
     steps: list[Step] = [] if found else [Make()]
@@ -134,10 +151,12 @@ def plan(
     if wanted.stamp is not None and wanted.stamp != there.stamp:
         is_same = there.stamp is not None and there.stamp.digest == wanted.stamp.digest
         steps.append(Load("" if is_same else wanted.rules, wanted.stamp))
-    steps += _links(wanted, there, gone, namespaces)
     steps += [Close(way) for way in there.ways - wanted.ways]
-    steps += [Open(way) for way in wanted.ways - there.ways]
-    steps += _server(wanted.server, there.server)
+    steps += _links(wanted, there, gone, waiting)
+    # The kernel drops routes together with the address that they lead by.
+    kept = frozenset() if any(isinstance(step, Take | Unplug) for step in steps) else there.ways
+    steps += [Open(way) for way in wanted.ways - kept]
+    steps += _servers(wanted.servers, there.servers)
     return tuple(steps)
 
 
@@ -151,40 +170,43 @@ def unknown_taps(wanted: Shape, found: Shape, gone: Collection[str]) -> list[str
 
 
 def _links(
-    wanted: Shape, there: Shape, gone: Collection[str], namespaces: Collection[str]
+    wanted: Shape, there: Shape, gone: Collection[str], waiting: Collection[str]
 ) -> Iterator[Step]:
+    kept = {}
     for name, link in there.links.items():
         other = wanted.links.get(name)
-        if (other is None and (link.kind != "tap" or name in gone)) or (
-            other is not None and other.kind != link.kind
-        ):
+        if other is not None and (other.kind, other.recipe) == (link.kind, link.recipe):
+            kept[name] = link
+        elif other is not None or link.kind != "tap" or name in gone:
             yield Unplug(name)
+    new = {n: link for n, link in wanted.links.items() if n not in kept and n not in waiting}
+    yield from (Plug(name, link) for name, link in new.items())
     for name, link in wanted.links.items():
-        old = there.links.get(name)
-        if old is None or old.kind != link.kind:
-            if link.kind == "veth" and (link.far is None or link.far.namespace not in namespaces):
-                continue
-            yield Plug(name, link)
-            old = None
-        if old is None or not _is_like(old, link):
+        if name not in kept and name not in new:
+            continue
+        old = kept.get(name) or Link(kind=link.kind, mtu=0)
+        if link.bridge in new or not _is_like(old, link):
             yield Tune(name, link)
-        had = old.addresses if old else frozenset()
-        for address in sorted(had - link.addresses):
-            yield Take(name, address)
-        for address in sorted(link.addresses - had):
-            yield Give(name, address)
+        yield from (Take(name, one) for one in sorted(old.addresses - link.addresses, key=str))
+        yield from (Give(name, one) for one in sorted(link.addresses - old.addresses, key=str))
+        if old.peers != link.peers:
+            yield Flood(name, link.peers - old.peers, old.peers - link.peers)
+        if old.queueing != link.queueing:
+            yield Queue(name, link)
 
 
 def _is_like(found: Link, wanted: Link) -> bool:
-    """Return whether an interface is as wanted, but for its addresses."""
-    mac = wanted.mac or found.mac
-    return replace(wanted, mac=mac, far=None, addresses=found.addresses) == replace(found, far=None)
+    """Return whether `Tune` would change nothing."""
+    is_same = (found.mtu, found.bridge, found.is_up) == (wanted.mtu, wanted.bridge, wanted.is_up)
+    return is_same and wanted.mac in ("", found.mac)
 
 
-def _server(wanted: Server | None, found: Server | None) -> Iterator[Step]:
-    if found is not None and wanted is None:
-        yield Dismiss(found)
-    elif wanted is not None and (found is None or found.arguments != wanted.arguments):
-        yield Serve(wanted)
-    elif wanted is not None and wanted != found:
-        yield Remind(wanted)
+def _servers(wanted: Collection[Server], found: Collection[Server]) -> Iterator[Step]:
+    folders, running = {one.folder for one in wanted}, {one.folder: one for one in found}
+    yield from (Dismiss(one) for one in found if one.folder not in folders)
+    for server in wanted:
+        old = running.get(server.folder)
+        if old is None or old.arguments != server.arguments:
+            yield Serve(server)
+        elif old != server:
+            yield Remind(server)

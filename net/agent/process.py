@@ -4,25 +4,28 @@ from __future__ import annotations
 
 import os
 from functools import partial
+from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 import trio
 
 from atoll.cluster import read_cluster
-from atoll.control.agents import host_name, open_agent_bus
+from atoll.config import Config
+from atoll.control.agents import has_other_hosts, host_address, host_name, open_agent_bus
 from atoll.errors import RefusedError
 from atoll.roles import RoleContext
 from net.agent.following import Agent
 from net.agent.handing import hand_out_taps
+from net.lack import lack_of_programs
 from net.naming import run_folder
-from net.settings import NetSettings
+from net.settings import NetSettings, parse_physical
 from net.taps import taps_socket
 
 if TYPE_CHECKING:
     from net.agent.host import Host
 
 
-def prepare(cloud: str) -> Host:
+def prepare(cloud: str, settings: NetSettings, address: str | None) -> Host:
     """Make this host ready for networks.
 
     Raises:
@@ -32,7 +35,18 @@ def prepare(cloud: str) -> Host:
     from net.agent.host import Host
 
     prepare_ground()
-    return Host(cloud)
+    host = Host(cloud, settings, ip_address(address) if address else None)
+    if lack := lack_of_programs(host.plugin.programs):
+        raise RefusedError(lack)
+    return host
+
+
+async def _tunnel_address(config: Config) -> str | None:
+    """Return where this host's tunnels end; a cloud of one host has none."""
+    if not has_other_hosts(config):
+        return None
+    found = await trio.socket.getaddrinfo(host_address(config), None)
+    return str(found[0][4][0])
 
 
 async def main(context: RoleContext) -> None:
@@ -49,6 +63,13 @@ async def main(context: RoleContext) -> None:
     cloud, name = cluster.cluster_id, host_name(context.config)
     run_folder(cloud).mkdir(mode=0o755, parents=True, exist_ok=True)
     users = {0, context.data.stat().st_uid}
+    address = await _tunnel_address(context.config)
+    about = {
+        "address": address,
+        "zone": settings.zone,
+        "physical_networks": [parse_physical(one)[0] for one in settings.physical_networks],
+        "plugin": settings.plugin,
+    }
 
     def remove() -> None:
         from net.agent.removal import remove_networks  # reaches for the kernel
@@ -59,7 +80,8 @@ async def main(context: RoleContext) -> None:
         open_agent_bus("net", context.config, context.data, world) as bus,
         trio.open_nursery() as nursery,
     ):
-        agent = Agent(partial(prepare, cloud), name, bus, world, settings.check_interval_s)
+        ready = partial(prepare, cloud, settings, address)
+        agent = Agent(ready, name, bus, world, settings.check_interval_s, about)
         context.status = agent.status
         await nursery.start(hand_out_taps, taps_socket(cloud), agent, users, world, remove)
         nursery.start_soon(agent.run)

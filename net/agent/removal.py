@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from net import naming
 from net.agent.firewalls import admit
-from net.agent.inside import inside, namespaces, remove_namespace
-from net.agent.nftables import run
+from net.agent.inside import inside, namespaces
+from net.agent.kernel.changing import demolish
+from net.agent.kernel.nftables import run
 from net.agent.rules.host import host_stamps, host_table
 from net.agent.rules.table import without_table
-from net.agent.servers import dismiss
+from net.agent.servers.processes import dismiss_all
+from net.agent.shape import place
 
 
 def remove_networks(cloud: str, *, keeps_agent: bool = False) -> None:
@@ -21,15 +25,13 @@ def remove_networks(cloud: str, *, keeps_agent: bool = False) -> None:
     for name in namespaces():
         id_ = naming.parse_namespace(cloud, name)
         if id_ is not None:
-            dismiss(naming.run_folder(cloud) / id_)
-            remove_namespace(name)  # and with it the host's own interfaces there
+            demolish(place(cloud, id_))  # and with it the host's own interfaces there
     admit(cloud, ())
-    tables = without_table("ip", host_table(cloud)) + without_table("inet", host_stamps(cloud))
+    tables = without_table("inet", host_table(cloud)) + without_table("inet", host_stamps(cloud))
     inside(naming.HOST, lambda: run(tables))
     folder = naming.run_folder(cloud)
-    of_agent = {path for path in folder.glob("*") if keeps_agent and not path.is_dir()}
-    for path in (*sorted(folder.rglob("*"), reverse=True), folder):  # folders come last
-        if path.is_dir() and not (of_agent and path == folder):
-            path.rmdir()
-        elif path not in (folder, *of_agent):
-            path.unlink(missing_ok=True)
+    if keeps_agent:
+        for inner in filter(Path.is_dir, folder.iterdir()):
+            dismiss_all(inner)
+    else:
+        dismiss_all(folder)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Literal
 
-from net.agent.rules.table import Stamp
+from net import naming
+from net.agent.rules.table import Stamp, digest
 from net.values import Address, Interface, Range
 
 
@@ -17,15 +17,18 @@ class Place:
 
     Attributes:
         namespace: its name.
-        folder: of the files of its server.
+        folder: of the files of its servers.
         stamps: name of the table that tells which of our rules are loaded.
-        links: names that our interfaces may have; by default all are ours.
     """
 
     namespace: str
     folder: Path
     stamps: str = "stamp"
-    links: frozenset[str] | None = None
+
+
+def place(cloud: str, id_: str) -> Place:
+    """Return where a network or router is."""
+    return Place(naming.namespace(cloud, id_), naming.run_folder(cloud) / id_)
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +36,7 @@ class End:
     """An interface, and where it is."""
 
     namespace: str
-    name: str
+    name: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,25 +44,52 @@ class Link:
     """An interface.
 
     Attributes:
-        kind: a bridge, a guest's tap, or an end of a cable between namespaces.
+        kind: `tap`, or a type of `ip link`.
         mac: empty where any will do.
         bridge: that it is plugged into.
-        far: the cable's other end; not told where the cable is laid from there.
+        far: the other end of a veth; not told where the pair is made from there.
+        lower: the interface that it sends by; of a tunnel, only the namespace.
+        options: of its type, as `ip link add` takes them.
+        peers: that a tunnel floods to.
+        rates_kbps: what it can carry, then what each class of its traffic is sure of.
+        offloads: whether it may leave checksums and segmentation to the receiver.
         is_up: whether it is switched on.
+        group: of one that was found: the `recipe` that it was made by.
+        alias: of one that was found: its `queueing`.
     """
 
-    kind: Literal["bridge", "tap", "veth"]
+    kind: str
     mtu: int
     mac: str = ""
     bridge: str = ""
     addresses: frozenset[Interface] = frozenset()
     far: End | None = None
+    lower: End | None = None
+    options: tuple[str, ...] = ()
+    peers: frozenset[Address] = frozenset()
+    rates_kbps: tuple[int, ...] = ()
+    offloads: bool = True
     is_up: bool = True
+    group: int = 0
+    alias: str = ""
+
+    @property
+    def recipe(self) -> int:
+        """A digest of what cannot be changed later. The kernel keeps it from the first moment."""
+        if self.lower is None and not self.options:
+            return self.group
+        lower = (self.lower.namespace, self.lower.name) if self.lower else ()
+        return int(digest(" ".join((*lower, *self.options)))[:7], 16)
+
+    @property
+    def queueing(self) -> str:
+        """A digest of its rates."""
+        return digest(str(self.rates_kbps)) if self.rates_kbps else self.alias
 
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """A route; by default to everywhere."""
+    """A route."""
 
     to: Range
     via: Address
@@ -67,7 +97,7 @@ class Way:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """dnsmasq, as it is run for a network.
+    """A daemon, which writes its process id to the file `pid` in its folder.
 
     Attributes:
         folder: of all its files.
@@ -77,7 +107,7 @@ class Server:
 
     folder: Path
     arguments: tuple[str, ...]
-    files: Mapping[str, str]
+    files: Mapping[str, str] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,12 +115,12 @@ class Shape:
     """A namespace.
 
     Attributes:
-        links: by name, without those that the kernel makes by itself.
+        links: by name, a bridge before its ports.
         ways: its routes through gateways.
         settings: below /proc/sys/net → value.
         rules: a rule set of nftables; not told of a namespace that was found.
         stamp: which rules are loaded; none where there are none, or where they are wanted.
-        server: of DHCP and DNS.
+        servers: that run there.
     """
 
     links: Mapping[str, Link] = field(default_factory=dict)
@@ -98,4 +128,4 @@ class Shape:
     settings: Mapping[str, str] = field(default_factory=dict)
     rules: str = ""
     stamp: Stamp | None = None
-    server: Server | None = None
+    servers: tuple[Server, ...] = ()

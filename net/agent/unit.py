@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import os
 import signal
+import stat
 from pathlib import Path
 
 import trio
 
 from atoll import log
 from atoll.cluster import read_cluster
-from atoll.config import Config, LogSettings
+from atoll.config import Config, LogSettings, load_config
 from atoll.errors import OperatorError
 from atoll.roles import RoleContext
 from atoll.supervisor.lock import HeldError, Lock
@@ -23,6 +24,23 @@ from net.lack import lack_of_programs
 from net.naming import run_folder, unit_lock
 
 NAME = "net"
+
+
+def root_config(path: Path) -> Config:
+    """Return the settings in a file of root's; without the file, the defaults.
+
+    Raises:
+        OperatorError: another user can change it, and so could hand any interface to guests.
+    """
+    if not path.exists():
+        return Config()
+    real = path.resolve()
+    for one in (real, *real.parents):
+        found = one.stat()
+        is_sticky = one.is_dir() and found.st_mode & stat.S_ISVTX
+        if found.st_uid or (found.st_mode & (stat.S_IWGRP | stat.S_IWOTH) and not is_sticky):
+            raise OperatorError(f"{path}: others than root can change {one}")
+    return load_config(real)
 
 
 def run_unit(data: Path, config: Config, world: World) -> None:

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from net.agent.inside import inside, make_namespace, remove_namespace
+from net.agent.kernel.programs import batch
 from net.agent.tuntap import open_tap
 
 FRAME_SIZE_BYTES_MAX = 70_000
@@ -32,8 +33,7 @@ class Guest:
         self._stop, self._stopping = os.pipe()
         self._pump = threading.Thread(target=self._carry)
         self._pump.start()
-        self.ip("link", "set", "lo", "up")
-        self.ip("link", "set", "eth0", "address", mac, "up")
+        inside(name, partial(_switch_on, mac))
 
     def close(self) -> None:
         """Switch the guest off."""
@@ -92,6 +92,11 @@ class Guest:
                     os.write(other[fd], os.read(fd, FRAME_SIZE_BYTES_MAX))
                 except OSError:  # its interface is down, or has no room: a frame is lost
                     continue
+
+
+def _switch_on(mac: str) -> None:
+    Path("/proc/sys/net/ipv6/conf/eth0/accept_dad").write_text("0")  # it takes a second
+    batch("ip", ["link set lo up", f"link set eth0 address {mac} up"])
 
 
 @contextmanager

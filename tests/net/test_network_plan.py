@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from net.agent import plan
 from net.agent.rules.table import Stamp
-from net.agent.shape import End, Link, Server, Shape, Way
+from net.agent.shape import Link, Server, Shape, Way
 
-NAMESPACES = ("there", "elsewhere")
+WAITING = ("link0",)
 FOLDER = Path("/run/atoll/x")
 
 addresses = st.builds(
@@ -27,7 +27,9 @@ links = st.builds(
     mac=st.sampled_from(("02:00:00:00:00:01", "02:00:00:00:00:02")),
     bridge=st.sampled_from(("", "lan")),
     addresses=st.frozensets(addresses, max_size=3),
-    far=st.builds(End, st.sampled_from((*NAMESPACES, "missing")), st.just("x")),
+    options=st.sampled_from(((), ("id", "1"), ("id", "2"))),
+    peers=st.frozensets(addresses.map(lambda one: one.ip), max_size=2),
+    rates_kbps=st.sampled_from(((), (100, 10))),
 )
 names = st.sampled_from([f"link{number}" for number in range(6)])
 ways = st.builds(
@@ -56,7 +58,7 @@ shapes = st.builds(
     settings=st.fixed_dictionaries({"ipv4/ip_forward": st.sampled_from("01")}),
     rules=st.just("rules"),
     stamp=stamps,
-    server=st.none() | servers,
+    servers=st.just(()) | st.tuples(servers),
 )
 
 
@@ -67,7 +69,7 @@ class Kernel:
         self.is_made = shape is not None
         shape = shape or Shape()
         self.links, self.ways = dict(shape.links), set(shape.ways)
-        self.settings, self.stamp, self.server = dict(shape.settings), shape.stamp, shape.server
+        self.settings, self.stamp, self.server = dict(shape.settings), shape.stamp, shape.servers
 
     def do(self, step: plan.Step) -> None:
         match step:
@@ -82,27 +84,35 @@ class Kernel:
             case plan.Plug(name, link):
                 assert name not in self.links
                 assert self.stamp, "nothing is plugged in unfiltered"
-                assert link.kind != "veth" or (link.far and link.far.namespace in NAMESPACES)
-                self.links[name] = Link(kind=link.kind, mtu=0, is_up=False)
+                assert name not in WAITING
+                self.links[name] = Link(kind=link.kind, mtu=0, options=link.options, is_up=False)
             case plan.Tune(name, link):
-                self.links[name] = replace(link, addresses=self.links[name].addresses)
+                tuned = {key: getattr(link, key) for key in ("mtu", "mac", "bridge", "is_up")}
+                self.links[name] = replace(self.links[name], **tuned)
+            case plan.Flood(name, more, fewer):
+                old = self.links[name]
+                assert fewer <= old.peers
+                self.links[name] = replace(old, peers=(old.peers | more) - fewer)
+            case plan.Queue(name, link):
+                self.links[name] = replace(self.links[name], rates_kbps=link.rates_kbps)
             case plan.Unplug(name):
                 del self.links[name]
+                self.ways.clear()  # they may all have led by it
             case plan.Give(name, address) | plan.Take(name, address):
                 held = set(self.links[name].addresses)
                 assert (address in held) == isinstance(step, plan.Take)
                 held ^= {address}
                 self.links[name] = replace(self.links[name], addresses=frozenset(held))
             case plan.Open(way):
-                assert way.to not in {one.to for one in self.ways}
+                assert way.to not in {one.to for one in self.ways - {way}}
                 self.ways.add(way)
             case plan.Close(way):
                 self.ways.remove(way)
             case plan.Serve(server) | plan.Remind(server):
                 assert isinstance(step, plan.Serve) or self.server
-                self.server = server
+                self.server = (server,)
             case plan.Dismiss(_):
-                self.server = None
+                self.server = ()
 
     def shape(self) -> Shape:
         return Shape(
@@ -110,7 +120,7 @@ class Kernel:
             ways=frozenset(self.ways),
             settings=self.settings,
             stamp=self.stamp,
-            server=self.server,
+            servers=self.server,
         )
 
 
@@ -118,19 +128,17 @@ class Kernel:
 @settings(max_examples=300, deadline=None)
 def test_a_plan_leads_to_what_is_wanted(wanted: Shape, found: Shape | None, gone: set[str]) -> None:
     kernel = Kernel(found)
-    for step in plan.plan(wanted, found, gone=gone, namespaces=NAMESPACES):
+    for step in plan.plan(wanted, found, gone=gone, waiting=WAITING):
         kernel.do(step)
     made = kernel.shape()
-    assert plan.plan(wanted, made, gone=gone, namespaces=NAMESPACES) == ()
-    assert (made.ways, made.settings, made.stamp, made.server) == (
+    assert plan.plan(wanted, made, gone=gone, waiting=WAITING) == ()
+    assert (made.ways, made.settings, made.stamp, made.servers) == (
         wanted.ways,
         wanted.settings,
         wanted.stamp,
-        wanted.server,
+        wanted.servers,
     )
     for name, link in wanted.links.items():
-        is_reachable = link.kind != "veth" or (link.far and link.far.namespace in NAMESPACES)
-        if is_reachable:
-            assert replace(made.links[name], far=None) == replace(link, far=None)
+        assert name in WAITING or made.links[name] == link
     strangers = set(made.links) - set(wanted.links)
     assert strangers == set(plan.unknown_taps(wanted, found or Shape(), gone))

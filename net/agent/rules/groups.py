@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from net.agent.rules.table import chain, digest, named_set
-from net.wanted import ICMP, Group, Port, Rule
+from net.agent.rules.table import IP, address_sets, chain, digest
+from net.wanted import ICMP, ICMP6, Group, Port, Rule
 
 
 def chain_name(direction: str, port: Port) -> str:
@@ -29,9 +29,7 @@ def group_chains(ports: Iterable[Port], groups: Mapping[str, Group]) -> Iterator
         rule.group for id_ in used if id_ in groups for rule in groups[id_].rules if rule.group
     }
     for id_ in sorted(asked):
-        members = sorted(groups[id_].members) if id_ in groups else ()
-        options = "flags interval; auto-merge;"
-        yield named_set(_members(id_), "type ipv4_addr", map(str, members), options)
+        yield address_sets(_members(id_), groups[id_].members if id_ in groups else ())
     done = set()
     for ids, port in sorted(kinds.items()):
         rules = [rule for id_ in ids if id_ in groups for rule in groups[id_].rules]
@@ -47,24 +45,24 @@ def group_chains(ports: Iterable[Port], groups: Mapping[str, Group]) -> Iterator
 
 
 def _members(group: str) -> str:
-    return f"members_{group.replace('-', '')}"
+    return f"members_{group.replace('-', '')}_"
 
 
 def _match(rule: Rule) -> str:
     """Return what a packet must be for a rule to let it through."""
     other = "saddr" if rule.direction == "in" else "daddr"
-    parts = []
+    ip = IP[rule.version]
+    parts = [f"meta protocol {ip}"]
     if rule.remote is not None and rule.remote.prefixlen:
-        parts.append(f"ip {other} {rule.remote}")
+        parts.append(f"{ip} {other} {rule.remote}")
     if rule.group is not None:
-        parts.append(f"ip {other} @{_members(rule.group)}")
-    if rule.protocol == ICMP:
-        parts.append("ip protocol 1")
-        parts += [f"icmp type {rule.first}"] if rule.first is not None else []
-        parts += [f"icmp code {rule.last}"] if rule.last is not None else []
-    elif rule.protocol is not None:
-        parts.append(f"ip protocol {rule.protocol}")
-        if rule.first is not None:
-            last = rule.first if rule.last is None else rule.last
-            parts.append(f"th dport {rule.first}-{last}")
+        parts.append(f"{ip} {other} @{_members(rule.group)}{rule.version}")
+    if rule.protocol is not None:
+        parts.append(f"meta l4proto {rule.protocol}")
+    if rule.first is not None and rule.protocol in (ICMP, ICMP6):
+        parts.append(f"@th,0,8 {rule.first}")
+        parts += [f"@th,8,8 {rule.last}"] if rule.last is not None else []
+    elif rule.first is not None:
+        is_one = rule.last in (None, rule.first)
+        parts.append(f"th dport {rule.first}" + ("" if is_one else f"-{rule.last}"))
     return "".join(f"{part} " for part in parts)

@@ -1,17 +1,31 @@
 """What we say in the host's own namespace: guests go out as the host, and get no further into it.
 
 This is a table of our own beside those of others, which are left alone. A service that empties all
-tables may take it away until the next look: that cuts guests off from outside and opens nothing, as
-routers keep guests away from the host themselves.
+tables may take it away until the next look: that cuts guests off from outside, and leaves tunnels
+open to the underlay. Routers keep guests away from the host themselves.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
-from net.agent.rules.table import chain, named_set, quoted, table, without_table
+from net.agent.rules.table import (
+    IP,
+    NEIGHBOURS,
+    address_sets,
+    chain,
+    hook,
+    name_set,
+    named_set,
+    table,
+    without_table,
+)
 from net.naming import short
 from net.values import Interface
+from net.wanted import Segment
+
+VXLAN_PORT = 4789
+_VNI = "@th,96,24"
 
 
 def host_table(cloud: str) -> str:
@@ -24,32 +38,47 @@ def host_stamps(cloud: str) -> str:
     return f"{host_table(cloud)}_stamp"
 
 
-def host_rules(cloud: str, uplinks: Mapping[str, frozenset[Interface]]) -> str:
-    """Return the rule set of the host's namespace.
+def host_rules(
+    cloud: str, uplinks: Mapping[str, frozenset[Interface]], tunnels: Collection[Segment]
+) -> str:
+    """Return the rule set of the host's namespace; without uplinks and tunnels, the table goes.
 
     Args:
         cloud: its id.
-        uplinks: the host's own interfaces in external networks → addresses there; without any, the
-            table goes.
+        uplinks: the host's own interfaces in external networks → addresses there.
+        tunnels: that end here. Tunnels of other programs have other VNIs, and are left alone.
     """
-    if not uplinks:
-        return without_table("ip", host_table(cloud))
-    ranges = sorted({address.network for addresses in uplinks.values() for address in addresses})
+    if not uplinks and not tunnels:
+        return without_table("inet", host_table(cloud))
+    vxlan = f"udp dport {VXLAN_PORT}"
     return table(
-        "ip",
+        "inet",
         host_table(cloud),
-        named_set("uplinks", "type ifname", quoted(uplinks)),
-        named_set("ranges", "type ipv4_addr", map(str, ranges), "flags interval; auto-merge;"),
+        name_set("uplinks", sorted(uplinks)),
+        address_sets("ranges", (one.network for found in uplinks.values() for one in found)),
+        address_sets("peers", {peer for one in tunnels for peer in one.peers}),
+        named_set("vnis", f"typeof {_VNI}", sorted({str(one.number) for one in tunnels})),
         chain(
             "leaving",
-            "oifname != @uplinks ip saddr @ranges masquerade",
-            hook="type nat hook postrouting priority srcnat; policy accept;",
+            "oifname != @uplinks ip saddr @ranges4 masquerade",
+            hook=hook("postrouting", "accept", "srcnat", "nat"),
+        ),
+        chain(
+            "passing",
+            "iifname != @uplinks accept",
+            "ip daddr 169.254.0.0/16 counter drop",
+            f"{vxlan} counter drop",  # it would arrive as this host's, whom others trust
+            hook=hook("forward", "accept"),
         ),
         chain(
             "to_the_host",
-            "iifname @uplinks ct state established,related accept",
-            "iifname @uplinks icmp type echo-request accept",
-            "iifname @uplinks counter drop",
-            hook="type filter hook input priority filter; policy accept;",
+            *(f"{vxlan} {ip} saddr != @peers{v} {_VNI} @vnis counter drop" for v, ip in IP.items()),
+            "iifname != @uplinks accept",
+            "ct state established,related accept",
+            "icmp type echo-request accept",
+            "icmpv6 type echo-request accept",
+            f"{NEIGHBOURS} accept",
+            "counter drop",
+            hook=hook("input", "accept"),
         ),
     )

@@ -10,167 +10,216 @@ chain when it was there before the first bridge.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from ipaddress import IPv4Address
 
+from net.agent.rules import qos
 from net.agent.rules.groups import chain_name, group_chains
-from net.agent.rules.table import chain, named_map, named_set, quoted, table
-from net.naming import UPLINK, tap, trunk
+from net.agent.rules.spoofing import RARP, sender_chains
+from net.agent.rules.table import (
+    IP,
+    NEIGHBOURS,
+    address_sets,
+    chain,
+    digest,
+    hook,
+    name_set,
+    named_map,
+    named_set,
+    table,
+)
+from net.agent.shape import Link
+from net.naming import SEGMENT, UPLINK, router_port, tagged, tap
 from net.wanted import Network, Port
 
-METADATA = "169.254.169.254"
+METADATA = IPv4Address("169.254.169.254")
 METADATA_CONNECTIONS_MAX = 32  # of one guest at once
 
 _KNOWN, _INVALID = 1, 3  # marks
-_CLIENT_ADDRESS = "@th,288,48"  # of a DHCP message, behind UDP's header
+_TAGGED = "ether type { 8021q, 8021ad }"
+_DHCP_REQUEST = "udp sport . udp dport { 68 . 67, 546 . 547 }"
+_DHCP_REPLY = "udp sport . udp dport { 67 . 68, 547 . 546 }"
 
 
-def network_rules(network: Network) -> str:
-    """Return the rule set of a network's namespace."""
-    guests = [port for port in network.ports if port.role == "guest" and port.is_up]
+def network_rules(network: Network, wiring: Mapping[str, Link], connections_max: int) -> str:
+    """Return the rule set of a network's namespace.
+
+    Args:
+        network: what is wanted.
+        wiring: the interfaces that the plug-in has there.
+        connections_max: that one address may have opened.
+    """
+    here = [port for port in network.ports if port.is_here]
+    guests = [port for port in here if port.role == "guest" and port.is_up]
     guarded = [port for port in guests if port.is_guarded]
-    routers = [port for port in network.ports if port.role == "router" and port.is_up]
+    free = [tap(port.id) for port in guests if not port.is_guarded]
     service = [port for port in network.ports if port.role == "service"]
-    groups = {group.id: group for group in network.groups}
-    trunks = [*(trunk(port.id) for port in routers), *([UPLINK] if network.uplinks else [])]
-    ports = table(
+    bridges = {name for name, link in wiring.items() if link.kind == "bridge"}
+    inner = sorted(wiring.keys() - {SEGMENT, *bridges, *(tap(port.id) for port in here)})
+    routers = [router_port(port.id) for port in here if port.role == "router" and port.is_up]
+    trusted = [*routers, *inner, UPLINK, SEGMENT]
+    parents = [port for port in guests if tagged(port.id) in wiring]
+    return _verdicts(network, bridges, connections_max) + table(
         "bridge",
         "ports",
-        named_set("trunks", "type ifname", quoted(trunks)),
-        named_set("guarded", "type ifname", quoted(tap(port.id) for port in guarded)),
-        named_set(
-            "free", "type ifname", quoted(tap(port.id) for port in guests if port not in guarded)
-        ),
-        *_identities(guests, [*guarded, *routers, *service]),
-        *_sending(),
-        *_to_the_host(service),
-        *group_chains(guarded, groups),
-        *_forwarding(guarded),
+        name_set("trusted", trusted),
+        name_set("inner", inner),
+        name_set("guarded", (tap(port.id) for port in guarded)),
+        name_set("free", free),
+        name_set("open", (*trusted, *free)),
+        address_sets("served", (METADATA, *(at for port in service for at in port.addresses))),
+        named_set("service", "type ether_addr", (port.mac for port in service)),
+        *sender_chains(network, guests),
+        *_sending(here, parents),
+        *_to_the_host(),
+        *group_chains(guarded, {group.id: group for group in network.groups}),
+        *_forwarding(network, guarded, parents),
+        *_quality(network, guests),
     )
-    return _verdicts() + ports
 
 
-def _verdicts() -> str:
-    """Return what connection tracking tells the bridge, and how busy a guest keeps metadata."""
+def _verdicts(network: Network, bridges: Collection[str], connections_max: int) -> str:
+    """Return what connection tracking tells the bridge, and how much of it one guest may use."""
+    routers = (at for port in network.ports if port.role == "router" for at in port.addresses)
+    dynamic = "flags dynamic; size 65535;"
+    # A packet that passes several bridges is tracked at each by itself.
+    zones = ", ".join(f'"{name}" : {int(digest(name)[:4], 16)}' for name in sorted(bridges))
+    zoning = f"ct zone set iifname map {{ {zones} }}"
     return table(
         "inet",
         "verdict",
-        named_set("busy", "type ipv4_addr", (), "flags dynamic; size 65535;"),
+        address_sets("routers", routers),
+        named_set("busy", "type ipv4_addr", (), dynamic),
+        *(named_set(f"openers{version}", f"type ipv{version}_addr", (), dynamic) for version in IP),
+        chain("zones", zoning, hook=hook("prerouting", "accept", "raw")) if zones else "",
         chain(
             "marks",
-            f"ct state established,related meta mark set {_KNOWN}",
-            f"ct state invalid meta mark set {_INVALID}",
-            hook="type filter hook prerouting priority filter; policy accept;",
+            f"ct state established,related meta mark set {_KNOWN} accept",
+            f"ct state invalid meta mark set {_INVALID} accept",
+            *(
+                f"ct state new {ip} saddr != @routers{version} add @openers{version} "
+                f"{{ {ip} saddr ct count over {connections_max} }} counter drop"
+                for version, ip in IP.items()
+            ),
+            hook=hook("prerouting", "accept"),
         ),
         chain(
             "local",
             f"ip daddr {METADATA} ct state new "
             f"add @busy {{ ip saddr ct count over {METADATA_CONNECTIONS_MAX} }} counter drop",
-            hook="type filter hook input priority filter; policy accept;",
+            hook=hook("input", "accept"),
         ),
     )
 
 
-def _identities(guests: Sequence[Port], others: Sequence[Port]) -> Iterator[str]:
-    """Yield who is who: the addresses of guests, and those that no unguarded guest may take."""
-    macs, owners, pairs = [], [], []
-    for port in guests:
-        name = f'"{tap(port.id)}"'
-        macs.append(f"{name} . {port.mac}")
-        owners += [f"{name} . {port.mac} . {address}" for address in port.addresses]
-        if port.is_guarded:
-            macs += [f"{name} . {mac}" for mac in {pair.mac for pair in port.pairs} - {port.mac}]
-            pairs += [f"{name} . {pair.mac} . {pair.range}" for pair in port.pairs]
-    yield named_set("macs", "type ifname . ether_addr", macs)
-    yield named_set("owners", "type ifname . ether_addr . ipv4_addr", owners)
-    yield named_set("pairs", "type ifname . ether_addr . ipv4_addr", pairs, "flags interval;")
-    clients = (f'"{tap(port.id)}" . 0x{port.mac.replace(":", "")}' for port in guests)
-    yield named_set("clients", f"typeof iifname . {_CLIENT_ADDRESS}", clients)
-    yield named_set("taken_macs", "type ether_addr", {port.mac: None for port in others})
-    taken = {str(address): None for port in others for address in port.addresses}
-    yield named_set("taken", "type ipv4_addr", taken)
-
-
-def _sending() -> Iterator[str]:
-    """Yield what holds guests to their own addresses."""
+def _sending(here: Sequence[Port], parents: Sequence[Port]) -> Iterator[str]:
+    """Yield whose frames enter a bridge."""
+    yield named_set("only_here", "type ether_addr", (p.mac for p in here if p.role != "guest"))
     yield chain(
         "sending",
-        "iifname @trunks accept",
-        "iifname @guarded jump guarded_sender",
-        "iifname @free jump free_sender",
+        *(f'iifname "{tap(port.id)}" ether type 8021q accept' for port in parents),
+        "iifname @guarded goto guarded_sender",
+        # A host that was cut off may still run a router that has moved here.
+        f'iifname "{SEGMENT}" ether saddr @only_here counter drop',
+        "iifname @trusted accept",
+        "iifname @free goto free_sender",
         "counter drop",
-        hook="type filter hook prerouting priority -350; policy drop;",
-    )
-    yield chain(
-        "guarded_sender",
-        "iifname . ether saddr != @macs counter drop",
-        "ether type arp jump arp_sender",
-        "ether type != ip counter drop",
-        "udp dport 67 jump dhcp_client",
-        "iifname . ether saddr . ip saddr @owners accept",
-        "iifname . ether saddr . ip saddr @pairs accept",
-        "ip saddr 0.0.0.0 udp sport 68 udp dport 67 accept",
-        "counter drop",
-    )
-    yield chain(
-        "arp_sender",
-        "iifname . arp saddr ether != @macs counter drop",
-        "iifname . ether saddr . arp saddr ip @owners accept",
-        "iifname . ether saddr . arp saddr ip @pairs accept",
-        "arp saddr ip 0.0.0.0 accept",  # asks whether an address is free
-        "counter drop",
-    )
-    yield chain("dhcp_client", f"iifname . {_CLIENT_ADDRESS} @clients return", "counter drop")
-    yield chain(
-        "free_sender",  # it may be a router or a firewall, but nobody else
-        "ether saddr @taken_macs counter drop",
-        "ether type arp arp saddr ip @taken counter drop",
-        "ether type ip udp dport 67 jump dhcp_client",
-        "accept",
+        hook=hook("prerouting", "drop", "-350"),
     )
 
 
-def _to_the_host(service: Iterable[Port]) -> Iterator[str]:
-    """Yield what guests may ask of the host."""
-    addresses = [METADATA, *(str(address) for port in service for address in port.addresses)]
-    yield named_set("served", "type ipv4_addr", addresses)
+def _to_the_host() -> Iterator[str]:
+    """Yield what guests may ask of the host. Each host serves its own, under the same address."""
     yield chain(
         "to_the_host",
         # Switches speak to each other at these; a bridge learns of senders there, forged ones too.
         "ether daddr & ff:ff:ff:ff:ff:f0 == 01:80:c2:00:00:00 counter drop",
+        f"{_TAGGED} counter drop",
+        "iifname @trusted iifname != @inner counter drop",
         "ether type arp accept",
-        "iifname @trunks counter drop",
-        "udp sport 68 udp dport 67 accept",
-        "iifname . ether saddr . ip saddr != @owners counter drop",
-        "ip daddr != @served counter drop",
-        "ip protocol { tcp, udp } th dport 53 accept",
+        f"{NEIGHBOURS} accept",
+        f"{_DHCP_REQUEST} accept",
+        *(f"{ip} daddr != @served{version} counter drop" for version, ip in IP.items()),
+        "meta l4proto { tcp, udp } th dport 53 accept",
         f"ip daddr {METADATA} tcp dport 80 accept",
         "icmp type echo-request accept",
+        "icmpv6 type echo-request accept",
         "counter drop",
-        hook="type filter hook input priority filter; policy drop;",
+        hook=hook("input", "drop"),
     )
+    yield chain("from_the_host", f'oifname != "{SEGMENT}" accept', hook=hook("output", "drop"))
 
 
-def _forwarding(guarded: Sequence[Port]) -> Iterator[str]:
+def _forwarding(
+    network: Network, guarded: Sequence[Port], parents: Sequence[Port]
+) -> Iterator[str]:
     """Yield what passes from port to port."""
     senders = (f'"{tap(port.id)}" : jump {chain_name("out", port)}' for port in guarded)
     receivers = (f'"{tap(port.id)}" : jump {chain_name("in", port)}' for port in guarded)
+    groups = {group.id for group in network.groups if not group.is_stateful}
+    stateless = [tap(port.id) for port in guarded if not groups.isdisjoint(port.groups)]
+    is_served = any(subnet.is_served for subnet in network.subnets)
     yield named_map("senders", "ifname : verdict", senders)
     yield named_map("receivers", "ifname : verdict", receivers)
+    yield name_set("stateless", stateless)
+    yield chain(
+        "known",
+        "iifname @stateless iifname vmap @senders",
+        "oifname @stateless oifname vmap @receivers",
+        "accept",
+    )
     yield chain(
         "forwarding",
-        "ether type arp accept",
-        "iifname @guarded udp sport 67 udp dport 68 counter drop",  # a guest is no DHCP server
-        "iifname @trunks oifname @trunks accept",
-        "iifname @free oifname @trunks accept",
-        "iifname @trunks oifname @free accept",
-        "iifname @free oifname @free accept",
-        "ether type != ip counter drop",
-        f"meta mark {_KNOWN} accept",
-        f"meta mark {_INVALID} counter drop",
+        *_tags(network, parents),
+        "oifname != @guarded oifname != @open counter drop",
+        "" if stateless else f"meta mark {_KNOWN} accept",
+        "iifname @open oifname @open accept",
+        f"ether type {{ arp, {RARP} }} accept",
+        "ether type != { ip, ip6 } counter drop",
+        f"{NEIGHBOURS} accept",
+        "icmpv6 type { nd-router-advert, mld-listener-query, mld2-listener-report } accept",
+        "oifname @inner ether daddr @service accept",
+        "iifname @inner ether saddr @service accept",
+        f"oifname @open {_DHCP_REQUEST} accept",
+        "" if is_served else f"iifname @open {_DHCP_REPLY} accept",
+        f"meta mark {_KNOWN} goto known",
+        f"meta mark {_INVALID} iifname @guarded iifname != @stateless counter drop",
+        f"meta mark {_INVALID} oifname @guarded oifname != @stateless counter drop",
         "iifname vmap @senders",
-        "oifname @trunks accept",
-        "oifname @free accept",
+        "oifname @open accept",
         "oifname vmap @receivers",
         "counter drop",
-        hook="type filter hook forward priority filter; policy drop;",
+        hook=hook("forward", "drop"),
     )
+
+
+def _tags(network: Network, parents: Sequence[Port]) -> Iterator[str]:
+    """Yield what keeps tagged frames out of networks that they are not for."""
+    if network.segment is not None and network.segment.kind != "vxlan":
+        yield from (f'{side}ifname "{SEGMENT}" {_TAGGED} counter drop' for side in "io")
+    for port in parents:
+        ends = f'{{ "{tap(port.id)}", "{tagged(port.id)}" }}'
+        yield f"ether type 8021q iifname {ends} oifname {ends} accept"
+        yield from (f'{side}ifname "{tagged(port.id)}" drop' for side in "io")
+    for port in network.ports:
+        if port.is_here and port.is_trunk:
+            yield from (f'{side}ifname "{tap(port.id)}" {_TAGGED} drop' for side in "io")
+
+
+def _quality(network: Network, guests: Sequence[Port]) -> Iterator[str]:
+    """Yield the chains of QoS; a network without any does not pay for them."""
+    for name, side, rules_of, where in (
+        ("egress", "iifname", qos.egress, hook("prerouting", "accept", "-340")),
+        ("ingress", "oifname", qos.ingress, hook("postrouting", "accept")),
+    ):
+        found = {tap(port.id): rules for port in guests if (rules := [*rules_of(port.qos)])}
+        if found:
+            yield from (chain(f"{name}_{one}", *rules) for one, rules in found.items())
+            jumps = ", ".join(f'"{one}" : jump {name}_{one}' for one in found)
+            yield chain(name, f"{side} vmap {{ {jumps} }}", hook=where)
+    classes = [
+        f'oifname "{SEGMENT}" ether saddr {port.mac} meta priority set "1:{number:x}"'
+        for number, (port, _) in enumerate(qos.guarantees(network), 1)
+    ]
+    if classes:
+        yield chain("classes", *classes, hook=hook("postrouting", "accept"))

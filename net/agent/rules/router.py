@@ -3,86 +3,164 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from ipaddress import IPv4Address
+from ipaddress import ip_network
 
-from net.agent.rules.table import chain, named_map, named_set, quoted, table
+from net.agent.rules import qos
+from net.agent.rules.table import (
+    IP,
+    NEIGHBOURS,
+    address_sets,
+    chain,
+    hook,
+    name_set,
+    named_map,
+    named_set,
+    table,
+)
 from net.naming import leg
-from net.wanted import Leg, Router
+from net.values import Address
+from net.wanted import Forwarding, Router
 
-NOT_ROUTED = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4", "240.0.0.0/4")
+NOT_ROUTED = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "fd00:ec2::254")
 """What no router forwards; the metadata of the machine that we run on is in there."""
 
+NEW_NEIGHBOURS = "100/second burst 500 packets"
+"""All namespaces share one table of neighbours, which a scan of a large subnet would fill."""
 
-def router_rules(router: Router, host: Iterable[IPv4Address]) -> str:
+_UNTRANSLATED = "iifname @gateway meta nfproto ipv4 ct status ! dnat"
+
+
+def router_rules(router: Router, hosts: Iterable[Address]) -> str:
     """Return the rule set of a router's namespace.
 
     Args:
         router: what is wanted.
-        host: the host's own addresses, which guests do not reach.
+        hosts: addresses of the cloud's hosts, which guests do not reach.
     """
+    recent = "flags dynamic,timeout; timeout 5m; size 65535;"
     return table("ip", "translation", *_translation(router)) + table(
         "inet",
         "passing",
-        named_set("legs", "type ifname", quoted(leg(one.id) for one in router.legs)),
-        named_set("gateway", "type ifname", quoted(leg(one.id) for one in _gateways(router))),
-        named_set("host", "type ipv4_addr", map(str, sorted(host))),
-        named_set("not_routed", "type ipv4_addr", NOT_ROUTED, "flags interval;"),
-        chain(
-            "passing",
-            *(_passing(router) if router.is_up else ()),
-            hook="type filter hook forward priority filter; policy drop;",
+        name_set("legs", (leg(one.id) for one in router.legs)),
+        name_set("gateway", [leg(router.gateway.id)] if router.gateway else ()),
+        address_sets("hosts", hosts),
+        address_sets("not_routed", map(ip_network, NOT_ROUTED)),
+        *(
+            named_set(f"neighbours{version}", f"type ipv{version}_addr", (), recent)
+            for version in IP
         ),
+        chain("opening", *_opening()),
+        chain("passing", *(_passing(router) if router.is_up else ()), hook=hook("forward", "drop")),
         chain(
-            "to_the_router",
-            "ct state established,related accept",
-            "icmp type echo-request limit rate 100/second burst 100 packets accept",
-            "counter drop",
-            hook="type filter hook input priority filter; policy drop;",
+            "to_the_router", *(_input(router) if router.is_up else ()), hook=hook("input", "drop")
         ),
+        chain("from_the_router", "ct state new jump opening", hook=hook("output", "accept")),
+        *_quality(router),
     )
 
 
-def _gateways(router: Router) -> tuple[Leg, ...]:
-    return () if router.gateway is None else (router.gateway,)
+def _opening() -> Iterator[str]:
+    """Yield where no connection may lead, be it a guest's or a load balancer's."""
+    for version, ip in IP.items():
+        yield f"{ip} daddr @not_routed{version} counter drop"
+        yield (
+            f"oifname @gateway {ip} daddr @hosts{version} meta l4proto != {{ icmp, icmpv6 }} "
+            "counter drop"
+        )
+        hop, known = f"rt {ip} nexthop", f"@neighbours{version}"
+        yield f"meta nfproto ipv{version} {hop} != {known} limit rate over {NEW_NEIGHBOURS} drop"
+        yield f"meta nfproto ipv{version} update {known} {{ {hop} }}"
 
 
 def _passing(router: Router) -> Iterator[str]:
-    yield "ip daddr @not_routed counter drop"
     yield "ct state established,related accept"
-    yield "ct state invalid counter drop"
-    yield "iifname @legs oifname @legs accept"
-    yield "iifname @legs oifname @gateway ip daddr @host icmp type echo-request accept"
-    yield "iifname @legs oifname @gateway ip daddr @host counter drop"
-    yield "iifname @legs oifname @gateway accept"
-    yield "iifname @gateway oifname @legs ct status dnat accept"
-    if not router.hides:
-        yield "iifname @gateway oifname @legs accept"
+    # Where extra routes lead replies another way, the router sees half of a connection.
+    yield "ct state invalid oifname @gateway counter drop"
+    if router.hides:
+        yield f"{_UNTRANSLATED} counter drop"
+    yield "ct state invalid iifname @gateway counter drop"
+    yield "jump opening"
+    yield "iifname @legs accept"
+    yield "iifname @gateway oifname @legs accept"
     yield "counter drop"
+
+
+def _input(router: Router) -> Iterator[str]:
+    yield "ct state established,related accept"
+    yield f"{NEIGHBOURS} accept"
+    for icmp in ("icmp", "icmpv6"):
+        yield f"{icmp} type echo-request limit rate 100/second burst 100 packets accept"
+    if router.hides:  # from outside, an address inside is reached by a floating one only
+        yield f"{_UNTRANSLATED} fib daddr . iif type != local drop"
+    for balancer in router.balancers:
+        version = balancer.address.version
+        for listener in balancer.listeners:
+            rule = f"{IP[version]} daddr {balancer.address} tcp dport {listener.port} accept"
+            if not listener.allowed:
+                yield rule
+            for range_ in listener.allowed:
+                if range_.version == version:
+                    yield f"{IP[version]} saddr {range_} {rule}"
+    yield "counter drop"
+
+
+def _quality(router: Router) -> Iterator[str]:
+    """Yield the limits of floating addresses and of the gateway; they see addresses inside."""
+    if router.qos is None and not any(one.qos for one in router.floating):
+        return
+    for name, side, end, rules_of, where in (
+        ("egress", "oifname", "saddr", qos.egress, "postrouting"),
+        ("ingress", "iifname", "daddr", qos.ingress, "prerouting"),
+    ):
+        floating = (
+            f"ip {end} {one.inside} {rule}"
+            for one in router.floating
+            for rule in (*rules_of(one.qos), "accept")
+            if not rule.startswith("ip6")
+        )
+        rules = (f"{side} != @gateway accept", *floating, *rules_of(router.qos))
+        yield chain(name, *rules, hook=hook(where, "accept"))
 
 
 def _translation(router: Router) -> Iterator[str]:
     """Yield the maps of floating addresses, and the chains that use them."""
     inward = (f"{one.outside} : {one.inside}" for one in router.floating)
-    outward = (f"{one.inside} : {one.outside}" for one in router.floating)
+    outward = {one.inside: f"{one.inside} : {one.outside}" for one in router.floating}
     yield named_map("inward", "ipv4_addr : ipv4_addr", inward)
-    yield named_map("outward", "ipv4_addr : ipv4_addr", outward)
+    yield named_map("outward", "ipv4_addr : ipv4_addr", outward.values())
     yield chain(
         "arriving",
         "dnat to ip daddr map @inward",
-        hook="type nat hook prerouting priority dstnat; policy accept;",
+        *map(_forwarding, router.forwardings),
+        hook=hook("prerouting", "accept", "dstnat", "nat"),
     )
-    yield chain(
-        "leaving",
-        *_leaving(router),
-        hook="type nat hook postrouting priority srcnat; policy accept;",
+    yield chain("leaving", *_leaving(router), hook=hook("postrouting", "accept", "srcnat", "nat"))
+
+
+def _forwarding(one: Forwarding) -> str:
+    (first, last), (low, high) = one.outside_ports, one.inside_ports
+    ports = first if first == last else f"{first}-{last}"
+    rule = (
+        f"ip daddr {one.outside} meta l4proto {one.protocol} th dport {ports} dnat to {one.inside}"
     )
+    if low == high:
+        return f"{rule}:{low}"
+    if low == first:
+        return rule
+    shifted = ", ".join(f"{port} : {port - first + low}" for port in range(first, last + 1))
+    return f"{rule} : th dport map {{ {shifted} }}"
 
 
 def _leaving(router: Router) -> Iterator[str]:
-    for gateway in _gateways(router):
-        own, name = gateway.addresses[0].ip, f'"{leg(gateway.id)}"'
-        # A guest that calls a neighbour by its floating address has to get the answer from there.
-        yield f"iifname != {name} oifname != {name} ct status dnat snat to {own}"
-        yield f"oifname {name} snat to ip saddr map @outward"
+    if router.gateway is None:
+        return
+    name = f'"{leg(router.gateway.id)}"'
+    own = next((one.ip for one in router.gateway.addresses if one.version == 4), None)
+    # A guest that calls a neighbour by its floating address has to get the answer from there.
+    hairpin = f"iifname != {name} oifname != {name} ct status dnat"
+    yield f"{hairpin} snat to ip saddr map @outward"
+    yield f"oifname {name} snat to ip saddr map @outward"
+    if own is not None:
+        yield f"{hairpin} snat to {own}"
         if router.hides:
             yield f"oifname {name} snat to {own}"

@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass
+
+from net.values import Address, Range
+
+IP = {4: "ip", 6: "ip6"}
+"""Version → what nftables calls its header."""
+NEIGHBOURS = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert, nd-router-solicit }"
 
 _STAMP = re.compile(r"e(\d+)_r(\d+)_([0-9a-f]{16})")
 
@@ -56,6 +62,28 @@ def named_set(name: str, kind: str, members: Iterable[str], options: str = "") -
     return f"set {name} {{ {kind}; {options} {_elements(members)} }}"
 
 
+def address_sets(name: str, members: Iterable[Address | Range]) -> str:
+    """Return two sets, whose names end in the version of IP that their members have."""
+    found: dict[int, set[str]] = {version: set() for version in IP}
+    for member in members:
+        found[member.version].add(str(member))
+    options = "flags interval; auto-merge;"
+    return "\n".join(
+        named_set(f"{name}{version}", f"type ipv{version}_addr", sorted(texts), options)
+        for version, texts in found.items()
+    )
+
+
+def name_set(name: str, interfaces: Iterable[str]) -> str:
+    """Return a set of interfaces."""
+    return named_set(name, "type ifname", (f'"{one}"' for one in interfaces))
+
+
+def hook(name: str, policy: str, priority: str = "filter", kind: str = "filter") -> str:
+    """Return where packets enter a chain, and what becomes of those that no rule names."""
+    return f"type {kind} hook {name} priority {priority}; policy {policy};"
+
+
 def named_map(name: str, kind: str, members: Iterable[str]) -> str:
     """Return a map; `kind` and members have a colon between key and value."""
     return f"map {name} {{ type {kind}; {_elements(members)} }}"
@@ -65,11 +93,6 @@ def _elements(members: Iterable[str]) -> str:
     """Return the elements of a set or map, which has no such statement when it is empty."""
     inner = ", ".join(members)
     return f"elements = {{ {inner} }};" if inner else ""
-
-
-def quoted(names: Iterable[str]) -> Iterator[str]:
-    """Yield the names of interfaces as nftables wants them."""
-    return (f'"{name}"' for name in names)
 
 
 def chain(name: str, *rules: str, hook: str = "") -> str:

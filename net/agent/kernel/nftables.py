@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import socket
+import struct
+from dataclasses import replace
 from functools import cache
 from typing import Any
 
@@ -18,6 +21,7 @@ const char *nft_ctx_get_output_buffer(struct nft_ctx *ctx);
 const char *nft_ctx_get_error_buffer(struct nft_ctx *ctx);
 int nft_run_cmd_from_buffer(struct nft_ctx *nft, const char *buf);
 """
+_NETLINK_NETFILTER, _GET_GENERATION, _REQUEST = 12, 0x0A10, 1
 
 
 class RulesError(Exception):
@@ -35,17 +39,33 @@ def load_rules(rules: str, stamp: Stamp, stamps: str) -> None:
     Raises:
         RulesError: they are not taken.
     """
-    run(rules + table("inet", stamps, chain(str(stamp))))
+    run(rules + table("inet", stamps, chain(str(stamp)), chain(f"g{_generation() + 1}")))
 
 
-def loaded_stamp(stamps: str) -> Stamp | None:
-    """Return which rules are loaded in this thread's namespace."""
+def loaded_stamp(stamps: str, *, is_shared: bool) -> Stamp | None:
+    """Return which rules are loaded in this thread's namespace.
+
+    Args:
+        stamps: name of the table that the stamp is kept in.
+        is_shared: whether others have rules there too. If not, any change since the rules were
+            loaded leaves the stamp without a digest.
+    """
     try:
         told = run(f"list table inet {stamps}")
     except RulesError:
         return None  # there is no such table
     words = told.split()
-    return next((stamp for word in words if (stamp := read_stamp(word))), None)
+    stamp = next(filter(None, map(read_stamp, words)), None)
+    if stamp is None or is_shared or f"g{_generation()}" in words:
+        return stamp
+    return replace(stamp, digest="")
+
+
+def _generation() -> int:
+    """Return the kernel's count of changes to this namespace's rules; the library hides it."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as sock:
+        sock.send(struct.pack("IHH12x", 20, _GET_GENERATION, _REQUEST))
+        return int.from_bytes(sock.recv(4096)[24:28])  # the first attribute
 
 
 def run(command: str) -> str:

@@ -1,0 +1,40 @@
+"""The connections that the kernel knows of in a namespace."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable
+from ipaddress import ip_address
+from typing import Any
+
+from pyroute2 import Conntrack
+from pyroute2.netlink.exceptions import NetlinkError
+
+from net.agent.judging import Flow
+from net.agent.kernel.reading import SETTINGS
+from net.wanted import ICMP, ICMP6
+
+
+def cut(lets: Callable[[Flow], bool]) -> None:
+    """End what may no longer be, in this thread's namespace.
+
+    Raises:
+        OSError: the kernel refuses.
+    """
+    if not int((SETTINGS / "netfilter/nf_conntrack_count").read_text()):
+        return
+    with Conntrack() as table:
+        for entry in [one for one in table.dump_entries() if not lets(_flow(one))]:
+            try:
+                table.entry("del", tuple_orig=entry.tuple_orig, zone=entry.zone)
+            except NetlinkError as error:
+                if error.code != errno.ENOENT:  # else it has ended meanwhile
+                    raise OSError(error.code, "a connection cannot be ended") from error
+
+
+def _flow(entry: Any) -> Flow:
+    first, reply = entry.tuple_orig, entry.tuple_reply
+    after = Flow(ip_address(reply.daddr), ip_address(reply.saddr), first.proto, reply.sport)
+    is_icmp = first.proto in (ICMP, ICMP6)
+    number, code = (first.icmp_type, first.icmp_code) if is_icmp else (first.dport, None)
+    return Flow(ip_address(first.saddr), ip_address(first.daddr), first.proto, number, code, after)

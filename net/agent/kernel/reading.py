@@ -1,0 +1,100 @@
+"""Reads the shape of a namespace. iproute2 decodes netlink, which is slow in Python."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping
+from ipaddress import ip_address, ip_interface, ip_network
+from pathlib import Path
+from typing import Any
+
+from net.agent.inside import inside
+from net.agent.kernel.nftables import loaded_stamp
+from net.agent.kernel.programs import run
+from net.agent.servers.processes import find_servers
+from net.agent.shape import Link, Place, Shape, Way
+from net.naming import HOST
+from net.values import Address
+
+SETTINGS = Path("/proc/sys/net")
+"""Shows those of the namespace that the reading thread is in."""
+UNKNOWN_MAC = "00:00:00:00:00:00"
+"""Stands for every receiver that a tunnel has not learned of."""
+
+_FALLBACKS = ("gretap0", "erspan0")  # which modules of the kernel put into every namespace
+
+
+def read(place: Place, settings: Mapping[str, str]) -> Shape:
+    """Return what a namespace consists of.
+
+    Args:
+        place: where to look.
+        settings: that are wanted.
+    """
+    is_host = place.namespace == HOST
+
+    def there() -> Shape:
+        asked = ["address show", *(() if is_host else ["route show table all"])]
+        told = run("ip", "-json", "-details", "-batch", "-", lines=asked)
+        links, *routes = map(json.loads, told.splitlines())
+        return Shape(
+            links={
+                one["ifname"]: _link(one, is_host)
+                for one in links
+                if is_host or (one["link_type"] == "ether" and one["ifname"] not in _FALLBACKS)
+            },
+            ways=frozenset(way for listed in routes for way in _ways(listed)),
+            settings={path: _setting(path, value) for path, value in settings.items()},
+            stamp=loaded_stamp(place.stamps, is_shared=is_host),
+            servers=find_servers(place.folder),
+        )
+
+    return inside(place.namespace, there)
+
+
+def attached(namespace: str) -> set[str]:
+    """Return the interfaces that have a carrier: of taps, those that somebody holds."""
+    links = json.loads(inside(namespace, lambda: run("ip", "-json", "link")))
+    return {one["ifname"] for one in links if "LOWER_UP" in one["flags"]}
+
+
+def _link(told: Mapping[str, Any], is_host: bool) -> Link:
+    kind = told.get("linkinfo", {}).get("info_kind", "")
+    return Link(
+        kind="tap" if kind == "tun" else kind,
+        mtu=told["mtu"],
+        mac=told.get("address", ""),
+        bridge=told.get("master", ""),
+        addresses=frozenset(
+            ip_interface((one["local"], one["prefixlen"]))
+            for one in told.get("addr_info", ())
+            if not (is_host and one["scope"] == "link")  # there the kernel makes these
+        ),
+        peers=_peers(told["ifname"]) if kind == "vxlan" and not is_host else frozenset(),
+        is_up="UP" in told["flags"],
+        group=int(told["group"]) if told["group"].isdigit() else 0,
+        alias=told.get("ifalias", ""),
+    )
+
+
+def _peers(tunnel: str) -> frozenset[Address]:
+    entries = json.loads(run("bridge", "-json", "fdb", "show", "dev", tunnel))
+    return frozenset(ip_address(one["dst"]) for one in entries if one["mac"] == UNKNOWN_MAC)
+
+
+def _ways(routes: Iterable[Mapping[str, Any]]) -> Iterator[Way]:
+    """Yield the routes through gateways; the kernel makes the others."""
+    for one in routes:
+        if "gateway" in one and one["table"] == "main":
+            via = ip_address(one["gateway"])
+            yield Way(ip_network(one["dst"].replace("default", f"{via}/0"), strict=False), via)
+
+
+def _setting(path: str, wanted: str) -> str:
+    """Return a setting's value; a kernel without IPv6 needs none for it."""
+    try:
+        return (SETTINGS / path).read_text().strip()
+    except FileNotFoundError:
+        if path.startswith("ipv6/"):
+            return wanted
+        raise

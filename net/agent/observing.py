@@ -1,0 +1,77 @@
+"""What happens on a host by itself: leases are taken, members fail, servers die, guests answer."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from ipaddress import ip_address
+
+from atoll.bus import Body
+from atoll.world import World
+from net import naming
+from net.agent.host import Host
+from net.agent.inside import inside
+from net.agent.kernel.neighbours import answers, open_interface
+from net.agent.kernel.reading import attached
+from net.agent.servers.leases import Lease, read_leases
+from net.agent.servers.processes import server_pid
+from net.agent.servers.statistics import statistics
+from net.agent.shape import place
+from net.agent.shapes.haproxy import balancer_folder
+from net.plugins.links import guests
+from net.wanted import Network, Port, Router
+
+
+def leased(cloud: str, id_: str, network: Network) -> list[tuple[Port, Lease]]:
+    """Return the leases of a network, each with its port."""
+    ports = {address: port for port in guests(network) for address in port.addresses}
+    leases = read_leases(place(cloud, id_).folder)
+    return [(ports[one.address], one) for one in leases if one.address in ports]
+
+
+class Observer:
+    """Looks at a host, often and cheaply."""
+
+    def __init__(self, host: Host) -> None:
+        """Have seen nothing yet."""
+        self._host = host
+        self._leases: dict[tuple[str, int, int], dict[str, int]] = {}  # by the state of their file
+
+    def look(self) -> Body:
+        """Return leases and balancers for a report, and have dead servers started. It blocks."""
+        host, leases, balancers = self._host, {}, {}
+        for id_, folders in host.servers.items():
+            if not all(map(server_pid, folders)):
+                host.unsettled.add(id_)
+            thing = host.wanted[id_].thing
+            if isinstance(thing, Router):
+                for one in thing.balancers:
+                    if told := statistics(balancer_folder(place(host.cloud, id_).folder, one.id)):
+                        balancers[one.id] = told
+            elif thing is not None and folders:
+                with suppress(FileNotFoundError):
+                    file = (folders[0] / "leases").stat()
+                    key = (id_, file.st_mtime_ns, file.st_size)
+                    leases[key] = (
+                        self._leases[key] if key in self._leases else self._read(id_, thing)
+                    )
+        self._leases = leases
+        expiries = {port: at for found in leases.values() for port, at in found.items()}
+        return {"leases": expiries, "balancers": balancers}
+
+    async def probe(self, world: World, network_id: str, port_id: str, address: str) -> Body:
+        """Tell whether a port has a guest, and whether that answers. On cancel: nothing happens."""
+        network = self._host.networks().get(network_id)
+        port = (
+            next((one for one in guests(network) if one.id == port_id), None) if network else None
+        )
+        namespace, tap = naming.namespace(self._host.cloud, network_id), naming.tap(port_id)
+        with suppress(OSError):  # the port is not made yet, or has just gone
+            if port is not None and tap in await world.threads.run(attached, namespace):
+                at = ip_address(address)
+                sock = await world.threads.run(inside, namespace, partial(open_interface, tap))
+                return {"is_attached": True, "answers": await answers(sock, port.mac, at)}
+        return {"is_attached": False, "answers": False}
+
+    def _read(self, id_: str, network: Network) -> dict[str, int]:
+        return {port.id: lease.expiry_s for port, lease in leased(self._host.cloud, id_, network)}

@@ -1,0 +1,1 @@
+"""The processes that serve networks and routers. They outlive the agent."""

@@ -1,0 +1,1 @@
+"""Which shape a document asks for. All of this is pure."""

@@ -1,0 +1,187 @@
+"""What HAProxy is told of a load balancer. Each balancer is a process in its router's namespace."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from net.agent.shape import Server
+from net.balancing import Balancer, Condition, Listener, Member, Monitor, Policy, Pool
+from net.naming import of
+
+CONNECTIONS_MAX = 20_000
+DRAIN_S = 3600
+"""How long connections may go on under a configuration that was replaced."""
+
+_ALGORITHMS = {"ROUND_ROBIN": "roundrobin", "LEAST_CONNECTIONS": "leastconn", "SOURCE_IP": "source"}
+_PROXY = {"PROXY": "send-proxy", "PROXYV2": "send-proxy-v2"}
+_MATCHES = {
+    "EQUAL_TO": "str",
+    "STARTS_WITH": "beg",
+    "ENDS_WITH": "end",
+    "CONTAINS": "sub",
+    "REGEX": "reg",
+}
+_SAMPLES = {
+    "HOST_NAME": "req.hdr(host),field(1,:) -i",
+    "PATH": "path",
+    "FILE_TYPE": "path,field(-1,/),field(2,.,0),field(-1,.)",
+    "HEADER": "req.fhdr({})",
+    "COOKIE": "req.cook({})",
+}
+_HEADERS = {
+    "X-Forwarded-For": "option forwardfor",
+    "X-Forwarded-Port": "http-request set-header X-Forwarded-Port %[dst_port]",
+    "X-Forwarded-Proto": "http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]",
+}
+
+
+def balancer_folder(router: Path, id_: str) -> Path:
+    """Return the folder of a balancer, given its router's; paths of sockets have little room."""
+    return router / of("lb-", id_)
+
+
+def balancer_server(balancer: Balancer, router: Path) -> Server:
+    """Return the process of a balancer, given the folder of its router."""
+    folder, pools = balancer_folder(router, balancer.id), {one.id: one for one in balancer.pools}
+    # By a peer that is itself, HAProxy hands its tables of sessions to its successor.
+    lines = ["peers successor", f"peer local abns@{balancer.id}"]
+    files: dict[str, str] = {}
+    for listener in balancer.listeners:
+        pems = {f"{listener.id}-{n}.pem": pem for n, pem in enumerate(listener.certificates)}
+        files |= pems
+        tls = "".join(f" crt {folder / name}" for name in pems)
+        is_tls = listener.protocol == "TERMINATED_HTTPS"
+        lines += (
+            f"frontend {listener.id}",
+            f"bind {balancer.address}:{listener.port}"
+            + (f" ssl{tls} ssl-min-ver TLSv1.2 alpn h2,http/1.1" if is_tls else ""),
+            *_frontend(listener),
+        )
+        used = {listener.pool, *(policy.pool for policy in listener.policies)}
+        for id_ in sorted(filter(None, used)):  # a pool that is switched off has no members
+            lines += _backend(pools.get(id_, Pool(id=id_)), listener)
+    return haproxy(folder, lines, files)
+
+
+def haproxy(folder: Path, sections: list[str], files: dict[str, str]) -> Server:
+    """Return an HAProxy that runs as nobody, and can read no file once it has started."""
+    lines = (
+        "global",
+        "uid 65534",
+        "gid 65534",
+        f"chroot {folder}",
+        f"maxconn {CONNECTIONS_MAX}",
+        "no strict-limits",
+        "nbthread 1",
+        "localpeer local",
+        f"hard-stop-after {DRAIN_S}s",
+        "max-spread-checks 500ms",
+        f"stats socket {folder}/stats mode 600 level admin expose-fd listeners",
+        *sections,
+        "",
+    )
+    arguments = ("haproxy", "-D", "-f", f"{folder}/haproxy.cfg", "-p", f"{folder}/pid")
+    return Server(folder, arguments, {"haproxy.cfg": "\n".join(lines), **files})
+
+
+def _is_http(listener: Listener) -> bool:
+    return listener.protocol in ("HTTP", "TERMINATED_HTTPS")
+
+
+def _frontend(listener: Listener) -> Iterator[str]:
+    yield f"timeout client {listener.client_timeout_ms}"
+    if listener.connections_max:
+        yield f"maxconn {listener.connections_max}"
+    if listener.inspect_timeout_ms:
+        yield f"tcp-request inspect-delay {listener.inspect_timeout_ms}"
+    if _is_http(listener):
+        yield "mode http"
+        yield from (_HEADERS[name] for name in listener.headers)
+        for number, policy in enumerate(listener.policies):
+            if policy.conditions:
+                yield from _policy(number, policy, listener)
+    if listener.pool is not None:
+        yield f"default_backend {listener.pool}:{listener.id}"
+
+
+def _policy(number: int, policy: Policy, listener: Listener) -> Iterator[str]:
+    """Yield a policy. HAProxy orders rules by their kind, so a variable holds the first match."""
+    terms = []
+    for index, condition in enumerate(policy.conditions):
+        yield f"acl c{number}_{index} {_condition(condition)}"
+        terms.append(f"{'!' if condition.is_inverted else ''}c{number}_{index}")
+    is_first = "!{ var(txn.policy) -m found }"
+    yield f"http-request set-var(txn.policy) int({number}) if {is_first} {' '.join(terms)}"
+    chosen = f"if {{ var(txn.policy) -m int {number} }}"
+    if policy.action == "REJECT":
+        yield f"http-request deny {chosen}"
+    elif policy.action == "REDIRECT_TO_POOL" and policy.pool:
+        yield f"use_backend {policy.pool}:{listener.id} {chosen}"
+    elif policy.url:
+        kind = "prefix" if policy.action == "REDIRECT_PREFIX" else "location"
+        url = _word(policy.url.replace("%", "%%"))  # it is read as a format
+        yield f"http-request redirect code {policy.status} {kind} {url} {chosen}"
+
+
+def _condition(condition: Condition) -> str:
+    sample = _SAMPLES[condition.kind].format(condition.key)
+    return f"{sample} -m {_MATCHES[condition.comparison]} -- {_word(condition.value)}"
+
+
+def _backend(pool: Pool, listener: Listener) -> Iterator[str]:
+    """Yield a pool as one listener uses it, whose mode and timeouts it takes."""
+    yield f"backend {pool.id}:{listener.id}"
+    yield f"mode {'http' if _is_http(listener) else 'tcp'}"
+    yield f"balance {_ALGORITHMS[pool.algorithm]}"
+    yield f"timeout connect {listener.connect_timeout_ms}"
+    yield f"timeout server {listener.member_timeout_ms}"
+    yield from ("retries 3", "option redispatch 1", "option allbackups")
+    if pool.persistence == "SOURCE_IP":
+        yield from ("stick-table type ipv6 size 10k peers successor", "stick on src")
+    elif pool.persistence == "HTTP_COOKIE":
+        yield "cookie SRV insert indirect nocache"
+    elif pool.persistence == "APP_COOKIE":
+        yield "stick-table type string len 64 size 10k peers successor"
+        yield f"stick store-response res.cook({pool.cookie})"
+        yield f"stick match req.cook({pool.cookie})"
+    if pool.monitor is not None:
+        yield from _monitor(pool.monitor)
+    yield from (" ".join(_member(member, pool)) for member in pool.members)
+
+
+def _monitor(monitor: Monitor) -> Iterator[str]:
+    yield f"timeout check {monitor.timeout_s}s"
+    if monitor.kind in ("HTTP", "HTTPS"):
+        request = f"meth {monitor.method} uri {_word(monitor.path)} ver HTTP/{monitor.http_version}"
+        yield "option httpchk"
+        yield f"http-check send {request}" + (
+            f" hdr Host {monitor.domain}" if monitor.domain else ""
+        )
+        yield f"http-check expect status {monitor.codes}"
+
+
+def _member(member: Member, pool: Pool) -> Iterator[str]:
+    yield f"server {member.id} {member.address}:{member.port} weight {member.weight} verify none"
+    if member.is_backup:
+        yield "backup"
+    if pool.uses_tls:
+        yield "ssl"
+    if pool.protocol in _PROXY:
+        yield _PROXY[pool.protocol]
+    if pool.persistence == "HTTP_COOKIE":
+        yield f"cookie {member.id}"
+    if monitor := pool.monitor:
+        yield f"check inter {monitor.delay_s}s rise {monitor.rise} fall {monitor.fall}"
+        if monitor.kind in ("HTTPS", "TLS-HELLO"):
+            yield "check-ssl"
+        if member.monitor_address:
+            yield f"addr {member.monitor_address}"
+        if member.monitor_address or member.monitor_port:
+            yield f"port {member.monitor_port or member.port}"
+
+
+def _word(text: str) -> str:
+    """Return a user's text as one word of the configuration, whatever is in it."""
+    return re.sub(rb"[^A-Za-z0-9/._:-]", lambda at: b"\\x%02x" % at[0][0], text.encode()).decode()

@@ -1,0 +1,72 @@
+"""The shape of what is ours in the host's own namespace: its cables to networks, and its rules."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from net import naming
+from net.agent.rules.host import host_rules, host_stamps
+from net.agent.rules.table import Stamp, digest
+from net.agent.shape import End, Link, Place, Shape
+from net.wanted import Network
+
+SETTINGS: Mapping[str, str] = {"ipv4/ip_forward": "1"}
+
+
+def host_place(cloud: str) -> Place:
+    """Return where a cloud's things in the host's namespace are."""
+    return Place(naming.HOST, naming.run_folder(cloud) / "host", host_stamps(cloud))
+
+
+def host_shape(
+    cloud: str, networks: Mapping[str, Network], cables: Mapping[str, Link], machine: Shape
+) -> tuple[Shape, list[str]]:
+    """Return what a cloud has in the host's namespace, and why some of it is left out.
+
+    Args:
+        cloud: its id.
+        networks: all that are wanted on this host, by id.
+        cables: that the plug-in asks for.
+        machine: all that is there, whoever made it.
+    """
+    uplinks = {
+        naming.uplink(cloud, id_): Link(
+            kind="veth",
+            mtu=network.mtu,
+            mac=naming.own_mac(f"uplink {id_}"),
+            addresses=frozenset(network.uplinks),
+            far=End(naming.namespace(cloud, id_), naming.UPLINK),
+        )
+        for id_, network in networks.items()
+        if network.uplinks
+    }
+    links: dict[str, Link] = {}
+    problems = []
+    for name, link in {**uplinks, **cables}.items():
+        # Names have little room. The MAC, which ours have from the start, tells whose one is.
+        if name in machine.links and machine.links[name].mac != link.mac:
+            problems.append(f"there is an interface {name} already, and it is not ours")
+            continue
+        clashes = {
+            ours: f"the range {ours.network} is that of {other} on this machine too"
+            for other, found in {**machine.links, **links}.items()
+            for theirs in found.addresses
+            for ours in link.addresses
+            if other != name and (ours.ip in theirs.network or theirs.ip in ours.network)
+        }
+        problems += clashes.values()
+        links[name] = replace(link, addresses=link.addresses.difference(clashes))
+    ranges = {name: link.addresses for name, link in links.items() if name in uplinks}
+    segments = (network.segment for network in networks.values())
+    tunnels = [one for one in segments if one and one.kind == "vxlan" and one.peers]
+    rules = host_rules(cloud, ranges, tunnels)
+    stamp = Stamp(0, 0, digest(rules)) if links or tunnels or machine.stamp else None
+    settings = SETTINGS if ranges else {}
+    return Shape(links=links, settings=settings, rules=rules, stamp=stamp), problems
+
+
+def our_part(machine: Shape, wanted: Shape) -> Shape:
+    """Return what a plan may touch in a namespace that we share with others."""
+    links = {name: link for name, link in machine.links.items() if name in wanted.links}
+    return replace(machine, links=links, ways=frozenset())

@@ -1,0 +1,104 @@
+"""The shape of a network's namespace: a bridge, with guests, routers and the host plugged in."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from ipaddress import IPv4Interface, IPv6Interface, ip_interface
+from types import MappingProxyType
+
+from net import naming
+from net.agent.rules.network import METADATA, network_rules
+from net.agent.rules.qos import guarantees
+from net.agent.shape import End, Link, Shape, place
+from net.agent.shapes.dnsmasq import dhcp_servers
+from net.plugins.interface import Site
+from net.plugins.links import bridge
+from net.values import Interface
+from net.wanted import Network
+
+STATIC: Mapping[str, str] = MappingProxyType(
+    {
+        "ipv4/conf/all/accept_redirects": "0",
+        "ipv4/conf/all/arp_ignore": "1",
+        "ipv4/conf/all/promote_secondaries": "1",
+        "ipv6/conf/default/accept_ra": "0",
+        "ipv6/conf/default/addr_gen_mode": "1",
+        "ipv6/conf/all/disable_ipv6": "0",
+    }
+)
+"""Settings by which an interface has the addresses and routes that we give it, and no others."""
+
+SETTINGS: Mapping[str, str] = MappingProxyType(
+    {
+        **STATIC,
+        "ipv4/ip_forward": "0",
+        "bridge/bridge-nf-call-iptables": "1",
+        "bridge/bridge-nf-call-ip6tables": "1",
+    }
+)
+
+
+def network_shape(site: Site, id_: str, network: Network, wiring: Mapping[str, Link]) -> Shape:
+    """Return what a network's namespace consists of.
+
+    Args:
+        site: this host.
+        id_: of the network.
+        network: what is wanted.
+        wiring: the interfaces that the plug-in asks for.
+    """
+    links = {naming.LAN: _bridge(id_, network), **wiring}
+    cable = Link(kind="veth", mtu=network.mtu, bridge=naming.LAN)
+    for port in network.ports:
+        if port.role == "router" and port.router is not None and port.is_here:
+            far = End(naming.namespace(site.cloud, port.router), naming.leg(port.id))
+            links[naming.router_port(port.id)] = replace(cable, far=far)
+    if network.uplinks:
+        links[naming.UPLINK] = cable
+    rates = [kbps for _, kbps in guarantees(network)]
+    if rates and network.segment and (capacity := site.physical(network.segment).kbps):
+        links[naming.SEGMENT] = replace(links[naming.SEGMENT], rates_kbps=(capacity, *rates))
+    return Shape(
+        links=links,
+        settings=SETTINGS,
+        rules=network_rules(network, wiring, site.settings.connections_max),
+        servers=dhcp_servers(network, place(site.cloud, id_).folder),
+    )
+
+
+def check_guarantees(site: Site, network: Network) -> None:
+    """Check that a network's physical interface carries what its ports are sure of.
+
+    Raises:
+        ValueError: it does not, or its speed is not known.
+    """
+    promised = sum(kbps for _, kbps in guarantees(network))
+    if promised and network.segment and promised > (kbps := site.physical(network.segment).kbps):
+        raise ValueError(
+            f"ports are promised {promised} kbit/s, and net.physical_networks gives "
+            f"{network.segment.physical} {kbps} kbit/s"
+        )
+
+
+def with_link_local(addresses: set[Interface], mac: str) -> frozenset[Interface]:
+    """Return an interface's addresses, with the link-local one if there is any of IPv6."""
+    if all(address.version == 4 for address in addresses):
+        return frozenset(addresses)
+    return frozenset((*addresses, IPv6Interface((naming.link_local(mac), 64))))
+
+
+def _bridge(id_: str, network: Network) -> Link:
+    """Return the bridge; the host serves a network by its address there."""
+    service = [port for port in network.ports if port.role == "service"]
+    addresses = {
+        ip_interface(f"{address}/{subnet.range.prefixlen}")
+        for port in service
+        for address in port.addresses
+        for subnet in network.subnets
+        if address in subnet.range
+    }
+    if addresses:
+        addresses.add(IPv4Interface(METADATA))
+    mac = service[0].mac if service else naming.own_mac(id_)
+    return replace(bridge(network.mtu, mac), addresses=with_link_local(addresses, mac))

@@ -1,0 +1,83 @@
+"""The shape of a router's namespace: a leg in each of its networks, and routes between them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from ipaddress import ip_interface, ip_network
+from types import MappingProxyType
+
+from net import naming
+from net.agent.rules.router import router_rules
+from net.agent.shape import End, Link, Shape, Way, place
+from net.agent.shapes.dnsmasq import advertisers
+from net.agent.shapes.haproxy import balancer_server
+from net.agent.shapes.network import STATIC, with_link_local
+from net.values import Address
+from net.wanted import Leg, Router
+
+EVERYWHERE = {4: ip_network("0.0.0.0/0"), 6: ip_network("::/0")}
+SETTINGS: Mapping[str, str] = MappingProxyType(
+    {
+        **STATIC,
+        "ipv4/ip_forward": "1",
+        "ipv4/conf/all/send_redirects": "0",
+        "ipv4/conf/default/send_redirects": "0",
+        "ipv6/conf/all/forwarding": "1",
+    }
+)
+
+
+def router_shape(cloud: str, id_: str, router: Router, hosts: Iterable[Address]) -> Shape:
+    """Return what a router's namespace consists of.
+
+    Args:
+        cloud: its id.
+        id_: of the router.
+        router: what is wanted.
+        hosts: addresses of the cloud's hosts.
+    """
+    legs = (*router.legs, *([router.gateway] if router.gateway else []))
+    folder = place(cloud, id_).folder
+    balancers = (balancer_server(one, folder) for one in router.balancers)
+    return Shape(
+        links={naming.leg(leg.id): _link(cloud, router, leg) for leg in legs},
+        ways=_ways(router, legs),
+        settings=SETTINGS,
+        rules=router_rules(router, hosts),
+        servers=(*advertisers(router, folder), *balancers),
+    )
+
+
+def _link(cloud: str, router: Router, leg: Leg) -> Link:
+    others = {one.address for one in router.balancers if _is_near(one.address, leg)}
+    if leg is router.gateway:
+        others.update(one.outside for one in router.floating)
+        others.update(one.outside for one in router.forwardings)
+    others -= {one.ip for one in leg.addresses}
+    return Link(
+        kind="veth",
+        mtu=leg.mtu,
+        mac=leg.mac,
+        addresses=with_link_local({*leg.addresses, *map(ip_interface, others)}, leg.mac),
+        far=End(naming.namespace(cloud, leg.network), naming.router_port(leg.id)),
+    )
+
+
+def _is_near(address: Address, leg: Leg) -> bool:
+    return any(address in one.network for one in leg.addresses)
+
+
+def _ways(router: Router, legs: Sequence[Leg]) -> frozenset[Way]:
+    """Return one route to each range; the kernel knows those to the router's own networks."""
+    own = [address for leg in legs for address in leg.addresses]
+    ways = [
+        Way(EVERYWHERE[hop.version], hop) for hop in (router.next_hop, router.next_hop_v6) if hop
+    ]
+    ways += [Way(route.to, route.via) for route in router.routes]
+    usable = {
+        way.to: way
+        for way in ways
+        if any(_is_near(way.via, leg) for leg in legs)
+        and not any(way.to == one.network or way.via == one.ip for one in own)
+    }
+    return frozenset(usable.values())

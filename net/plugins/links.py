@@ -1,0 +1,63 @@
+"""Interfaces that plug-ins build networks of."""
+
+from __future__ import annotations
+
+from net import naming
+from net.agent.rules.host import VXLAN_PORT
+from net.agent.rules.table import digest
+from net.agent.shape import End, Link
+from net.plugins.interface import Physical, Site
+from net.wanted import Network, Port
+
+
+def guests(network: Network) -> list[Port]:
+    """Return the ports that need an interface on this host."""
+    return [port for port in network.ports if port.role == "guest" and port.is_here]
+
+
+def bridge(mtu: int, mac: str, *, learns: bool = True) -> Link:
+    """Return a Linux bridge that no guest can mislead by IGMP or by link-local frames."""
+    options = ("forward_delay", "0", "mcast_snooping", "0", "no_linklocal_learn", "1")
+    ageing = () if learns else ("ageing_time", "0")
+    return Link(kind="bridge", mtu=mtu, mac=mac, options=options + ageing)
+
+
+def tunnel(site: Site, network: Network) -> dict[str, Link]:
+    """Return a network's VXLAN, if it has peers. It floods to them until it has learned a MAC."""
+    segment = network.segment
+    if segment is None or segment.kind != "vxlan" or not segment.peers:
+        return {}
+    local = ("local", str(site.address)) if site.address else ()
+    link = Link(
+        kind="vxlan",
+        mtu=network.mtu,
+        bridge=naming.LAN,
+        lower=End(naming.HOST),
+        options=("id", str(segment.number), "dstport", str(VXLAN_PORT), "tos", "inherit", *local),
+        peers=frozenset(peer for peer in segment.peers if peer != site.address),
+    )
+    return {naming.SEGMENT: link}
+
+
+def physical_port(physical: Physical, mtu: int, master: str) -> Link:
+    """Return a port that has all frames of a physical interface, which itself stays as it is.
+
+    Raises:
+        ValueError: that would cut the host off.
+    """
+    if physical.link.kind == "bridge":
+        return Link(kind="veth", mtu=mtu, bridge=master)
+    physical.check_free()
+    lower = End(naming.HOST, physical.interface)
+    return Link(kind="macvlan", mtu=mtu, bridge=master, lower=lower, options=("mode", "passthru"))
+
+
+def physical_cable(site: Site, physical: Physical, port: End) -> dict[str, Link]:
+    """Return the host's end of a `physical_port`, which it has where the interface is a bridge."""
+    if physical.link.kind != "bridge":
+        return {}
+    seed = f"{port.namespace} {port.name}"
+    # A bridge takes the lowest MAC and MTU among its ports, and neither may change.
+    mac, mtu = "fe:ff" + naming.own_mac(seed)[5:], physical.link.mtu
+    link = Link(kind="veth", mtu=mtu, mac=mac, bridge=physical.interface, far=port)
+    return {naming.uplink(site.cloud, digest(seed)): link}
