@@ -179,7 +179,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "atoll.control.cli:control_group",
             "List and restore copies of the services' tables.",
         ),
-        "net": ("net.cli:net_group", "Run what makes networks, as root, apart from the rest."),
+        "net": ("net.cli:net_group", "Show this host's networks, or run their agent as root."),
         "ring": ("ring.cli:ring_group", "Build and inspect rings."),
         "key": ("storage.auth.cli:key_group", "Create, list and delete access keys for S3."),
         "durability": (

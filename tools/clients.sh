@@ -26,6 +26,12 @@ ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgre
 command -v fio >/dev/null || missing="$missing fio"
 command -v nbdcopy >/dev/null || missing="$missing libnbd-bin"
 command -v busybox >/dev/null || missing="$missing busybox-static"
+[ -x /usr/sbin/ovs-vswitchd ] || missing="$missing openvswitch-switch"
+[ -x /usr/bin/ovs-testcontroller ] || missing="$missing openvswitch-testcontroller"
+[ -x /usr/sbin/ethtool ] || missing="$missing ethtool"
+[ -x /usr/sbin/dhclient ] || missing="$missing isc-dhcp-client"
+[ -x /usr/sbin/haproxy ] || missing="$missing haproxy"
+[ -x /usr/sbin/iptables ] || missing="$missing iptables"
 command -v ip >/dev/null || missing="$missing iproute2"
 command -v chromium >/dev/null || missing="$missing chromium fonts-dejavu-core"
 if [ -n "$missing" ]; then

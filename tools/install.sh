@@ -67,6 +67,8 @@ fi
 if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
     # Networks are root's: nobody else is asked for a password on their account.
     command -v dnsmasq >/dev/null || missing="$missing dnsmasq-base"
+    command -v ip >/dev/null || missing="$missing iproute2"
+    command -v haproxy >/dev/null || missing="$missing haproxy"
     ldconfig -p | grep -q libnftables.so.1 || missing="$missing libnftables1"
     missing="$missing $(tools/servers.sh --missing)"
 fi
