@@ -56,6 +56,15 @@ def declare(work: Work, type_: str, quotas: Mapping[str, int]) -> None:
         _register(work, ref)
 
 
+def set_defaults(work: Work, type_: str, quotas: Mapping[str, int]) -> None:
+    """Set the limits of a service for projects that have none of their own."""
+    declare(work, type_, quotas)
+    service_id = SERVICES.list(work, where(type=type_))[0]["id"]
+    for one in REGISTERED_LIMITS.list(work, where(service_id=service_id)):
+        if one["resource_name"] in quotas:
+            update_registered(work, one["id"], {"default_limit": quotas[one["resource_name"]]})
+
+
 def of_project(work: Work, type_: str, project_id: str) -> dict[str, int]:
     """Return a project's limits for a service: resource → limit.
 
