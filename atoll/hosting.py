@@ -11,7 +11,8 @@ from functools import partial
 
 from atoll.certificates import Certificates
 from atoll.config import ServerSettings
-from atoll.http import App, Limits, OnResponse, Scope, serve, tls_context
+from atoll.http import App, Limits, OnResponse, Receive, Scope, Send, serve, tls_context
+from atoll.http.loan import LEND, lend
 from atoll.log import get_logger
 from atoll.roles import RoleContext
 
@@ -25,6 +26,7 @@ async def host(
     *,
     on_response: OnResponse,
     body_bytes_max: int | None = None,
+    lends: bool = True,
 ) -> None:
     """Serve until the role is told to stop, then finish the requests under way.
 
@@ -35,6 +37,7 @@ async def host(
         on_response: called for every response.
         body_bytes_max: limit for request bodies; it applies even if the settings of `http` allow
             more.
+        lends: whether the application may lend connections; see `atoll.http.loan`.
 
     Raises:
         RefusedError: the certificate cannot be used.
@@ -52,7 +55,7 @@ async def host(
         files = server.tls_certificate, server.tls_key
         tls = Certificates(partial(tls_context, *files), files, context.world.clock)
     await serve(
-        app,
+        _lending(app) if lends and tls is None else app,
         sockets,
         world=context.world,
         stopping=context.stopping,
@@ -61,6 +64,17 @@ async def host(
         limits=limits,
         tls=tls,
     )
+
+
+def _lending(app: App) -> App:
+    async def answer(scope: Scope, receive: Receive, send: Send) -> None:
+        scope[LEND] = partial(lend, send)
+        try:
+            await app(scope, receive, send)
+        finally:
+            del scope[LEND]  # it refers back to the scope
+
+    return answer
 
 
 def _room_for_connections() -> int:

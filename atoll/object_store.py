@@ -25,6 +25,8 @@ from atoll.config import Config
 from atoll.world import World
 
 BINARY = "application/octet-stream"
+PARTS_MAX = 10_000
+PART_SIZE_BYTES_MIN = 5 * 2**20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,6 +77,31 @@ class OpenObject:
     chunks: AsyncIterator[bytes | memoryview]
 
 
+class Multipart(Protocol):
+    """An object that is written in parts: in any order, by any process, over any time.
+
+    Methods raise ConflictError if the upload has ended, and what those of `Account` raise.
+    """
+
+    async def begin(self) -> str:
+        """Begin an upload, and return its id."""
+
+    async def write(self, upload_id: str, number: int, chunks: AsyncIterable[bytes]) -> None:
+        """Store a part, whole or not at all; it replaces one of the same number.
+
+        Numbers go from 1 to `PARTS_MAX`. Only the last part may be below `PART_SIZE_BYTES_MIN`.
+        """
+
+    async def parts(self, upload_id: str) -> Mapping[int, StoredObject]:
+        """Return the stored parts by number."""
+
+    async def complete(self, upload_id: str) -> None:
+        """Make the object of all parts, without a copy. Nothing happens if the object exists."""
+
+    async def abort(self) -> None:
+        """End all uploads of the object, and remove their parts."""
+
+
 class Account(Protocol):
     """The containers of one service or one project.
 
@@ -108,6 +135,9 @@ class Account(Protocol):
         Raises:
             TooLargeError: it is larger than an object or the account's quota may be.
         """
+
+    def multipart(self, container: str, name: str) -> Multipart:
+        """Return an object that is written in parts."""
 
     async def list(
         self, container: str, *, prefix: str = "", after: str = "", limit: int = 1000
@@ -149,6 +179,12 @@ class ObjectStore(Protocol):
 
     def project(self, project_id: str) -> Account:
         """Return the account of a project, which its users see and are charged for."""
+
+    async def workers(self) -> Path | None:
+        """Return the folder of the sockets at which this machine's workers take `atoll.jobs`.
+
+        It is None for a store that is all within this process.
+        """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

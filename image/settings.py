@@ -34,7 +34,7 @@ class StoreSettings:
     def __post_init__(self) -> None:
         if self.kind in _NEEDS and not getattr(self, _NEEDS[self.kind]):
             raise ValueError(f"a store of the kind {self.kind} needs {_NEEDS[self.kind]}")
-        if self.url and not re.fullmatch(r"https?://[^/:]+:[^/]+@[^/]+/.+", self.url):
+        if self.url and not re.fullmatch(r"https?://[^/:]+:[^/]+@[^/]+/[^/]+", self.url):
             raise ValueError("url must be like https://KEY:SECRET@host/bucket")
         if self.folder is not None and not self.folder.is_absolute():
             raise ValueError("folder must be an absolute path")

@@ -14,6 +14,8 @@ from atoll.control.home import has_home
 from atoll.data_folder import DataFolder
 from atoll.hosting import host
 from atoll.http import App, Message, Receive, Scope, Send
+from atoll.jobs.job import Site
+from atoll.jobs.serving import serve_jobs
 from atoll.log import Sink, get_logger, logs_json
 from atoll.node_tls import NodesSettings
 from atoll.registry import SERVICES
@@ -34,12 +36,14 @@ from storage.node.node import Node, node_handlers, open_node
 from storage.node.report import ask_supervisor
 from storage.placement.epochs import Epochs
 from storage.processes.doors import Doors
+from storage.proxy.engine import Engine
 from storage.proxy.registers.reachable import for_reader
 from storage.rpc.server import RpcServer
 from storage.rpc.settings import RpcSettings
 from storage.s3.access_logs.gatherer import Gatherer
 from storage.s3.access_logs.spool import Spool
 from storage.s3.settings import S3Settings
+from storage.services.opening import Accounts
 from storage.services.served import ServedRequests, account_of
 
 log = get_logger()
@@ -71,8 +75,9 @@ async def main(context: RoleContext) -> None:
             for listener in node_listeners:
                 nursery.start_soon(_serve_nodes, context, node, listener)
             await node.peers.meet_all()
+            await nursery.start(serve_jobs, _site(context, node), context.name)
             context.ready()
-            await host(context, front, front_sockets, on_response=observer.on_response)
+            await host(context, front, front_sockets, on_response=observer.on_response, lends=False)
             nursery.cancel_scope.cancel()
 
 
@@ -106,6 +111,15 @@ def _counted(doors: Doors, epochs: Epochs) -> App:
                 epochs.end(epoch)
 
     return answer
+
+
+def _site(context: RoleContext, node: Node) -> Site:
+    """Return this worker as the jobs of services see it."""
+
+    async def engine() -> Engine:
+        return node.store
+
+    return Site(context.config, context.data, context.world, Accounts(engine, epochs=node.epochs))
 
 
 async def _serve_nodes(context: RoleContext, node: Node, listener: Listener) -> None:

@@ -88,7 +88,7 @@ async def test_what_cannot_be_read(account: Account) -> None:
 async def test_half_an_object_is_none(
     account: Account, engine: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("storage.services.account.ANSWER_DEADLINE_S", 0.5)
+    monkeypatch.setattr("storage.services.answers.ANSWER_DEADLINE_S", 0.5)
 
     async def breaking() -> AsyncIterator[bytes]:
         yield IMAGE
