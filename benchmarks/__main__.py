@@ -20,6 +20,7 @@ from benchmarks.page import page
 from benchmarks.report import Row, lines
 
 SUITES = (
+    "peers",
     "ring",
     "native",
     "http_floor",

@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from benchmarks.load import HOST, KIB, Process, RefusedRequestError, Server, free_port
+from benchmarks.s3_requests import Signer
 
 ATOLL = Path(sys.executable).with_name("atoll")
 START_DEADLINE_S = 30.0
@@ -97,6 +98,20 @@ class Cloud:
         token = {"X-Auth-Token": headers["X-Auth-Token"]}
         self.worker = Server(self.pids.get("worker-0", 0), self.port, token)
         self.disk = Process(self.pids.get("disk-0", 0))
+
+    def signer(self) -> Signer:
+        """Return what signs S3 requests of the first user."""
+        keys = (self.credentials[f"AWS_{name}"] for name in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY"))
+        return Signer(*keys, self.port)
+
+    def memory_mib(self) -> float:
+        """Return the memory of all its processes; a page that several share counts once."""
+        pids, kib = [self._process.pid] if self._process else [], 0
+        for pid in pids:
+            for children in Path(f"/proc/{pid}/task").glob("*/children"):
+                pids += map(int, children.read_text().split())
+            kib += int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("Pss:")[1].split()[0])
+        return kib / KIB
 
     def stop(self) -> None:
         """Stop, by force where it must be; one that does not run is stopped already."""

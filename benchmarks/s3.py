@@ -18,7 +18,7 @@ from benchmarks.cloud import Cloud
 from benchmarks.load import KIB, MIB, Load, Server, body_of, nginx, program
 from benchmarks.plan import FULL, QUICK, Plan
 from benchmarks.report import Row, compare, comparison, ratio_row, row, take_turns, value_row
-from benchmarks.s3_requests import EMPTY_SHA256, UNSIGNED, Signer, packed
+from benchmarks.s3_requests import EMPTY_SHA256, UNSIGNED, packed
 from benchmarks.s3_wire import converse, exchange
 from benchmarks.store import scratch_folder
 from benchmarks.store_listings import fill, name_of
@@ -83,12 +83,7 @@ class _Measurement:
 
     def _start(self) -> None:
         self._cloud.start()
-        credentials = self._cloud.credentials
-        self._signer = Signer(
-            credentials["AWS_ACCESS_KEY_ID"],
-            credentials["AWS_SECRET_ACCESS_KEY"],
-            self._cloud.port,
-        )
+        self._signer = self._cloud.signer()
 
     def _load(self, heads: Iterable[bytes], size_bytes: int = 0) -> Load:
         file = self._folder / f"heads-{next(self._files)}"

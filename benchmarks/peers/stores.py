@@ -1,0 +1,169 @@
+"""Installs and starts the peers: each on one node, with one copy, otherwise as it comes."""
+
+from __future__ import annotations
+
+import getpass
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from importlib.metadata import version
+from pathlib import Path
+from typing import NamedTuple
+
+from benchmarks.load import HOST, free_port, program, wait_until_it_accepts
+from benchmarks.s3_requests import Signer
+
+PREFIX = Path(__file__).parents[2] / "build" / "peers"
+MINIO, SEAWEEDFS = "2025.01.20.14.49.07", "4.18"
+USER, SECRET = "bench", "secret-of-the-bench"
+START_DEADLINE_S = 90.0
+
+_SWIFT_SERVER = """
+[DEFAULT]
+bind_ip = {host}
+bind_port = {port}
+workers = {workers}
+user = {owner}
+swift_dir = {folder}
+devices = {folder}
+mount_check = false
+log_level = WARNING
+[pipeline:main]
+pipeline = {filters} {kind}-server
+[app:{kind}-server]
+use = egg:swift#{kind}
+account_autocreate = true
+conn_timeout = 10
+node_timeout = 120
+[filter:cache]
+use = egg:swift#memcache
+memcache_servers = {host}:{cache_port}
+[filter:s3api]
+use = egg:swift#s3api
+[filter:tempauth]
+use = egg:swift#tempauth
+user_{user}_{user} = {secret} .admin
+[filter:slo]
+use = egg:swift#slo
+"""
+_SWIFT_MAIN = """
+import sys
+from swift.common.ring import RingBuilder
+from swift.common.wsgi import run_wsgi
+if sys.argv[2] != "proxy":
+    ring = RingBuilder(8, 1, 0)
+    ring.add_dev(dict(region=1, zone=1, ip="127.0.0.1", port=int(sys.argv[3]), device="d", weight=1,
+                      replication_ip="127.0.0.1", replication_port=int(sys.argv[3])))
+    ring.rebalance()
+    ring.get_ring().save(sys.argv[2] + ".ring.gz")
+sys.exit(run_wsgi(sys.argv[1], sys.argv[2] + "-server"))
+"""
+
+
+class Peer(NamedTuple):
+    """A store that Atoll is compared with.
+
+    Attributes:
+        name: with its version.
+        run: runs it in an empty folder.
+        unsynced: methods that it answers before their effect is on the disk.
+    """
+
+    name: str
+    run: Callable[[Path], AbstractContextManager[Signer]]
+    unsynced: tuple[str, ...] = ()
+
+
+def install() -> list[Peer]:
+    """Return the peers, after fetching from conda-forge those that are missing."""
+    if not (PREFIX / "bin" / "weed").exists():
+        create = (program("micromamba", "micromamba"), "create", "-y", "-q", "-p", PREFIX)
+        packages = (f"minio-server={MINIO}", f"seaweedfs={SEAWEEDFS}")
+        subprocess.run([*create, "-c", "conda-forge", *packages], check=True)
+    return [
+        Peer(f"MinIO {MINIO[:10]}", _minio, ("DELETE",)),
+        Peer(f"SeaweedFS {SEAWEEDFS}", _seaweedfs, ("PUT", "DELETE")),
+        Peer(f"Swift {version('swift')}", _swift),
+    ]
+
+
+@contextmanager
+def _minio(folder: Path) -> Iterator[Signer]:
+    port = free_port()
+    command = (PREFIX / "bin" / "minio", "server", "--quiet", f"--address={HOST}:{port}", "drive")
+    variables = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": SECRET}
+    variables |= dict.fromkeys(("MINIO_BROWSER", "MINIO_UPDATE"), "off")
+    with _serving(command, folder, port, variables):
+        yield Signer(USER, SECRET, port)
+
+
+@contextmanager
+def _seaweedfs(folder: Path) -> Iterator[Signer]:
+    parts = ("s3", "master", "volume", "filer")
+    port = free_port(2 * len(parts))
+    keys = [{"accessKey": USER, "secretKey": SECRET}]
+    users = [{"name": USER, "credentials": keys, "actions": ["Admin"]}]
+    (folder / "users.json").write_text(json.dumps({"identities": users}))
+    flags = [f"-dir={folder}", f"-ip={HOST}", f"-ip.bind={HOST}", "-master.telemetry=false"]
+    flags += ["-s3", "-s3.config=users.json", "-s3.port.iceberg=0"]
+    flags += ["-master.volumeSizeLimitMB=1024", "-volume.max=100"]
+    for number, part in enumerate(parts):
+        first = port + 2 * number
+        flags += [f"-{part}.port={first}", f"-{part}.port.grpc={first + 1}"]
+    with _serving((PREFIX / "bin" / "weed", "-logtostderr", "server", *flags), folder, port):
+        yield Signer(USER, SECRET, port)
+
+
+@contextmanager
+def _swift(folder: Path) -> Iterator[Signer]:
+    (folder / "d").mkdir()
+    (folder / "swift.conf").write_text("[swift-hash]\nswift_hash_path_suffix = bench\n")
+    cache_port, owner = free_port(), getpass.getuser()
+    with ExitStack() as stack:
+        cache = (program("memcached", "memcached"), "-l", HOST, "-p", cache_port, "-u", owner)
+        stack.enter_context(_serving(cache, folder, cache_port))
+        for kind in ("account", "container", "object", "proxy"):
+            port, file = free_port(), folder / f"{kind}.conf"
+            file.write_text(
+                _SWIFT_SERVER.format(
+                    host=HOST,
+                    port=port,
+                    workers=os.cpu_count(),
+                    owner=owner,
+                    folder=folder,
+                    filters="cache s3api tempauth slo" if kind == "proxy" else "",
+                    kind=kind,
+                    cache_port=cache_port,
+                    user=USER,
+                    secret=SECRET,
+                )
+            )
+            command = (sys.executable, "-c", _SWIFT_MAIN, file, kind, port)
+            stack.enter_context(_serving(command, folder, port))
+        yield Signer(f"{USER}:{USER}", SECRET, port)
+
+
+@contextmanager
+def _serving(
+    command: Sequence[object], folder: Path, port: int, variables: Mapping[str, str] | None = None
+) -> Iterator[None]:
+    with (folder / "log").open("ab") as log:
+        process = subprocess.Popen(
+            list(map(str, command)),
+            cwd=folder,
+            env={**os.environ, "HOME": str(folder), **(variables or {})},
+            stdout=log,
+            stderr=log,
+            process_group=0,
+        )
+    try:
+        wait_until_it_accepts(port, process, START_DEADLINE_S)
+        yield
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()

@@ -1,0 +1,88 @@
+"""What each store has to do, and by how much Atoll wants to be ahead."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from benchmarks.load import KIB, MIB
+from benchmarks.peers.client import Client
+
+DURATION_S = 1.0
+READS_MAX = 40_000
+
+
+class Size(NamedTuple):
+    """A size of objects; how many are there to be read, and how many a turn writes at most."""
+
+    name: str
+    size_bytes: int
+    stored: int
+    written: int
+
+    def stored_names(self) -> list[str]:
+        """Return the names of those that are read."""
+        return [f"stored-{self.size_bytes}-{number}" for number in range(self.stored)]
+
+
+SIZES = SMALL, MEDIUM, LARGE, HUGE = (
+    Size("4 KiB", 4 * KIB, 300, 5000),
+    Size("64 KiB", 64 * KIB, 200, 3000),
+    Size("1 MiB", MIB, 50, 600),
+    Size("64 MiB", 64 * MIB, 2, 32),
+)
+IN_PARTS = Size("1 GiB in parts by awscli", 1024 * MIB, 0, 1)
+
+
+class Work(NamedTuple):
+    """A row of the table; the target is a ratio to the best peer."""
+
+    method: str
+    size: Size
+    connections: int
+    target: float
+
+    def measure(self, client: Client, turn: int) -> float:
+        """Return the requests a second that a store answers."""
+        if self.method in ("GET", "HEAD"):
+            heads = client.sign(self.method, self.size.stored_names())
+            client.send(heads, self.connections, duration_s=DURATION_S / 4)  # warms its caches
+            heads *= READS_MAX // len(heads)
+            return client.send(heads, self.connections, duration_s=DURATION_S).per_s
+        size_bytes = self.size.size_bytes
+        prefix = f"{self.method}-{size_bytes}-{self.connections}-{turn}"
+        names = [f"{prefix}-{number}" for number in range(self.size.written)]
+        if self.size is IN_PARTS:
+            put = client.copy(names[0], size_bytes)
+        else:
+            connections = self.connections if self.method == "PUT" else 32
+            heads = client.sign("PUT", names, size_bytes)
+            put = client.send(heads, connections, size_bytes, DURATION_S)
+        written = names[: put.requests]
+        if self.method == "DELETE":
+            heads = client.sign("DELETE", written)
+            return client.send(heads, self.connections, duration_s=DURATION_S).per_s
+        if size_bytes >= MIB:
+            client.send(client.sign("DELETE", written), 8)  # or the disk would fill
+        return put.per_s
+
+
+_TARGETS = {  # at 1 and at 32 connections
+    ("GET", SMALL): (2, 3),
+    ("GET", MEDIUM): (2, 2.5),
+    ("GET", LARGE): (1.6, 1.5),
+    ("GET", HUGE): (1.2, 1.2),
+    ("HEAD", SMALL): (2, 2),
+    ("PUT", SMALL): (1.2, 3),
+    ("PUT", MEDIUM): (1.2, 2.5),
+    ("DELETE", SMALL): (5, 12),
+    ("PUT", LARGE): (1.2, 1.5),
+    ("PUT", HUGE): (1.1, 1.5),
+}
+WORKS = (
+    *(
+        Work(method, size, connections, target)
+        for (method, size), targets in _TARGETS.items()
+        for connections, target in zip((1, 32), targets, strict=True)
+    ),
+    Work("PUT", IN_PARTS, 10, 1.2),
+)
