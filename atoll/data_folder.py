@@ -48,7 +48,7 @@ class DataFolder:
 
     @property
     def forks(self) -> Path:
-        """The socket of the process that forks the roles of several nodes."""
+        """The socket of the process that forks roles."""
         return self.run / "forks.sock"
 
     @property

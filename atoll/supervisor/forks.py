@@ -1,7 +1,7 @@
 """Starts role processes by forking a process that has already imported all roles.
 
-Several nodes on one machine consist of many processes with the same modules. Importing the modules
-only once makes the start of four nodes about as fast as that of one. The process that forks has a
+A cloud consists of many processes with the same modules. If these are imported only once, all
+share their memory, and four nodes start about as fast as one. The process that forks has a
 single thread and opens nothing of the store, so its children start in a clean state.
 
 Each order is sent over its own connection, with the descriptors that it names. The answers are the
@@ -37,7 +37,7 @@ DESCRIPTORS_MAX = 64
 BACKLOG = 256
 EXIT_UNKNOWN = 1
 _LARGE_PAGES = "large-pages"
-_ALONE = frozenset(("control", "net"))  # run only once, so nothing would be saved
+_ALONE = frozenset(("control", "net", "compute", "volume"))  # one of each: nothing to share
 _PRELOADED = ("atoll.supervisor.start:supervise", "prometheus_client.values:MultiProcessValue")
 
 

@@ -107,11 +107,10 @@ async def supervise(
             addresses[address.address] = address
             config = _resolved(config, address)
         config = _resolve_control(config, settings, addresses)
-        is_several = settings.nodes is not None
         large_pages = config[ProcessSettings].large_pages
         forked = (
             forking(folder.forks, registry, world.disk, large_pages=large_pages)
-            if is_several
+            if forks is None
             else nullcontext(forks)
         )
         async with forked as where:
