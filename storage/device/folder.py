@@ -17,7 +17,8 @@ from storage.device.lmdb_index import LmdbIndex
 from storage.device.payload import PayloadFolder
 from storage.model.index import Index, IndexFailedError, OpenIndex
 
-FORMAT_VERSION = 1
+FORMAT_VERSION = 2
+"""2 has a journal and tails, which a program of 1 would misread. 1 needs no change to be 2."""
 _DESCRIPTION = "device.json"
 _FAILED = "failed"
 _INDEX = "index"
@@ -111,7 +112,7 @@ class DeviceFolder:
             description = DeviceDescription(**json.loads(text))
         except (ValueError, TypeError) as error:
             raise RefusedError(f"{self.root / _DESCRIPTION}: damaged: {error}") from error
-        if description.format_version != FORMAT_VERSION:
+        if description.format_version not in (1, FORMAT_VERSION):
             raise RefusedError(
                 f"{self.root / _DESCRIPTION}: format version {description.format_version}, "
                 f"this program knows {FORMAT_VERSION}"
@@ -160,8 +161,9 @@ class DeviceFolder:
             writable=writable,
             create=not description.has_index,
         )
-        if not description.has_index:
-            self._describe(replace(description, has_index=True))
+        current = replace(description, has_index=True, format_version=FORMAT_VERSION)
+        if writable and description != current:
+            self._describe(current)
         return index
 
     def touch(self) -> None:

@@ -1,7 +1,7 @@
 """Implements the index with LMDB.
 
-Each process opens an environment once, after exec and never across fork, and never with a flag that
-weakens syncs. The disk process opens it for writing, all others for reading. A read transaction
+Each process opens an environment once, after exec and never across fork. The disk process opens it
+for writing, with a journal (`checkpoints.py`); all others open it for reading. A read transaction
 lasts as long as its `with` block, which must not await. Keys and values are copied out of the map.
 Almost all are a few hundred bytes long, for which views would cost more, and views must not outlive
 their transaction.
@@ -10,13 +10,19 @@ their transaction.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import lmdb
 
+from atoll.world import DiskError, real_world
+from storage.device import tails
+from storage.device.checkpoints import Checkpoints
+from storage.device.journal import Change
+from storage.device.recovery import DATA_FILE, enter, has_anchor
 from storage.model.index import (
     LATER_TABLES,
     TABLES,
@@ -41,6 +47,7 @@ _CORRUPTED = (
     lmdb.VersionMismatchError,
 )
 _NO_ROOM_TEXTS = ("No space left", "quota exceeded")
+Entries = Iterator[tuple[bytes, bytes]]
 
 
 def _translate(error: lmdb.Error) -> IndexFullError | IndexFailedError:
@@ -68,6 +75,15 @@ class LmdbSnapshot:
 
     def get(self, table: str, key: bytes) -> bytes | None:
         """Return the value stored under a key."""
+        value = self._get(table, key)
+        return self._whole(key, value) if value is not None and table == tails.TABLE else value
+
+    def _whole(self, key: bytes, stored: bytes) -> bytes:
+        if not tails.may_have_tail(stored):
+            return stored
+        return stored + (self._get(tails.TABLE, key + tails.SUFFIX) or b"")
+
+    def _get(self, table: str, key: bytes) -> bytes | None:
         try:
             value: bytes | None = self._txn.get(key, None, self._dbs[table])
         except lmdb.Error as error:
@@ -76,6 +92,8 @@ class LmdbSnapshot:
 
     def seek(self, table: str, key: bytes) -> tuple[bytes, bytes] | None:
         """Return the first key at or after the one given, with its value."""
+        if table == tails.TABLE:
+            return next(self.scan(table, key), None)
         try:
             cursor = self._txn.cursor(self._dbs[table])
             return cursor.item() if cursor.set_range(key) else None
@@ -84,6 +102,8 @@ class LmdbSnapshot:
 
     def seek_before(self, table: str, key: bytes) -> tuple[bytes, bytes] | None:
         """Return the last key before the one given, with its value."""
+        if table == tails.TABLE:
+            return next(self.scan_back(table, key), None)
         try:
             cursor = self._txn.cursor(self._dbs[table])
             found = cursor.prev() if cursor.set_range(key) else cursor.last()
@@ -91,55 +111,122 @@ class LmdbSnapshot:
         except lmdb.Error as error:
             raise _translate(error) from error
 
-    def scan(self, table: str, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def scan(self, table: str, start: bytes) -> Entries:
         """Walk keys and values upwards."""
         try:
             cursor = self._txn.cursor(self._dbs[table])
             if cursor.set_range(start):
-                yield from cursor.iternext(keys=True, values=True)
+                yield from self._shown(table, cursor.iternext(keys=True, values=True))
         except lmdb.Error as error:
             raise _translate(error) from error
 
-    def scan_back(self, table: str, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def scan_back(self, table: str, end: bytes) -> Entries:
         """Walk keys and values downwards."""
         try:
             cursor = self._txn.cursor(self._dbs[table])
             if cursor.prev() if cursor.set_range(end) else cursor.last():
-                yield from cursor.iterprev(keys=True, values=True)
+                yield from self._shown(table, cursor.iterprev(keys=True, values=True))
         except lmdb.Error as error:
             raise _translate(error) from error
+
+    def _shown(self, table: str, stored: Entries) -> Entries:
+        return self._joined(stored) if table == tails.TABLE else stored
+
+    def _joined(self, stored: Entries) -> Entries:
+        for key, value in stored:
+            if not key.endswith(tails.SUFFIX):
+                yield key, self._whole(key, value)
 
 
 class LmdbBatch(LmdbSnapshot):
     """The write transaction. It commits if its block ends without an error."""
 
-    __slots__ = ()
+    __slots__ = ("_changes", "_checkpoints")
+
+    def __init__(self, dbs: dict[str, Any], txn: Any, checkpoints: Checkpoints | None) -> None:
+        super().__init__(dbs, txn)
+        self._checkpoints = checkpoints
+        self._changes: list[Change] = []
 
     def __enter__(self) -> LmdbBatch:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if error is not None:
+        if error is not None or not self._changes:
             self._txn.abort()
             return
         try:
-            self._txn.commit()
+            if self._checkpoints is None:
+                self._txn.commit()
+            else:
+                self._checkpoints.commit(self._txn, self._changes)
         except lmdb.Error as failure:
             raise _translate(failure) from failure
 
     def put(self, table: str, key: bytes, value: bytes) -> None:
         """Store a value."""
+        if table != tails.TABLE:
+            self._put(table, key, value)
+            return
+        front, tail = tails.split(value)
+        self._put(table, key, front)
+        if tail:
+            self._put(table, key + tails.SUFFIX, tail)
+        else:
+            self._delete(table, key + tails.SUFFIX)
+
+    def delete(self, table: str, key: bytes) -> bool:
+        """Remove a key."""
+        if table == tails.TABLE:
+            self._delete(table, key + tails.SUFFIX)
+        return self._delete(table, key)
+
+    def _put(self, table: str, key: bytes, value: bytes) -> None:
         try:
             self._txn.put(key, value, db=self._dbs[table])
         except lmdb.Error as error:
             raise _translate(error) from error
+        self._changes.append((table, key, value))
 
-    def delete(self, table: str, key: bytes) -> bool:
-        """Remove a key."""
+    def _delete(self, table: str, key: bytes) -> bool:
         try:
-            return bool(self._txn.delete(key, db=self._dbs[table]))
+            was_there = bool(self._txn.delete(key, db=self._dbs[table]))
         except lmdb.Error as error:
             raise _translate(error) from error
+        if was_there:
+            self._changes.append((table, key, None))
+        return was_there
+
+
+def _open_env(
+    folder: Path,
+    map_size_bytes: int,
+    *,
+    readonly: bool = False,
+    create: bool = False,
+    sync: bool = True,
+) -> Any:
+    return lmdb.open(
+        str(folder),
+        map_size=map_size_bytes,
+        max_dbs=len(TABLES),
+        max_readers=READERS_MAX,
+        readonly=readonly,
+        create=create,
+        sync=sync,
+        readahead=False,
+        max_spare_txns=16,
+        mode=0o600,
+    )
+
+
+def _add_tables(env: Any, tables: Sequence[str]) -> None:
+    """Create those that are missing, and close the environment; the journal cannot say this."""
+    with env:
+        with env.begin(write=True) as txn:
+            for table in tables:
+                env.open_db(table.encode(), txn=txn)
+        env.sync(True)
 
 
 class LmdbIndex:
@@ -158,32 +245,34 @@ class LmdbIndex:
     def __init__(
         self, folder: Path, *, map_size_bytes: int, writable: bool = False, create: bool = False
     ) -> None:
-        try:
-            self._env = lmdb.open(
-                str(folder),
-                map_size=map_size_bytes,
-                max_dbs=len(TABLES),
-                max_readers=READERS_MAX,
-                readonly=not writable,
-                create=create,
-                readahead=False,
-                max_spare_txns=16,
-                mode=0o600,
-            )
-        except lmdb.Error as error:
-            raise _translate(error) from error
-        try:
-            self._dbs: dict[str, Any] = {
-                table: self._env.open_db(
-                    table.encode(), create=create or (writable and table in LATER_TABLES)
-                )
-                for table in TABLES
-            }
-        except lmdb.Error as error:
-            self._env.close()
-            raise _translate(error) from error
-        self._file = folder / "data.mdb"
+        world = real_world()  # LMDB does its own I/O, so no other world would do
+        open_env = partial(_open_env, folder, map_size_bytes)
+        self._file = folder / DATA_FILE
         self._ahead_bytes = 0
+        self._checkpoints: Checkpoints | None = None
+        self._opened = stack = ExitStack()
+        try:
+            if create and not self._file.exists():
+                open_env(create=True).close()
+            unsynced = partial(open_env, sync=False)
+            stack.enter_context(enter(world, folder, unsynced, writable=writable))
+            if writable:
+                _add_tables(open_env(), TABLES if create else LATER_TABLES)
+            is_journaled = writable and has_anchor(world, folder)
+            self._env = stack.enter_context(open_env(readonly=not writable, sync=not is_journaled))
+            self._dbs: dict[str, Any] = {
+                table: self._env.open_db(table.encode(), create=False) for table in TABLES
+            }
+            if is_journaled:
+                self._checkpoints = Checkpoints(world, folder, self._env)
+                stack.callback(self._checkpoints.close)
+        except BaseException as error:
+            stack.close()
+            if isinstance(error, lmdb.Error):
+                raise _translate(error) from error
+            if isinstance(error, (OSError, DiskError)):
+                raise IndexFailedError(str(error)) from error
+            raise
 
     def snapshot(self) -> AbstractContextManager[LmdbSnapshot]:
         """Open a view."""
@@ -194,8 +283,10 @@ class LmdbIndex:
 
     def batch(self) -> AbstractContextManager[LmdbBatch]:
         """Open the write transaction."""
+        if self._checkpoints is not None:
+            self._checkpoints.prepare()
         try:
-            return LmdbBatch(self._dbs, self._env.begin(write=True))
+            return LmdbBatch(self._dbs, self._env.begin(write=True), self._checkpoints)
         except lmdb.Error as error:
             raise _translate(error) from error
 
@@ -270,4 +361,4 @@ class LmdbIndex:
 
     def close(self) -> None:
         """Close the environment."""
-        self._env.close()
+        self._opened.close()

@@ -25,6 +25,7 @@ from storage.model.index import IndexFailedError, Snapshot, lookup, walk
 from storage.model.listing import Entry, Query, Source, list_rows
 from storage.model.mutation import Mutation
 from storage.model.object import (
+    POLICY_SIZE_BYTES,
     PREFIX_SIZE_BYTES,
     object_prefix,
     record_digest,
@@ -142,7 +143,7 @@ def is_sound(index: LmdbIndex, table: str) -> bool:
         with index.snapshot() as snapshot:
             if table == "objects":
                 digest = 0
-                for key, body in walk(snapshot, table, b"", b""):
+                for key, body in walk(snapshot, table, b"", bytes(POLICY_SIZE_BYTES)):
                     prefix = key[:PREFIX_SIZE_BYTES]
                     record = decode_entry(key, unpack_body(body))
                     digest ^= 0 if record is None else record_digest(prefix, record)
