@@ -53,6 +53,26 @@ NoWayOut = _kind(
     "External network {} is not reachable from subnet {}.  Therefore, cannot associate Port {} "
     "with a Floating IP.",
 )
+AddressScopeNotFound = _kind(_M, "AddressScopeNotFound", "Address scope {} could not be found.")
+AddressGroupNotFound = _kind(_M, "AddressGroupNotFound", "Address group {} could not be found.")
+AddressesNotFound = _kind(
+    _M, "AddressesNotFound", "Addresses {} not found in the address group {}."
+)
+DefaultRuleNotFound = _kind(
+    _M, "DefaultSecurityGroupRuleNotFound", "Default security group rule {} does not exist"
+)
+RbacPolicyNotFound = _kind(_M, "RbacPolicyNotFound", "RBAC policy of ID {} not found.")
+QosPolicyNotFound = _kind(_M, "QosPolicyNotFound", "QoS policy {} could not be found.")
+QosRuleNotFound = _kind(_M, "QosRuleNotFound", "QoS rule {} could not be found.")
+TrunkNotFound = _kind(_M, "TrunkNotFound", "Trunk {} could not be found.")
+SubportNotFound = _kind(_M, "SubPortNotFound", "Port {} is no subport of trunk {}.")
+SegmentNotFound = _kind(_M, "SegmentNotFound", "Segment {} could not be found.")
+FlavorNotFound = _kind(_M, "FlavorNotFound", "Flavor {} could not be found.")
+ForwardingNotFound = _kind(_M, "PortForwardingNotFound", "Port Forwarding {} could not be found.")
+BindingNotFound = _kind(
+    _M, "PortBindingNotFound", "Binding for port {} for host {} could not be found."
+)
+ZoneNotFound = _kind(_M, "AvailabilityZoneNotFound", "AvailabilityZone {} could not be found.")
 
 _I: Final = InvalidError
 InvalidInput = _kind(_I, "InvalidInput", "Invalid input for operation: {}.")
@@ -110,13 +130,21 @@ InvalidProtocol = _kind(
 PrefixAndGroup = _kind(
     _I,
     "SecurityGroupRemoteGroupAndRemoteIpPrefix",
-    "Only remote_ip_prefix or remote_group_id may be provided.",
+    "Only one of remote_ip_prefix, remote_group_id and remote_address_group_id may be provided.",
 )
 FamilyConflict = _kind(
     _I, "SecurityGroupEthertypeConflictWithProtocol", "Invalid ethertype {} for protocol {}."
 )
 RuleConflict = _kind(
     _I, "SecurityGroupRuleParameterConflict", "Conflicting value ethertype {} for CIDR {}"
+)
+AddressesExist = _kind(
+    _I, "AddressesAlreadyExist", "Addresses {} already exist in the address group {}."
+)
+PoolAffinity = _kind(
+    _I,
+    "NetworkSubnetPoolAffinityError",
+    "Subnets hosted on the same network must be allocated from the same subnet pool.",
 )
 
 _C: Final = ConflictError
@@ -232,7 +260,65 @@ InterfaceNeededByRoute = _kind(
     "Router interface for subnet {} on router {} cannot be deleted, as it is required by one or "
     "more routes.",
 )
+SharingInUse = _kind(
+    _C,
+    "RbacPolicyInUse",
+    "RBAC policy on object {} cannot be removed because other objects depend on it.",
+)
+DuplicateRbacPolicy = _kind(
+    _C, "DuplicateRbacPolicy", "An RBAC policy already exists with those values."
+)
+DefaultExternalExists = _kind(
+    _C, "DefaultExternalNetworkExists", "A default external network already exists: {}."
+)
+AutoAllocationFailure = _kind(_C, "AutoAllocationFailure", "Deployment error: {}.")
+AddressScopeInUse = _kind(_C, "AddressScopeInUse", "Address scope {} has subnet pools.")
+AddressGroupInUse = _kind(
+    _C, "AddressGroupInUse", "Address group {} is in use on one or more security group rules."
+)
+PrefixConflict = _kind(_C, "AddressScopePrefixConflict", "Prefix {} overlaps with {}.")
+PoolQuota = _kind(_C, "SubnetPoolQuotaExceeded", "Per-tenant subnet pool prefix quota exceeded.")
+MixedGroups = _kind(
+    _C, "SecurityGroupConflict", "A port cannot have both stateful and stateless security groups."
+)
+PortBound = _kind(_C, "PortBound", "Port {} is bound to a host, so it keeps its MAC address.")
+PortInTrunk = _kind(_C, "TrunkPortInUse", "Port {} is currently {} of trunk {}.")
+TrunkDisabled = _kind(_C, "TrunkDisabled", "Trunk {} is currently disabled.")
+DuplicateSubport = _kind(
+    _C, "DuplicateSubPort", "segmentation_id {} is already in use on trunk {}."
+)
+FloatingInUse = _kind(_C, "FipInUseByPortForwarding", "Floating IP {} {}.")
+SegmentTaken = _kind(
+    _C, "SegmentationIdInUse", "Unable to create the network. The segment {} is in use."
+)
+SegmentInUse = _kind(_C, "SegmentInUse", "Segment {} cannot be deleted: its network has ports.")
+NoSegmentLeft = _kind(
+    _C, "NoNetworkAvailable", "Unable to create the network. No segmentation id is left."
+)
+QosPolicyInUse = _kind(_C, "QosPolicyInUse", "QoS Policy {} is used by {} {}.")
+QosDefaultExists = _kind(
+    _C, "QoSPolicyDefaultAlreadyExists", "A default QoS policy exists for project {}."
+)
+QosRulesConflict = _kind(_C, "QoSRulesConflict", "Rule {} conflicts with rule {} of QoS policy {}.")
+QosRuleNotSupported = _kind(
+    _C, "QosRuleNotSupported", "Rule {} of QoS policy {} cannot be held there."
+)
+BindingExists = _kind(
+    _C, "PortBindingAlreadyExists", "Binding for port {} on host {} already exists."
+)
+BindingActive = _kind(
+    _C, "PortBindingAlreadyActive", "Binding for port {} on host {} is already active."
+)
+NotSchedulable = _kind(_C, "AgentSchedulingConflict", "The {} {} {} agent {}.")
+NetworkHeld = _kind(_C, "NetworkInUse", "Network {} cannot be deleted with what hangs on it: {}.")
+TooMany = _kind(_C, "OverQuota", "A {} has at most {} {}.")
 OverQuota = _kind(_C, "OverQuota", "Quota exceeded for resources: {}.")
 
 NotYours = _kind(ForbiddenError, "PolicyNotAuthorized", "{} is disallowed by policy")
 """It takes an administrator."""
+
+# Octavia has sentences only.
+BalancerNotFound = _kind(_M, "NotFound", "{} {} not found.")
+BalancerInvalid = _kind(_I, "ValidationException", "Validation failure: {}.")
+BalancerConflict = _kind(_C, "Conflict", "{}.")
+BalancerQuota = _kind(ForbiddenError, "QuotaException", "Quota has been met for resources: {}")

@@ -4,26 +4,59 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
+
+from net.values import Amount
+from net.wanted import OPTION_NAME, OPTION_VALUE, PHYSICAL_NAME, Mode
+
+TAGS_MAX = 50
 
 Text = Annotated[str, Field(max_length=255)]
+ProjectId = Annotated[str, Field(max_length=64)]
+Tags = Annotated[list[Text], Field(max_length=TAGS_MAX)]
+Names = Annotated[list[Text], Field(max_length=10)]
+DomainName = Annotated[
+    str, Field(max_length=189, pattern=r"^([A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63})*\.?)?$")
+]
+NetworkType = Literal["vxlan", "vlan", "flat", "local"]
 Id = Annotated[str, Field(max_length=36)]
 ListOfIds = Annotated[list[Id], Field(max_length=100)]
-Port = Annotated[int, Field(ge=-1, le=65_535)]
 
 
-def _listed(value: object) -> object:
+def blank_as_null(value: object) -> object:
     """Return null where an empty text stands for it, as old clients send it."""
     return None if value == "" else value
 
 
-OptionalId = Annotated[Id | None, BeforeValidator(_listed)]
+def lowered(value: object) -> object:
+    """Return text in lower case."""
+    return value.lower() if isinstance(value, str) else value
+
+
+def _spelled(*values: object) -> BeforeValidator:
+    """Take some values as text too, in any case."""
+    known = {str(value).lower(): value for value in values}
+    return BeforeValidator(lambda value: known.get(str(value).lower(), value))
+
+
+def _unsupported(value: object) -> None:
+    if value:
+        raise ValueError("this cloud does not support it")
+
+
+OptionalId = Annotated[Id | None, BeforeValidator(blank_as_null)]
+Physical = Annotated[
+    Annotated[str, Field(pattern=PHYSICAL_NAME)] | None, BeforeValidator(blank_as_null)
+]
+IpVersion = Annotated[Literal[4, 6], _spelled(4, 6)]
+Unsupported = Annotated[None, BeforeValidator(_unsupported)]
+"""An attribute that clients send even when it asks for nothing."""
 
 
 class Body(BaseModel):
     """What all bodies keep to: nothing that nobody knows."""
 
-    model_config = ConfigDict(extra="forbid", populate_by_name=True)
+    model_config = ConfigDict(extra="forbid", populate_by_name=True, defer_build=True)
 
 
 class Changes(Body):
@@ -33,15 +66,30 @@ class Changes(Body):
     description: Text = ""
 
 
-class New(Changes):
+class Owned(Body):
+    """Whose something new is."""
+
+    project_id: ProjectId = ""
+    tenant_id: ProjectId = ""
+
+
+class New(Changes, Owned):
     """What can be said of all new resources."""
 
-    project_id: Text = ""
-    tenant_id: Text = ""
-    tags: Annotated[list[Annotated[str, Field(max_length=255)]], Field(max_length=50)] = []
+    tags: Tags = []
 
 
-class NetworkChanges(Changes):
+class Provider(Body):
+    """What carries a network's frames."""
+
+    network_type: NetworkType | None = Field(default=None, alias="provider:network_type")
+    physical_network: Physical = Field(default=None, alias="provider:physical_network")
+    segmentation_id: Annotated[Amount | None, AfterValidator(lambda value: value or None)] = Field(
+        default=None, alias="provider:segmentation_id"
+    )
+
+
+class NetworkChanges(Changes, Provider):
     """What can be changed of a network."""
 
     admin_state_up: bool = True
@@ -49,13 +97,17 @@ class NetworkChanges(Changes):
     is_external: bool = Field(default=False, alias="router:external")
     is_default: bool = False
     port_security_enabled: bool = True
-    mtu: int = 0
+    mtu: Amount = 0
+    dns_domain: DomainName = ""
+    qos_policy_id: OptionalId = None
 
 
 class NewNetwork(New, NetworkChanges):
     """A new network."""
 
-    availability_zone_hints: list[str] = []
+    availability_zone_hints: Names = []
+    segments: Annotated[list[Provider], Field(max_length=10)] = []
+    vlan_transparent: Unsupported = None
 
 
 class Pool(Body):
@@ -77,22 +129,25 @@ class SubnetChanges(Changes):
 
     enable_dhcp: bool = True
     gateway_ip: str | None = None
-    allocation_pools: Annotated[list[Pool], Field(max_length=100)] = []
-    dns_nameservers: Annotated[list[str], Field(max_length=5)] = []
-    host_routes: Annotated[list[HostRoute], Field(max_length=20)] = []
+    allocation_pools: Annotated[list[Pool], Field(max_length=100)] | None = None
+    dns_nameservers: Annotated[list[str], Field(max_length=5)] | None = None
+    host_routes: Annotated[list[HostRoute], Field(max_length=20)] | None = None
+    service_types: Names | None = None
+    segment_id: Unsupported = None
+    dns_publish_fixed_ip: Unsupported = None
 
 
 class NewSubnet(New, SubnetChanges):
     """A new subnet."""
 
     network_id: Id
-    ip_version: Literal[4, 6] = 4
+    ip_version: IpVersion = 4
     cidr: str | None = None
     prefixlen: int | None = None
     subnetpool_id: OptionalId = None
     use_default_subnetpool: bool = False
-    ipv6_ra_mode: str | None = None
-    ipv6_address_mode: str | None = None
+    ipv6_ra_mode: Mode | None = None
+    ipv6_address_mode: Mode | None = None
 
 
 class FixedIp(Body):
@@ -109,6 +164,14 @@ class AddressPair(Body):
     mac_address: str | None = None
 
 
+class DhcpOption(Body):
+    """An option of DHCP for one port; null removes it."""
+
+    opt_name: Annotated[str, Field(pattern=OPTION_NAME)]
+    opt_value: Annotated[str, Field(pattern=OPTION_VALUE)] | None
+    ip_version: IpVersion = 4
+
+
 class PortChanges(Changes):
     """What can be changed of a port."""
 
@@ -118,6 +181,10 @@ class PortChanges(Changes):
     allowed_address_pairs: list[AddressPair] | None = None
     port_security_enabled: bool = True
     mac_address: str | None = None
+    dns_name: Text | None = ""
+    extra_dhcp_opts: list[DhcpOption] | None = None
+    qos_policy_id: OptionalId = None
+    propagate_uplink_status: Unsupported = None
     device_id: Text = ""
     device_owner: Text = ""
     host: Text | None = Field(default="", alias="binding:host_id")
@@ -136,6 +203,7 @@ class Gateway(Body):
 
     network_id: OptionalId = None
     enable_snat: bool = True
+    qos_policy_id: OptionalId = None
     external_fixed_ips: Annotated[list[FixedIp], Field(max_length=10)] = []
 
 
@@ -144,13 +212,28 @@ class RouterChanges(Changes):
 
     admin_state_up: bool = True
     external_gateway_info: Gateway | None = None
-    routes: Annotated[list[HostRoute], Field(max_length=30)] | None = None
+    routes: list[HostRoute] | None = None
+    ha: bool = True
+    distributed: Unsupported = None
 
 
 class NewRouter(New, RouterChanges):
     """A new router."""
 
-    availability_zone_hints: list[str] = []
+    availability_zone_hints: Names = []
+    flavor_id: Unsupported = None
+
+
+class Routes(Body):
+    """Some static routes."""
+
+    routes: list[HostRoute]
+
+
+class ExtraRoutes(Body):
+    """Routes that a router gets or loses."""
+
+    router: Routes
 
 
 class Interface(Body):
@@ -166,53 +249,66 @@ class FloatingIpChanges(Body):
     description: Text = ""
     port_id: OptionalId = None
     fixed_ip_address: str | None = None
+    qos_policy_id: OptionalId = None
 
 
-class NewFloatingIp(FloatingIpChanges):
+class NewFloatingIp(FloatingIpChanges, Owned):
     """A new floating IP."""
 
     floating_network_id: Id
     floating_ip_address: str | None = None
     subnet_id: OptionalId = None
-    project_id: Text = ""
-    tenant_id: Text = ""
-    tags: Annotated[list[Annotated[str, Field(max_length=255)]], Field(max_length=50)] = []
+    tags: Tags = []
+    dns_name: Unsupported = None
+    dns_domain: Unsupported = None
 
 
 class GroupChanges(Changes):
     """What can be changed of a security group."""
 
-    stateful: Literal[True] = True
+    stateful: bool = True
 
 
 class NewGroup(New, GroupChanges):
     """A new security group."""
 
 
-class NewRule(Body):
+class Match(Owned):
+    """What a rule lets through."""
+
+    direction: Literal["ingress", "egress"]
+    ethertype: Annotated[Literal["IPv4", "IPv6"], _spelled("IPv4", "IPv6")] | None = None
+    protocol: str | int | None = None
+    port_range_min: int | None = None
+    port_range_max: int | None = None
+    remote_ip_prefix: str | None = None
+    remote_group_id: OptionalId = None
+    remote_address_group_id: OptionalId = None
+    description: Text = ""
+
+
+class NewRule(Match):
     """A new rule of a security group."""
 
     security_group_id: Id
-    direction: Literal["ingress", "egress"]
-    ethertype: Literal["IPv4", "IPv6"] | None = None
-    protocol: str | int | None = None
-    port_range_min: Port | None = None
-    port_range_max: Port | None = None
-    remote_ip_prefix: str | None = None
-    remote_group_id: OptionalId = None
-    description: Text = ""
-    project_id: Text = ""
-    tenant_id: Text = ""
+
+
+class NewDefaultRule(Match):
+    """A rule for security groups that are yet to be made."""
+
+    used_in_default_sg: bool = False
+    used_in_non_default_sg: bool = True
 
 
 class SubnetPoolChanges(Changes):
     """What can be changed of a subnet pool."""
 
-    prefixes: Annotated[list[str], Field(min_length=1, max_length=100)] | None = None
+    prefixes: Annotated[list[str], Field(min_length=1, max_length=100)] = []
+    address_scope_id: OptionalId = None
     default_prefixlen: int | None = None
     min_prefixlen: int | None = None
     max_prefixlen: int | None = None
-    default_quota: int | None = None
+    default_quota: Amount | None = None
     is_default: bool = False
 
 
@@ -221,28 +317,3 @@ class NewSubnetPool(New, SubnetPoolChanges):
 
     prefixes: Annotated[list[str], Field(min_length=1, max_length=100)]
     shared: bool = False
-
-
-class Quota(Body):
-    """How much of each resource a project may have; -1 is no limit."""
-
-    network: int = -1
-    subnet: int = -1
-    subnetpool: int = -1
-    port: int = -1
-    router: int = -1
-    floatingip: int = -1
-    security_group: int = -1
-    security_group_rule: int = -1
-
-
-class QuotaBody(Body):
-    """A request that sets quotas."""
-
-    quota: Quota
-
-
-class TagsBody(Body):
-    """A request that sets all tags of a resource."""
-
-    tags: Annotated[list[Annotated[str, Field(max_length=255)]], Field(max_length=50)]

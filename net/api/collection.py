@@ -1,7 +1,7 @@
-"""A collection of Neutron's: listed, made one by one or many at once, shown, changed and deleted.
+"""A collection: listed, made one by one or many at once, shown, changed and deleted.
 
-All of them take the same queries: filters by any attribute, `fields`, tags, order and pages. All of
-them can be changed under the condition that nobody did so since: `If-Match: revision_number=3`.
+All of them take the same queries (`net.api.queries`). All of them can be changed under the
+condition that nobody did so since: `If-Match: revision_number=3`.
 """
 
 from __future__ import annotations
@@ -10,45 +10,66 @@ import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple
 
-from pydantic import BaseModel, ConfigDict, create_model
-from sqlalchemy import ColumnElement, and_, exists, not_, or_, select
+from pydantic import BaseModel, create_model
+from sqlalchemy import JSON
 
 from atoll.failures import InvalidError
-from atoll.listing import Filter, Listing
 from atoll.policy import permits
 from atoll.web import Call, HttpError, Json, Route
-from net import model
-from net.service.kinds import Kind, set_tags
+from net.api import queries
+from net.api.bodies import Body
+from net.service.kinds import Kind
 from net.service.net import Caller, Net
 from net.service.work import Ref, Work
 
-Narrow: TypeAlias = Callable[[Sequence[str]], ColumnElement[bool]]
-"""Returns the condition of a filter that is no column's, given its values."""
+READER, MEMBER, ADMIN = "admin or reader@project", "admin or member@project", "admin"
+ANY_READER = "admin or reader"
+BULK_MAX = 1000
 
 _REVISION = re.compile(r"revision_number=(\d{1,9})")
-_TAGS = ("tags", "tags-any", "not-tags", "not-tags-any")
-_FILTERED = ("id", "name", "description", "project_id", "tenant_id", "revision_number")
+_WORDS = {"list": "List", "create": "Create", "get": "Show", "update": "Change", "delete": "Delete"}
+
+
+class Action(NamedTuple):
+    """One more operation on a resource: a PUT that changes it, or without a body a GET."""
+
+    name: str
+    work: Callable[[Work, Ref, Ref], Ref]
+    body: type[BaseModel] | None = None
+
+
+class Parent(NamedTuple):
+    """What a collection is within: its kind, and the column and parameter with its id."""
+
+    kind: Kind
+    column: str
+    parameter: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Collection:
-    """A kind of resource as Neutron has it.
+    """A kind of resource as Neutron and Octavia have it.
 
     Attributes:
         name: of one, as JSON and permissions have it.
         plural: of many.
         kind: its table, and who sees what of it.
-        show: makes rows Neutron's.
-        new: attributes of a new one.
+        show: makes rows the API's.
+        new: attributes of a new one; listings are filtered and sorted by those that are columns.
         changes: attributes that change.
         create: makes one.
         change: changes one.
         remove: deletes one.
-        names: attributes → columns, where they differ.
-        filters: attributes that can be filtered and sorted by, besides the common ones.
+        remove_all: deletes one with what hangs on it, for `?cascade=true`.
+        filters: more columns to filter and sort by.
         narrow: filters that are no column's.
+        path: of the collection, unless it follows from `plural`.
+        fixed: values that tell its rows from others of the table.
+        readers: the rule for looking.
+        writers: the rule for changing.
+        prepare: runs before the transaction of a listing or a change, and may add attributes.
     """
 
     name: str
@@ -60,29 +81,61 @@ class Collection:
     create: Callable[[Work, Ref], Ref] | None = None
     change: Callable[[Work, Ref, Ref], Ref] | None = None
     remove: Callable[[Work, Ref], None] | None = None
-    names: Mapping[str, str] = field(default_factory=dict)
+    remove_all: Callable[[Work, Ref], None] | None = None
     filters: tuple[str, ...] = ()
-    narrow: Mapping[str, Narrow] = field(default_factory=dict)
+    narrow: Mapping[str, queries.Narrow] = field(default_factory=dict)
+    actions: Sequence[Action] = ()
+    service: str = "network"
+    path: str = ""
+    parent: Parent | None = None
+    fixed: Mapping[str, str] = field(default_factory=dict)
+    readers: str = READER
+    writers: str = MEMBER
+    prepare: Callable[[Net, Caller, Ref], Awaitable[None]] | None = None
+
+    @property
+    def url(self) -> str:
+        """The path of the collection."""
+        return self.path or f"/v2.0/{self.plural.replace('_', '-')}"
+
+    def permissions(self) -> dict[str, str]:
+        """Return who may use its operations."""
+        return {
+            f"{self.service}:{self._operation(verb)}": self.readers
+            if verb in ("list", "get")
+            else self.writers
+            for verb in _WORDS
+        }
 
     def routes(self) -> Iterator[Route[Net, Any]]:
         """Yield the operations that there are."""
-        path = f"/v2.0/{self.plural.replace('_', '-')}"
-        one = f"{path}/{{{self.name}_id}}"
-        attributes = (*_FILTERED, *self.filters)
-        listing = Listing(
-            filters=attributes, also=("fields", *_TAGS, *self.narrow), sort=attributes
-        )
-        yield self._route("GET", path, self._list, "list", listing=listing)
+        one, columns = f"{self.url}/{{{self.name}_id}}", self.kind.table.c
+        said = [name for name in (self.new.model_fields if self.new else ()) if name in columns]
+        plain = [name for name in said if not isinstance(columns[name].type, JSON)]
+        listing = queries.listing((*plain, *self.filters), self.narrow)
+        yield self._route("GET", self.url, self._list, "list", listing=listing)
         if self.create:
             work = partial(self._create, self.create)
-            yield self._route("POST", path, work, "create", body=self._new_body(), status=201)
+            yield self._route("POST", self.url, work, "create", body=self._new_body(), status=201)
         yield self._route("GET", one, self._get, "get")
         if self.change:
             body = _body(self.name, {self.name: (self.changes, ...)})
             yield self._route("PUT", one, partial(self._update, self.change), "update", body=body)
         if self.remove:
-            work = partial(self._delete, self.remove)
-            yield self._route("DELETE", one, work, "delete", status=204)
+            yield self._route(
+                "DELETE", one, partial(self._delete, self.remove), "delete", status=204
+            )
+        for action in self.actions:
+            method, verb = ("PUT", "update") if action.body else ("GET", "get")
+            route = self._route(
+                method, f"{one}/{action.name}", partial(self._act, action), verb, body=action.body
+            )
+            route.handler.__name__ = f"{self.name}_{action.name}"
+            route.handler.__doc__ = action.work.__doc__
+            yield route
+
+    def _operation(self, verb: str) -> str:
+        return f"{verb}_{self.plural if verb == 'list' else self.name}"
 
     def _route(
         self,
@@ -97,49 +150,60 @@ class Collection:
         async def handler(net: Net, call: Call[Any]) -> Json:
             return await work(net, call)
 
-        name = self.plural if verb == "list" else self.name
-        words = self.plural if verb == "list" else f"a {self.name}"
-        handler.__name__ = f"{verb}_{name}"
+        words = (
+            self.plural if verb == "list" else f"{'an' if self.name[0] == 'a' else 'a'} {self.name}"
+        )
+        handler.__name__ = self._operation(verb)
         handler.__doc__ = f"{_WORDS[verb]} {words.replace('_', ' ')}."
-        return Route(method, path, handler, f"network:{verb}_{name}", **more)
+        return Route(method, path, handler, f"{self.service}:{handler.__name__}", **more)
 
     def _new_body(self) -> type[BaseModel]:
         """Return the form of a request that makes one, or many."""
-        many = {self.plural: (list[self.new] | None, None)}  # type: ignore[name-defined]
-        return _body(f"new_{self.name}", {self.name: (self.new | None, None), **many})  # type: ignore[operator]
+        new: Any = self.new
+        return _body(
+            f"new_{self.name}",
+            {self.name: (new | None, None), self.plural: (list[new] | None, None)},
+        )
 
     async def _list(self, net: Net, call: Call[None]) -> Json:
         caller = caller_of(call)
+        await self._prepare(net, caller, {})
 
-        def work(transaction: Work) -> list[Ref]:
-            page = replace(
-                call.page, filters=self._columns(call.page.filters), sort=self._order(call)
-            )
-            rows = self.kind.list(transaction, page, *self._conditions(call))
-            return self.show(transaction, rows)
+        def work(transaction: Work) -> Json:
+            place, kind = self._place(transaction, call), self.kind
+            conditions = [kind.table.c[name] == value for name, value in place.items()]
+            conditions += [] if self.parent else [kind.seen(transaction)]
+            conditions += queries.conditions(transaction, call, kind.table, self.narrow)
+            rows, links = queries.page(transaction, call, kind.table, conditions)
+            shown = queries.filtered(call, self.narrow, self.show(transaction, rows))
+            return {
+                self.plural: [queries.chosen(call, one) for one in shown],
+                **({f"{self.plural}_links": links} if links else {}),
+            }
 
-        found = await net.read(caller, work)
-        links = {}
-        if found and "limit" in call.request.query_params and len(found) >= call.page.limit:
-            url = call.next_url(found[-1]["id"])
-            links = {f"{self.plural}_links": [{"rel": "next", "href": url}]}
-        return {self.plural: [_chosen(call, one) for one in found], **links}
+        return await net.read(caller, work)
 
     async def _create(self, create: Callable[[Work, Ref], Ref], net: Net, call: Call[Any]) -> Json:
+        caller = caller_of(call)
         single, many = getattr(call.body, self.name), getattr(call.body, self.plural)
-        if (single is None) == (many is None):
-            raise InvalidError(f"Unable to find '{self.name}' in request body.")
-        caller = await with_quotas(net, caller_of(call))
+        if bool(single) == bool(many) or len(many or ()) > BULK_MAX:
+            raise InvalidError(f"The body needs '{self.name}', or 1 to {BULK_MAX} '{self.plural}'.")
+        refs = [_owned(one.model_dump(exclude_unset=True), caller) for one in many or [single]]
+        quotas = {
+            owner: await net.identity.quotas(self.service, owner)
+            for owner in {ref["project_id"] for ref in refs}
+        }
+        for ref in refs:
+            await self._prepare(net, caller, ref)
 
         def work(transaction: Work) -> list[Ref]:
-            refs = [self._named(transaction, one) for one in many or [single]]
-            rows = []
+            place, rows = self._place(transaction, call), []
             for ref in refs:
-                tags = ref.pop("tags", None)
-                row = create(transaction, ref)
-                if tags:
-                    set_tags(transaction, row["id"], tags)
-                rows.append(row)
+                if not transaction.owns(ref):
+                    transaction.check_admin(f"create_{self.name}:project_id")
+                rows.append(
+                    create(replace(transaction, quotas=quotas[ref["project_id"]]), ref | place)
+                )
             return self.show(transaction, rows)
 
         made = await net.write(caller, work)
@@ -147,68 +211,73 @@ class Collection:
 
     async def _get(self, net: Net, call: Call[None]) -> Json:
         def work(transaction: Work) -> Ref:
-            row = self.kind.see(transaction, call.path[f"{self.name}_id"])
-            return self.show(transaction, [row])[0]
+            return self.show(transaction, [self._row(transaction, call)])[0]
 
-        return {self.name: _chosen(call, await net.read(caller_of(call), work))}
+        return {self.name: queries.chosen(call, await net.read(caller_of(call), work))}
 
     async def _update(
         self, change: Callable[[Work, Ref, Ref], Ref], net: Net, call: Call[Any]
     ) -> Json:
-        said = getattr(call.body, self.name).model_dump(exclude_unset=True, by_alias=True)
-        changes = {self.names.get(name, name): value for name, value in said.items()}
+        caller, changes = (
+            caller_of(call),
+            getattr(call.body, self.name).model_dump(exclude_unset=True),
+        )
+        await self._prepare(net, caller, changes)
 
         def work(transaction: Work) -> Ref:
-            row = self._held(transaction, call)
-            return self.show(transaction, [change(transaction, row, changes)])[0]
+            changed = change(transaction, self._row(transaction, call), changes)
+            return self.show(transaction, [changed])[0]
 
-        return {self.name: await net.write(caller_of(call), work)}
+        return {self.name: await net.write(caller, work)}
 
     async def _delete(self, remove: Callable[[Work, Ref], None], net: Net, call: Call[Any]) -> Json:
-        def work(transaction: Work) -> None:
-            remove(transaction, self._held(transaction, call))
-
-        await net.write(caller_of(call), work)
+        if self.remove_all and queries.flag(call, "cascade"):
+            remove = self.remove_all
+        await net.write(caller_of(call), lambda work: remove(work, self._row(work, call)))
         return None
 
-    def _held(self, work: Work, call: Call[Any]) -> Ref:
-        """Return the resource that is to change, if it is as the caller believes."""
-        row = self.kind.own(work, call.path[f"{self.name}_id"])
-        match = _REVISION.fullmatch(call.request.headers.get("if-match", ""))
-        if match and int(match[1]) != row["revision_number"]:
-            raise HttpError(412, f"Constrained to {match[1]}, but current revision is different")
+    async def _act(self, action: Action, net: Net, call: Call[Any]) -> Json:
+        ref = call.body.model_dump(exclude_unset=True) if action.body else {}
+
+        def work(transaction: Work) -> Ref:
+            return action.work(transaction, self._row(transaction, call), ref)
+
+        if action.body:
+            return await net.write(caller_of(call), work)
+        return await net.read(caller_of(call), work)
+
+    async def _prepare(self, net: Net, caller: Caller, ref: Ref) -> None:
+        if self.prepare:
+            await self.prepare(net, caller, ref)
+
+    def _place(self, work: Work, call: Call[Any]) -> Ref:
+        """Return the values that all rows of this collection have."""
+        if self.parent is None:
+            return dict(self.fixed)
+        above = accessed(work, call, self.parent.kind, call.path[self.parent.parameter])
+        return {**self.fixed, self.parent.column: above["id"], "project_id": above["project_id"]}
+
+    def _row(self, work: Work, call: Call[Any]) -> Ref:
+        """Return the resource that a request is about, if it is as the caller believes."""
+        id_, place = call.path[f"{self.name}_id"], self._place(work, call)
+        row = self.kind.get(work, id_) if self.parent else accessed(work, call, self.kind, id_)
+        if row | place != row:
+            raise self.kind.missing(id_)
+        if condition := call.request.headers.get("if-match"):
+            match = _REVISION.fullmatch(condition)
+            if match is None:
+                raise InvalidError("If-Match must be of the form revision_number=3.")
+            if int(match[1]) != row["revision_number"]:
+                raise HttpError(
+                    412,
+                    f"Constrained to {match[1]}, but current revision is {row['revision_number']}",
+                )
         return row
 
-    def _named(self, work: Work, body: BaseModel) -> Ref:
-        """Return the attributes of something new, in their columns, with whose it is."""
-        said = body.model_dump(exclude_unset=True, by_alias=True)
-        ref = {self.names.get(name, name): value for name, value in said.items()}
-        owner = ref.pop("tenant_id", None) or ref.pop("project_id", None) or work.project_id
-        ref.pop("project_id", None)
-        if owner != work.project_id:
-            work.check_admin(f"create_{self.name}:project_id")
-        return {**ref, "project_id": owner}
 
-    def _columns(self, filters: Sequence[Filter]) -> tuple[Filter, ...]:
-        names = {"tenant_id": "project_id", **self.names}
-        return tuple(replace(one, name=names.get(one.name, one.name)) for one in filters)
-
-    def _order(self, call: Call[Any]) -> tuple[tuple[str, bool], ...]:
-        names = {"tenant_id": "project_id", **self.names}
-        return tuple((names.get(name, name), descends) for name, descends in call.page.sort)
-
-    def _conditions(self, call: Call[Any]) -> Iterator[ColumnElement[bool]]:
-        """Yield what a query asks for besides columns."""
-        query = call.request.query_params
-        for name, narrow in self.narrow.items():
-            if name in query:
-                yield narrow(query.getlist(name))
-        for name in _TAGS:
-            if name in query:
-                yield _tagged(self.kind, name, query[name].split(","))
-
-
-_WORDS = {"list": "List", "create": "Create", "get": "Show", "update": "Change", "delete": "Delete"}
+def accessed(work: Work, call: Call[Any], kind: Kind, id_: str) -> Ref:
+    """Return a resource that the caller sees, and for a change one that is theirs."""
+    return (kind.see if call.request.method in ("GET", "HEAD") else kind.own)(work, id_)
 
 
 def caller_of(call: Call[Any]) -> Caller:
@@ -217,30 +286,13 @@ def caller_of(call: Call[Any]) -> Caller:
     return Caller(call.caller.project_id, permits(call.rule, call.caller, {}))
 
 
-async def with_quotas(net: Net, caller: Caller) -> Caller:
-    """Return a caller whose quotas are held."""
-    return replace(caller, quotas=await net.identity.quotas("network", caller.project_id))
+def _owned(ref: Ref, caller: Caller) -> Ref:
+    """Return the attributes of something new, with whose it is."""
+    named = {ref.pop(name, None) for name in ("project_id", "tenant_id")} - {None, ""}
+    if len(named) > 1:
+        raise InvalidError("'project_id' and 'tenant_id' do not match.")
+    return {**ref, "project_id": named.pop() if named else caller.project_id}
 
 
 def _body(name: str, fields: Mapping[str, Any]) -> type[BaseModel]:
-    title = name.title().replace("_", "")
-    return create_model(f"{title}Body", __config__=ConfigDict(extra="forbid"), **fields)
-
-
-def _chosen(call: Call[Any], ref: Ref) -> Ref:
-    """Return the attributes that a query asks for; by default all."""
-    wanted = call.request.query_params.getlist("fields")
-    return {name: ref[name] for name in wanted if name in ref} if wanted else ref
-
-
-def _tagged(kind: Kind, name: str, tags: Sequence[str]) -> ColumnElement[bool]:
-    """Return the condition that resources have all of some tags, or any, or not."""
-    table = model.tags
-    each = [
-        exists(
-            select(table.c.tag).where(table.c.resource_id == kind.table.c.id, table.c.tag == tag)
-        )
-        for tag in tags
-    ]
-    has = or_(*each) if name.endswith("any") else and_(*each)
-    return not_(has) if name.startswith("not-") else has
+    return create_model(f"{name.title().replace('_', '')}Body", __base__=Body, **fields)

@@ -2,16 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from ipaddress import IPv4Address
-
-from sqlalchemy import ColumnElement, exists, or_, select
-
 from net import model
-from net.api import bodies
-from net.api.collection import Collection
-from net.errors import InvalidInput
-from net.service import floating, groups, networks, pools, ports, routers, subnets
+from net.api import bodies, extension_bodies, filters
+from net.api.collection import ADMIN, ANY_READER, Action, Collection, Parent
+from net.errors import FlavorNotFound
+from net.service import cascade, floating, groups, networks, pools, ports, routers, subnets
+from net.service.extensions import (
+    address_groups,
+    availability,
+    forwardings,
+    qos,
+    rbac,
+    segments,
+    trunks,
+)
+from net.service.kinds import Kind
+from net.service.net import Caller, Net
+from net.service.work import Ref
+
+
+async def _with_default_group(net: Net, caller: Caller, _ref: Ref) -> None:
+    if caller.project_id and not await net.read(caller, groups.find_default, caller.project_id):
+        await net.write(caller, groups.ensure_default, caller.project_id)
+
 
 NETWORKS = Collection(
     name="network",
@@ -22,9 +35,14 @@ NETWORKS = Collection(
     changes=bodies.NetworkChanges,
     create=networks.create,
     change=networks.change,
-    remove=networks.remove,
-    names={"router:external": "is_external"},
-    filters=("admin_state_up", "shared", "router:external", "is_default", "mtu"),
+    remove=cascade.remove_unused,
+    remove_all=cascade.remove_all,
+    narrow={
+        "status": None,
+        "shared": filters.by_sharing(model.networks.c.id, "network"),
+        **{f"provider:{name}": filters.by_segment(name) for name in segments.ATTRIBUTES},
+    },
+    actions=[Action("dependents", cascade.dependents)],
 )
 SUBNETS = Collection(
     name="subnet",
@@ -36,37 +54,11 @@ SUBNETS = Collection(
     create=subnets.create,
     change=subnets.change,
     remove=subnets.remove,
-    filters=("network_id", "ip_version", "cidr", "gateway_ip", "enable_dhcp", "subnetpool_id"),
+    narrow={
+        "shared": filters.by_sharing(model.subnets.c.network_id, "network"),
+        "segment_id": None,
+    },
 )
-
-
-def _with_addresses(texts: Sequence[str]) -> ColumnElement[bool]:
-    """Return the condition of `fixed_ips=ip_address=10.0.0.5`, and of a subnet's id."""
-    held, ways = model.addresses, []
-    for text in texts:
-        name, _, value = text.partition("=")
-        if name == "subnet_id":
-            ways.append(held.c.subnet_id == value)
-        elif name == "ip_address":
-            ways.append(held.c.number == int(_address(value)))
-        else:
-            raise InvalidInput(f"'{text[:50]}' is no filter of fixed_ips")
-    return exists(select(held.c.port_id).where(held.c.port_id == model.ports.c.id, or_(*ways)))
-
-
-def _in_groups(ids: Sequence[str]) -> ColumnElement[bool]:
-    joined = model.port_groups
-    is_in = joined.c.security_group_id.in_(ids)
-    return exists(select(joined.c.port_id).where(joined.c.port_id == model.ports.c.id, is_in))
-
-
-def _address(text: str) -> IPv4Address:
-    try:
-        return IPv4Address(text)
-    except ValueError as error:
-        raise InvalidInput(f"'{text[:50]}' is not a valid IP address") from error
-
-
 PORTS = Collection(
     name="port",
     plural="ports",
@@ -77,21 +69,8 @@ PORTS = Collection(
     create=ports.create,
     change=ports.change,
     remove=ports.remove,
-    names={
-        "binding:host_id": "host",
-        "binding:profile": "profile",
-        "binding:vnic_type": "vnic_type",
-    },
-    filters=(
-        "network_id",
-        "mac_address",
-        "admin_state_up",
-        "status",
-        "device_id",
-        "device_owner",
-        "binding:host_id",
-    ),
-    narrow={"fixed_ips": _with_addresses, "security_groups": _in_groups},
+    filters=("status",),
+    narrow={"fixed_ips": filters.by_addresses, "security_groups": filters.by_groups},
 )
 ROUTERS = Collection(
     name="router",
@@ -103,7 +82,13 @@ ROUTERS = Collection(
     create=routers.create,
     change=routers.change,
     remove=routers.remove,
-    filters=("admin_state_up",),
+    narrow={"status": None},
+    actions=[
+        Action("add_router_interface", routers.add_interface, bodies.Interface),
+        Action("remove_router_interface", routers.remove_interface, bodies.Interface),
+        Action("add_extraroutes", routers.add_routes, bodies.ExtraRoutes),
+        Action("remove_extraroutes", routers.remove_routes, bodies.ExtraRoutes),
+    ],
 )
 FLOATING_IPS = Collection(
     name="floatingip",
@@ -115,13 +100,22 @@ FLOATING_IPS = Collection(
     create=floating.create,
     change=floating.change,
     remove=floating.remove,
-    filters=(
-        "floating_network_id",
-        "floating_ip_address",
-        "port_id",
-        "fixed_ip_address",
-        "router_id",
-    ),
+    filters=("router_id",),
+    narrow={"status": None},
+)
+FORWARDINGS = Collection(
+    name="port_forwarding",
+    plural="port_forwardings",
+    path="/v2.0/floatingips/{floatingip_id}/port_forwardings",
+    parent=Parent(floating.FLOATING_IPS, "floatingip_id", "floatingip_id"),
+    kind=forwardings.FORWARDINGS,
+    show=floating.show_forwardings,
+    new=extension_bodies.NewForwarding,
+    changes=extension_bodies.ForwardingChanges,
+    create=forwardings.create,
+    change=forwardings.change,
+    remove=forwardings.remove,
+    narrow=dict.fromkeys(("external_port", "external_port_range", "internal_port")),
 )
 GROUPS = Collection(
     name="security_group",
@@ -133,7 +127,8 @@ GROUPS = Collection(
     create=groups.create,
     change=groups.change,
     remove=groups.remove,
-    filters=("stateful",),
+    narrow={"shared": filters.by_sharing(model.groups.c.id, "security_group")},
+    prepare=_with_default_group,
 )
 RULES = Collection(
     name="security_group_rule",
@@ -143,16 +138,32 @@ RULES = Collection(
     new=bodies.NewRule,
     create=groups.create_rule,
     remove=groups.remove_rule,
-    filters=(
-        "security_group_id",
-        "direction",
-        "ethertype",
-        "protocol",
-        "port_range_min",
-        "port_range_max",
-        "remote_ip_prefix",
-        "remote_group_id",
-    ),
+)
+DEFAULT_RULES = Collection(
+    name="default_security_group_rule",
+    plural="default_security_group_rules",
+    kind=groups.DEFAULT_RULES,
+    show=groups.DEFAULT_RULES.show,
+    new=bodies.NewDefaultRule,
+    create=groups.create_default_rule,
+    remove=groups.DEFAULT_RULES.remove,
+    readers=ANY_READER,
+    writers=ADMIN,
+)
+ADDRESS_GROUPS = Collection(
+    name="address_group",
+    plural="address_groups",
+    kind=groups.ADDRESS_GROUPS,
+    show=groups.ADDRESS_GROUPS.show,
+    new=extension_bodies.NewAddressGroup,
+    changes=bodies.Changes,
+    create=address_groups.create,
+    change=groups.ADDRESS_GROUPS.change,
+    remove=address_groups.remove,
+    actions=[
+        Action("add_addresses", address_groups.add_addresses, extension_bodies.Addresses),
+        Action("remove_addresses", address_groups.remove_addresses, extension_bodies.Addresses),
+    ],
 )
 SUBNET_POOLS = Collection(
     name="subnetpool",
@@ -164,6 +175,147 @@ SUBNET_POOLS = Collection(
     create=pools.create,
     change=pools.change,
     remove=pools.remove,
-    filters=("shared", "is_default", "ip_version"),
+    filters=("ip_version",),
+    narrow={"shared": filters.by_sharing(model.subnet_pools.c.id, "subnetpool")},
+    actions=[
+        Action("add_prefixes", pools.add_prefixes, extension_bodies.Prefixes),
+        Action("remove_prefixes", pools.remove_prefixes, extension_bodies.Prefixes),
+        Action("onboard_network_subnets", pools.onboard, extension_bodies.OfNetwork),
+    ],
 )
-ALL = (NETWORKS, SUBNETS, PORTS, ROUTERS, FLOATING_IPS, GROUPS, RULES, SUBNET_POOLS)
+ADDRESS_SCOPES = Collection(
+    name="address_scope",
+    plural="address_scopes",
+    kind=pools.SCOPES,
+    show=pools.SCOPES.show,
+    new=extension_bodies.NewAddressScope,
+    changes=extension_bodies.AddressScopeChanges,
+    create=pools.create_scope,
+    change=pools.change_scope,
+    remove=pools.remove_scope,
+    narrow={"shared": filters.by_sharing(model.address_scopes.c.id, "address_scope")},
+)
+RBAC_POLICIES = Collection(
+    name="rbac_policy",
+    plural="rbac_policies",
+    kind=rbac.POLICIES,
+    show=rbac.show,
+    new=extension_bodies.NewRbacPolicy,
+    changes=extension_bodies.RbacPolicyChanges,
+    create=rbac.create,
+    change=rbac.change,
+    remove=rbac.remove,
+)
+TRUNKS = Collection(
+    name="trunk",
+    plural="trunks",
+    kind=trunks.TRUNKS,
+    show=trunks.show,
+    new=extension_bodies.NewTrunk,
+    changes=extension_bodies.TrunkChanges,
+    create=trunks.create,
+    change=trunks.TRUNKS.change,
+    remove=trunks.remove,
+    narrow={"status": None},
+    actions=[
+        Action("add_subports", trunks.add_subports, extension_bodies.Subports),
+        Action("remove_subports", trunks.remove_subports, extension_bodies.Subports),
+        Action("get_subports", trunks.get_subports),
+    ],
+)
+SEGMENTS = Collection(
+    name="segment",
+    plural="segments",
+    kind=segments.SEGMENTS,
+    show=segments.show,
+    new=extension_bodies.NewSegment,
+    changes=bodies.Changes,
+    create=segments.create,
+    change=segments.SEGMENTS.change,
+    remove=segments.remove,
+    readers=ADMIN,
+    writers=ADMIN,
+)
+AVAILABILITIES = Collection(
+    name="network_ip_availability",
+    plural="network_ip_availabilities",
+    kind=networks.NETWORKS,
+    show=availability.show,
+    narrow={
+        "network_id": filters.by_column(model.networks.c.id),
+        "network_name": filters.by_column(model.networks.c.name),
+        "ip_version": filters.by_version,
+    },
+    readers=ADMIN,
+)
+_FLAVORS = Kind("flavor", model.flavors, lost=FlavorNotFound)
+FLAVORS = Collection(
+    name="flavor",
+    plural="flavors",
+    kind=_FLAVORS,
+    show=_FLAVORS.show,
+    new=extension_bodies.NewFlavor,
+    changes=extension_bodies.FlavorChanges,
+    create=_FLAVORS.create,
+    change=_FLAVORS.change,
+    remove=_FLAVORS.remove,
+    readers=ANY_READER,
+    writers=ADMIN,
+)
+QOS_POLICIES = Collection(
+    name="policy",
+    plural="policies",
+    path="/v2.0/qos/policies",
+    kind=qos.POLICIES,
+    show=qos.show,
+    new=extension_bodies.NewQosPolicy,
+    changes=extension_bodies.QosPolicyChanges,
+    create=qos.create,
+    change=qos.change,
+    remove=qos.remove,
+    narrow={"shared": filters.by_sharing(model.qos_policies.c.id, "qos_policy")},
+    writers=ADMIN,
+)
+QOS_RULES = tuple(
+    Collection(
+        name=f"{type_}_rule",
+        plural=f"{type_}_rules",
+        path=f"/v2.0/qos/policies/{{policy_id}}/{type_}_rules",
+        parent=Parent(qos.POLICIES, "qos_policy_id", "policy_id"),
+        fixed={"type": type_},
+        kind=qos.RULES,
+        show=qos.show_rules,
+        new=extension_bodies.qos_rule(type_, is_new=True),
+        changes=extension_bodies.qos_rule(type_, is_new=False),
+        create=qos.create_rule,
+        change=qos.change_rule,
+        remove=qos.remove_rule,
+        writers=ADMIN,
+    )
+    for type_ in qos.TYPES
+)
+
+TAGGED = (
+    NETWORKS,
+    SUBNETS,
+    PORTS,
+    ROUTERS,
+    FLOATING_IPS,
+    GROUPS,
+    RULES,
+    SUBNET_POOLS,
+    TRUNKS,
+    QOS_POLICIES,
+)
+ALL = (
+    *TAGGED,
+    *QOS_RULES,
+    FORWARDINGS,
+    DEFAULT_RULES,
+    ADDRESS_GROUPS,
+    ADDRESS_SCOPES,
+    RBAC_POLICIES,
+    SEGMENTS,
+    AVAILABILITIES,
+    FLAVORS,
+)

@@ -1,42 +1,94 @@
-"""Which extensions of Neutron there are: clients ask before they use one."""
+"""What clients ask before they use it: extensions, providers, and types of QoS rules."""
 
 from __future__ import annotations
 
+from atoll.failures import NotFoundError
 from atoll.web import Call, Json, Route
+from net.api.collection import caller_of
 from net.errors import ExtensionNotFound
+from net.service.extensions import qos
 from net.service.net import Net
 
 UPDATED = "2026-01-01T00:00:00-00:00"
 EXTENSIONS = {
+    "address-group": "Address group",
+    "address-scope": "Address scope",
     "agent": "agent",
     "allowed-address-pairs": "Allowed Address Pairs",
+    "auto-allocated-topology": "Auto Allocated Topology Services",
     "availability_zone": "Availability Zone",
     "binding": "Port Binding",
+    "binding-extended": "Port Bindings Extended",
     "default-subnetpools": "Default Subnetpools",
+    "dhcp_agent_scheduler": "DHCP Agent Scheduler",
+    "dns-integration": "DNS Integration",
     "empty-string-filtering": "Empty String Filtering Extension",
+    "expose-port-forwarding-in-fip": "Port forwardings in floating IPs",
     "ext-gw-mode": "Neutron L3 Configurable external gateway mode",
     "external-net": "Neutron external network",
+    "extra_dhcp_opt": "Neutron Extra DHCP options",
     "extraroute": "Neutron Extra Route",
+    "extraroute-atomic": "Atomically add/remove extra routes",
     "filter-validation": "Filter parameters validation",
     "fip-port-details": "Floating IP Port Details Extension",
+    "floating-ip-port-forwarding": "Floating IP Port Forwarding",
+    "floating-ip-port-forwarding-description": "Descriptions of port forwardings",
+    "floating-ip-port-forwarding-port-ranges": "Port ranges in port forwardings",
+    "ip-substring-filtering": "IP address substring filtering",
+    "l3-ha": "HA Router extension",
+    "l3_agent_scheduler": "L3 Agent Scheduler",
+    "multi-provider": "Multi Provider Network",
     "net-mtu": "Network MTU",
     "net-mtu-writable": "Network MTU (writable)",
+    "network-cascade-delete": "Deleting a network with what hangs on it",
+    "network-ip-availability": "Network IP Availability",
     "network_availability_zone": "Network Availability Zone",
     "pagination": "Pagination support",
+    "port-mac-address-regenerate": "Port MAC address regenerate",
     "port-security": "Port Security",
+    "port-security-groups-filtering": "Port filtering on security groups",
     "project-id": "project_id field enabled",
+    "provider": "Provider Network",
+    "qos": "Quality of Service",
+    "qos-bw-limit-direction": "Direction for QoS bandwidth limit rule",
+    "qos-default": "QoS default policy",
+    "qos-fip": "Floating IP QoS",
+    "qos-gateway-ip": "Router gateway IP QoS",
+    "qos-port-network-policy": "QoS policy of the network in ports",
+    "qos-pps": "QoS packet rate limit rule",
+    "qos-rule-type-details": "Details of QoS rule types",
+    "quota-check-limit": "Quota engine limit check",
     "quota_details": "Quota details management support",
     "quotas": "Quota management support",
+    "rbac-address-group": "RBAC for address groups",
+    "rbac-address-scope": "RBAC for address scopes",
+    "rbac-policies": "RBAC Policies",
+    "rbac-security-groups": "RBAC for security groups",
+    "rbac-subnetpool": "RBAC for subnet pools",
     "revision-if-match": "If-Match constraints based on revision_number",
     "router": "Neutron L3 Router",
     "router_availability_zone": "Router Availability Zone",
     "security-group": "security-group",
+    "security-groups-default-rules": "Default rules for security groups",
+    "security-groups-normalized-cidr": "Normalized CIDR in rules",
+    "security-groups-remote-address-group": "Remote address groups in rules",
+    "security-groups-shared-filtering": "Filtering security groups by shared",
+    "segment": "Segment",
+    "service-type": "Neutron Service Type Management",
     "sorting": "Sorting support",
     "standard-attr-description": "standard-attr-description",
     "standard-attr-revisions": "Resource revision numbers",
     "standard-attr-tag": "Tag support for resources with standard attributes",
     "standard-attr-timestamp": "Resource timestamps",
+    "stateful-security-group": "Stateful security group",
+    "subnet-service-types": "Subnet service types",
     "subnet_allocation": "Subnet Allocation",
+    "subnet_onboard": "Subnet Onboard",
+    "subnetpool-prefix-ops": "Subnet Pool Prefix Operations",
+    "tag-creation": "Tag creation",
+    "tag-ports-during-bulk-creation": "Tag Ports During Bulk Creation",
+    "trunk": "Trunk Extension",
+    "trunk-details": "Trunk port details",
 }
 """Alias → name."""
 
@@ -56,6 +108,44 @@ async def get_extension(_net: Net, call: Call[None]) -> Json:
     return {"extension": _show(alias)}
 
 
+async def list_service_providers(_net: Net, call: Call[None]) -> Json:
+    """List who provides routers."""
+    caller_of(call)
+    return {
+        "service_providers": [{"service_type": "L3_ROUTER_NAT", "name": "atoll", "default": True}]
+    }
+
+
+async def list_rule_types(_net: Net, call: Call[None]) -> Json:
+    """List the types of QoS rules that hosts can hold."""
+    call.allow()
+    return {"rule_types": [{"type": one} for one in qos.TYPES if one != qos.NEVER_HELD]}
+
+
+async def get_rule_type(_net: Net, call: Call[None]) -> Json:
+    """Show which values a type of QoS rule can have."""
+    call.allow()
+    type_ = call.path["rule_type"]
+    if type_ not in qos.TYPES or type_ == qos.NEVER_HELD:
+        raise NotFoundError("QoS rule type", type_[:50])
+    directions = ("egress",) if type_ == "minimum_bandwidth" else ("egress", "ingress")
+    choices = {"direction": directions, "dscp_mark": qos.DSCP_MARKS}
+    parameters = [
+        {
+            "parameter_name": name,
+            "parameter_type": "choices" if name in choices else "range",
+            "parameter_values": choices.get(name, {"start": 0, "end": 2**31 - 1}),
+        }
+        for name in qos.TYPES[type_]
+    ]
+    return {
+        "rule_type": {
+            "type": type_,
+            "drivers": [{"name": "atoll", "supported_parameters": parameters}],
+        }
+    }
+
+
 def _show(alias: str) -> dict[str, object]:
     name = EXTENSIONS[alias]
     return {"alias": alias, "name": name, "description": name, "updated": UPDATED, "links": []}
@@ -64,4 +154,9 @@ def _show(alias: str) -> dict[str, object]:
 ROUTES = (
     Route("GET", "/v2.0/extensions", list_extensions, "network:look"),
     Route("GET", "/v2.0/extensions/{alias}", get_extension, "network:look"),
+    Route(
+        "GET", "/v2.0/service-providers", list_service_providers, "network:list_service_providers"
+    ),
+    Route("GET", "/v2.0/qos/rule-types", list_rule_types, "network:get_rule_type"),
+    Route("GET", "/v2.0/qos/rule-types/{rule_type}", get_rule_type, "network:get_rule_type"),
 )

@@ -2,66 +2,127 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Annotated, Any
+
+from pydantic import BaseModel, Field, create_model
+from sqlalchemy import Table
+
 from atoll.web import Call, Json, Route
 from identity.service import limits
-from net.api.bodies import QuotaBody
+from net.api.bodies import Body
+from net.errors import BadRequest
 from net.service.net import ITSELF, Net
-from net.service.quotas import DEFAULTS, TABLES
-from net.service.work import Work
+
+Limit = Annotated[int, Field(ge=-1, lt=2**31)]
+_OLDER = {"loadbalancer": "load_balancer", "healthmonitor": "health_monitor"}  # clients use both
 
 
-async def get_quota(net: Net, call: Call[None]) -> Json:
-    """Show a project's quotas."""
-    project_id = call.path["project_id"]
-    call.allow(project=project_id)
-    return {"quota": await _limits(net, project_id)}
+@dataclass(frozen=True, slots=True)
+class Quotas:
+    """The quotas of one service.
 
+    Attributes:
+        service: its type.
+        defaults: resource → limit; -1 is none.
+        tables: resource → its rows.
+    """
 
-async def get_default_quota(net: Net, call: Call[None]) -> Json:
-    """Show the quotas of projects that have none of their own."""
-    call.allow(project=call.path["project_id"])
-    return {"quota": await _limits(net, "")}
+    service: str
+    defaults: Mapping[str, int]
+    tables: Mapping[str, Table]
 
+    def routes(
+        self, path: str, *, set_status: int = 200, reset_status: int = 204
+    ) -> tuple[Route[Net, Any], ...]:
+        """Return the operations below a path."""
+        one, get, update = (
+            f"{path}/{{project_id}}",
+            f"{self.service}:get_quota",
+            f"{self.service}:update_quota",
+        )
+        return (
+            Route("GET", path, self.list_quotas, update),
+            Route("GET", one, self.get_quota, get),
+            Route("GET", f"{path}/defaults", self.get_default_quota, get),
+            Route("GET", f"{one}/default", self.get_default_quota, get),
+            Route("GET", f"{one}/details", self.get_quota_details, get),
+            Route("GET", f"{one}/details.json", self.get_quota_details, get),
+            Route("PUT", one, self.set_quota, update, body=self._body(), status=set_status),
+            Route("DELETE", one, self.reset_quota, update, status=reset_status),
+        )
 
-async def get_quota_details(net: Net, call: Call[None]) -> Json:
-    """Show a project's quotas, and what of them is used."""
-    project_id = call.path["project_id"]
-    call.allow(project=project_id)
-
-    def count(work: Work) -> dict[str, int]:
-        return {name: work.count(table, project_id) for name, table in TABLES.items()}
-
-    used, limit = await net.read(ITSELF, count), await _limits(net, project_id)
-    return {
-        "quota": {
-            name: {"limit": limit[name], "used": used[name], "reserved": 0} for name in DEFAULTS
+    async def list_quotas(self, net: Net, call: Call[None]) -> Json:
+        """List the projects that have quotas of their own."""
+        call.allow()
+        own = await net.identity.read(limits.list_all)
+        ids = {one["project_id"] for one in own if one["resource_name"] in self.defaults} - {None}
+        return {
+            "quotas": [
+                {"project_id": id_, "tenant_id": id_, **await self._limits(net, id_)}
+                for id_ in sorted(ids)
+            ]
         }
-    }
+
+    async def get_quota(self, net: Net, call: Call[Any]) -> Json:
+        """Show a project's quotas."""
+        return {"quota": await self._limits(net, _project(call))}
+
+    async def get_default_quota(self, net: Net, call: Call[None]) -> Json:
+        """Show the quotas of projects that have none of their own."""
+        _project(call)
+        return {"quota": await self._limits(net, "")}
+
+    async def get_quota_details(self, net: Net, call: Call[None]) -> Json:
+        """Show a project's quotas, and what of them is used."""
+        used, limit = await self._used(net, _project(call)), await self._limits(net, _project(call))
+        return {
+            "quota": {
+                name: {"limit": limit[name], "used": used[name], "reserved": 0} for name in used
+            }
+        }
+
+    async def set_quota(self, net: Net, call: Call[Any]) -> Json:
+        """Set quotas of a project; with `check_limit`, none below what it uses."""
+        project_id, said = _project(call), call.body.quota
+        wanted = said.model_dump(exclude_none=True, include=set(self.defaults))
+        if said.check_limit and not said.force:
+            for name, used in (await self._used(net, project_id)).items():
+                if 0 <= wanted.get(name, -1) < used:
+                    raise BadRequest("quota", f"the limit of {name} is below the {used} in use")
+        await net.identity.write(limits.set_of_project, self.service, project_id, wanted)
+        return await self.get_quota(net, call)
+
+    async def reset_quota(self, net: Net, call: Call[None]) -> Json:
+        """Give a project the quotas of all others."""
+        await net.identity.write(limits.reset_project, self.service, _project(call))
+        return None
+
+    async def _limits(self, net: Net, project_id: str) -> dict[str, int]:
+        found = {**self.defaults, **await net.identity.quotas(self.service, project_id)}
+        return found | {older: found[name] for name, older in _OLDER.items() if name in found}
+
+    async def _used(self, net: Net, project_id: str) -> dict[str, int]:
+        return await net.read(
+            ITSELF,
+            lambda work: {
+                name: work.count(table, project_id=project_id)
+                for name, table in self.tables.items()
+            },
+        )
+
+    def _body(self) -> type[BaseModel]:
+        fields: dict[str, Any] = {
+            name: (Limit | None, Field(None, alias=_OLDER.get(name))) for name in self.defaults
+        }
+        quota = create_model(
+            "Quota", __base__=Body, force=(bool, False), check_limit=(bool, False), **fields
+        )
+        return create_model("QuotaBody", __base__=Body, quota=(quota, ...))
 
 
-async def set_quota(net: Net, call: Call[QuotaBody]) -> Json:
-    """Set quotas of a project."""
-    call.allow()
-    project_id, wanted = call.path["project_id"], call.body.quota.model_dump(exclude_unset=True)
-    await net.identity.write(limits.set_of_project, "network", project_id, wanted)
-    return {"quota": await _limits(net, project_id)}
-
-
-async def reset_quota(net: Net, call: Call[None]) -> Json:
-    """Give a project the quotas of all others."""
-    call.allow()
-    await net.identity.write(limits.reset_project, "network", call.path["project_id"])
-    return None
-
-
-async def _limits(net: Net, project_id: str) -> dict[str, int]:
-    return {**DEFAULTS, **await net.identity.quotas("network", project_id)}
-
-
-ROUTES = (
-    Route("GET", "/v2.0/quotas/{project_id}", get_quota, "network:get_quota"),
-    Route("GET", "/v2.0/quotas/{project_id}/default", get_default_quota, "network:get_quota"),
-    Route("GET", "/v2.0/quotas/{project_id}/details.json", get_quota_details, "network:get_quota"),
-    Route("PUT", "/v2.0/quotas/{project_id}", set_quota, "network:update_quota", body=QuotaBody),
-    Route("DELETE", "/v2.0/quotas/{project_id}", reset_quota, "network:update_quota", status=204),
-)
+def _project(call: Call[Any]) -> str:
+    project_id = call.path.get("project_id", call.caller.project_id)
+    call.allow(project=project_id)
+    return project_id

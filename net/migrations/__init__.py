@@ -1,1 +1,33 @@
-"""The way to the tables from older ones; see `atoll.sql.Schema`."""
+"""Migrations of the tables. Past ones depend on the columns below, so these never change."""
+
+from typing import Any
+
+import sqlalchemy as sa
+
+
+def column(name: str, type_: Any, *, nullable: bool = False, **more: Any) -> sa.Column[Any]:
+    """Return a column that has a value, unless it says otherwise."""
+    return sa.Column(name, type_, nullable=nullable, **more)
+
+
+def reference(
+    name: str, table: str, *, dies_with: bool = True, is_key: bool = False
+) -> sa.Column[str]:
+    """Return a column that names a row of another table."""
+    target = sa.ForeignKey(f"{table}.id", ondelete="CASCADE" if dies_with else None)
+    return sa.Column(
+        name, sa.String(36), target, nullable=False, primary_key=is_key, index=not is_key
+    )
+
+
+def standard() -> list[sa.Column[Any]]:
+    """Return what all resources have."""
+    return [
+        column("id", sa.String(36), primary_key=True),
+        column("project_id", sa.String(64), index=True),
+        column("name", sa.String(255)),
+        column("description", sa.String(255)),
+        column("revision_number", sa.Integer),
+        column("created_at", sa.String(20)),
+        column("updated_at", sa.String(20)),
+    ]

@@ -6,11 +6,11 @@ rests, so that neighbours and leases forget whose it was.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence, Set
-from ipaddress import IPv4Address, IPv4Network
+from collections.abc import Iterable, Sequence
+from ipaddress import ip_address, ip_network
 from itertools import pairwise
 
-from sqlalchemy import delete, func, insert, select, update
+from sqlalchemy import delete, insert, select, update
 
 from net import model
 from net.errors import (
@@ -23,208 +23,230 @@ from net.errors import (
     NoMoreAddresses,
     PoolOutside,
     PoolsOverlap,
+    TooMany,
 )
+from net.service.ip import address_in, eui64, parse_address, usable
+from net.service.owners import DHCP, INTERFACE
 from net.service.work import Ref, Work
+from net.values import Address, Range
+
+ADDRESSES_MAX = 50
+"""Of one port."""
 
 _STEP = 256  # addresses that are looked at together
+_HELD = model.fixed_ips
 
 
-def parse_address(text: str) -> IPv4Address:
-    """Return an address.
-
-    Raises:
-        InvalidInput: it is none of IPv4.
-    """
-    try:
-        return IPv4Address(text)
-    except ValueError as error:
-        raise InvalidInput(f"'{text}' is not a valid IP address") from error
-
-
-def parse_range(text: str) -> IPv4Network:
-    """Return a range, whose host bits are cut off as Neutron does.
-
-    Raises:
-        InvalidInput: it is none of IPv4.
-    """
-    try:
-        return IPv4Network(text, strict=False)
-    except ValueError as error:
-        raise InvalidInput(f"'{text}' is not a valid IP subnet") from error
-
-
-def default_pools(range_: IPv4Network, gateway: IPv4Address | None) -> list[Ref]:
+def default_pools(range_: Range, gateway: Address | None) -> list[Ref]:
     """Return the addresses that guests may have: all but the gateway's and the range's own."""
-    first, last = _ends(range_)
-    if gateway is None or not first <= gateway <= last:
-        return [_pool(first, last)]
-    parts = ((first, gateway - 1), (gateway + 1, last))
-    return [_pool(start, end) for start, end in parts if start <= end]
+    first, last = usable(range_)
+    spans = [(first, last)]
+    if gateway is not None and gateway in range_:
+        spans = [(first, int(gateway) - 1), (int(gateway) + 1, last)]
+    return [_pool(range_, start, end) for start, end in spans if start <= end]
 
 
-def check_pools(pools: Sequence[Ref], range_: IPv4Network, gateway: IPv4Address | None) -> None:
-    """See that pools lie in their subnet, and apart from each other and the gateway.
+def checked_pools(pools: Sequence[Ref], range_: Range, gateway: Address | None) -> list[Ref]:
+    """Return pools that lie in their subnet, and apart from each other and the gateway.
 
     Raises:
         NetFailure: they do not.
     """
-    first, last = _ends(range_)
-    spans = sorted((parse_address(one["start"]), parse_address(one["end"])) for one in pools)
-    for start, end in spans:
-        shown = f"{start}-{end}"
+    first, last = usable(range_)
+    spans = []
+    for pool in pools:
+        start, end = (int(parse_address(pool[name], range_.version)) for name in ("start", "end"))
+        shown = f"{pool['start']}-{pool['end']}"
         if start > end:
             raise InvalidPool(shown)
         if start < first or end > last:
             raise PoolOutside(shown, range_)
-        if gateway is not None and start <= gateway <= end:
+        if gateway is not None and start <= int(gateway) <= end:
             raise GatewayInPool(gateway, shown)
-    for (start, end), (next_start, next_end) in pairwise(spans):
-        if next_start <= end:
-            raise PoolsOverlap(f"{start}-{end}", f"{next_start}-{next_end}", range_)
+        spans.append((start, end, shown))
+    for (_, end, shown), (start, _, following) in pairwise(sorted(spans)):
+        if start <= end:
+            raise PoolsOverlap(shown, following, range_)
+    return [_pool(range_, start, end) for start, end, _ in spans]
 
 
-def allocate(work: Work, subnets: Sequence[Ref], wanted: Sequence[Ref]) -> list[Ref]:
-    """Return addresses for a port; `take` gives them to it.
+def is_automatic(subnet: Ref) -> bool:
+    """Return whether interfaces in a subnet derive their addresses from their MACs."""
+    return bool(
+        {subnet["ipv6_address_mode"], subnet["ipv6_ra_mode"]} & {"slaac", "dhcpv6-stateless"}
+    )
+
+
+def assign_usual(work: Work, port: Ref, subnets: Sequence[Ref]) -> None:
+    """Give a port one address of each IP version, and all that follow from its MAC.
+
+    Raises:
+        NoMoreAddresses: the subnets of a version are full.
+    """
+    for version in (4, 6):
+        pooled = [one for one in subnets if one["ip_version"] == version and not is_automatic(one)]
+        if pooled:
+            _assign_next(work, port, [one for one in pooled if _serves(one, port)])
+    for subnet in filter(is_automatic, subnets):
+        assign_in(work, port, subnet)
+
+
+def assign_in(work: Work, port: Ref, subnet: Ref) -> None:
+    """Give a port one more address in a subnet; raises as `assign_usual` does."""
+    if is_automatic(subnet):
+        _take(work, port, subnet, eui64(ip_network(subnet["cidr"]), port["mac_address"]))
+    else:
+        _assign_next(work, port, [subnet])
+
+
+def assign(work: Work, port: Ref, subnets: Sequence[Ref], wanted: Sequence[Ref]) -> None:
+    """Replace the addresses of a port; it keeps its address where only a subnet is named.
 
     Args:
         work: the transaction.
-        subnets: of the port's network.
-        wanted: with `subnet_id`, `ip_address`, or both; without any, one of any subnet.
+        port: whose.
+        subnets: of its network.
+        wanted: each with `subnet_id`, `ip_address`, or both.
 
     Raises:
         NetFailure: an address is taken or belongs elsewhere, or there is none left.
     """
-    if not wanted:
-        return [_any_of(work, subnets, ())] if subnets else []
-    given: list[Ref] = []
+    old = [(one["subnet_id"], ip_address(one["ip_address"])) for one in held(work, port["id"])]
+    work.execute(delete(_HELD).where(_HELD.c.port_id == port["id"]))
     for one in sorted(wanted, key=lambda one: not one.get("ip_address")):  # named ones come first
-        within = [subnet for subnet in subnets if one.get("subnet_id") in (None, subnet["id"])]
-        if not within:
-            raise InvalidInput(
-                f"Failed to create port on network {subnets[0]['network_id'] if subnets else ''}, "
-                "because fixed_ips included invalid subnet " + str(one.get("subnet_id"))
-            )
-        if one.get("ip_address"):
-            found = _this(work, within, one)
-            if found in given:
-                raise AddressInUse(one["ip_address"], found["subnet_id"])
-            given.append(found)
+        subnet, address = locate(subnets, one)
+        if address is not None:
+            _check_choice(port, subnet, address)
+        elif not is_automatic(subnet):
+            address = next((kept for id_, kept in old if id_ == subnet["id"]), None)
+        if address is None:
+            assign_in(work, port, subnet)
         else:
-            given.append(_any_of(work, within, given))
-    return given
+            _take(work, port, subnet, address)
+            old = [kept for kept in old if kept[1] != address]
 
 
-def take(work: Work, port_id: str, given: Iterable[Ref]) -> None:
-    """Give a port its addresses, in the place of those that it has."""
-    table = model.addresses
-    work.connection.execute(delete(table).where(table.c.port_id == port_id))
-    rows = [{"port_id": port_id, **one} for one in given]
-    if rows:
-        work.connection.execute(insert(table), rows)
+def locate(subnets: Sequence[Ref], wanted: Ref) -> tuple[Ref, Address | None]:
+    """Return the subnet that an entry of `fixed_ips` means, and its address if it names one."""
+    subnet_id = wanted.get("subnet_id")
+    within = [subnet for subnet in subnets if subnet_id in (None, subnet["id"])]
+    if subnet_id and not within:
+        raise InvalidInput(f"fixed_ips included invalid subnet {subnet_id}")
+    if not wanted.get("ip_address"):
+        if not subnet_id:
+            raise InvalidInput("IP allocation requires subnet_id or ip_address")
+        return within[0], None
+    address = parse_address(wanted["ip_address"])
+    for subnet in within:
+        first, last = usable(ip_network(subnet["cidr"]))
+        if address.version == subnet["ip_version"] and first <= int(address) <= last:
+            return subnet, address
+    raise (InvalidIpForSubnet if subnet_id else InvalidIpForNetwork)(address)
+
+
+def holder(work: Work, subnet_id: str, address: Address) -> str | None:
+    """Return the id of the port that has an address."""
+    is_it = (_HELD.c.subnet_id == subnet_id) & (_HELD.c.position == position(int(address)))
+    return next(iter(work.column(select(_HELD.c.port_id).where(is_it))), None)
+
+
+def port_at(work: Work, network_id: str, address: Address) -> Ref | None:
+    """Return the port that has an address in a network."""
+    for subnet in work.where(model.subnets, network_id=network_id, ip_version=address.version):
+        if port_id := holder(work, subnet["id"], address):
+            return work.where(model.ports, id=port_id)[0]
+    return None
 
 
 def held(work: Work, port_id: str) -> list[Ref]:
-    """Return the addresses of a port, as `allocate` does."""
-    table = model.addresses
-    columns = (table.c.subnet_id, table.c.number)
-    return work.rows(select(*columns).where(table.c.port_id == port_id))
+    """Return the addresses of one port, as `fixed_ips` does."""
+    return fixed_ips(work, [port_id])[port_id]
 
 
-def kept(wanted: Sequence[Ref], old: Sequence[Ref]) -> list[Ref]:
-    """Return what is wanted of a port, which keeps its address where only a subnet is named."""
-    named = {one.get("ip_address") for one in wanted}
-    shown = ((one["subnet_id"], str(IPv4Address(one["number"]))) for one in old)
-    left = {subnet_id: address for subnet_id, address in shown if address not in named}
-    return [
-        one
-        if one.get("ip_address")
-        else {**one, "ip_address": left.pop(one.get("subnet_id"), None)}
-        for one in wanted
-    ]
+def fixed_ips(work: Work, port_ids: Iterable[str]) -> dict[str, list[Ref]]:
+    """Return the addresses of ports as Neutron shows them, IPv4 first."""
+    found: dict[str, list[Ref]] = {id_: [] for id_ in port_ids}
+    statement = select(_HELD).where(_HELD.c.port_id.in_(found)).order_by(_HELD.c.position)
+    for row in work.execute(statement):
+        found[row.port_id].append({"subnet_id": row.subnet_id, "ip_address": row.ip_address})
+    return found
+
+
+def capacity(subnet: Ref) -> int:
+    """Return how many addresses the pools of a subnet have."""
+    return sum(end - start + 1 for start, end in _spans(subnet))
 
 
 def free(work: Work, subnet: Ref) -> int:
     """Return how many addresses of a subnet guests can still get."""
-    number = 0
-    for pool in subnet["allocation_pools"]:
-        start, end = int(IPv4Address(pool["start"])), int(IPv4Address(pool["end"]))
-        table = model.addresses
-        is_taken = (table.c.subnet_id == subnet["id"]) & table.c.number.between(start, end)
-        taken = work.connection.scalar(select(func.count()).select_from(table).where(is_taken))
-        number += end - start + 1 - (taken or 0)
-    return number
+    return capacity(subnet) - sum(len(_taken(work, subnet, *span)) for span in _spans(subnet))
 
 
-def fixed_ips(work: Work, port_ids: Iterable[str]) -> dict[str, list[Ref]]:
-    """Return the addresses of ports, as Neutron shows them."""
-    found: dict[str, list[Ref]] = {id_: [] for id_ in port_ids}
-    table = model.addresses
-    statement = select(table).where(table.c.port_id.in_(found)).order_by(table.c.number)
-    for row in work.rows(statement):
-        address = str(IPv4Address(row["number"]))
-        found[row["port_id"]].append({"subnet_id": row["subnet_id"], "ip_address": address})
-    return found
+def position(number: int) -> str:
+    """Return an address as text that sorts like its number; SQL has no integers of 128 bits."""
+    return f"{number:032x}"
 
 
-def _this(work: Work, subnets: Sequence[Ref], one: Ref) -> Ref:
-    """Return an address that was asked for, if it is free."""
-    address = parse_address(one["ip_address"])
-    for subnet in subnets:
-        range_ = IPv4Network(subnet["cidr"])
-        first, last = _ends(range_)
-        if first <= address <= last:
-            if _taken(work, subnet["id"], int(address), int(address)):
-                raise AddressInUse(address, subnet["id"])
-            return {"subnet_id": subnet["id"], "number": int(address)}
-    raise (InvalidIpForSubnet if one.get("subnet_id") else InvalidIpForNetwork)(address)
+def _serves(subnet: Ref, port: Ref) -> bool:
+    return not subnet["service_types"] or port["device_owner"] in (DHCP, *subnet["service_types"])
 
 
-def _any_of(work: Work, subnets: Sequence[Ref], given: Iterable[Ref]) -> Ref:
-    """Return a free address of the first subnet that has one, and none that was just given."""
-    for subnet in subnets:
-        not_yet = {one["number"] for one in given if one["subnet_id"] == subnet["id"]}
-        number = _next_free(work, subnet, not_yet)
+def _check_choice(port: Ref, subnet: Ref, address: Address) -> None:
+    if not is_automatic(subnet) or port["device_owner"] == INTERFACE:
+        return
+    if address != eui64(ip_network(subnet["cidr"]), port["mac_address"]):
+        raise InvalidInput(
+            f"IPv6 address {address} cannot be directly assigned to a port on subnet "
+            f"{subnet['id']} as the subnet is configured for automatic addresses"
+        )
+
+
+def _take(work: Work, port: Ref, subnet: Ref, address: Address) -> None:
+    if holder(work, subnet["id"], address):
+        raise AddressInUse(address, subnet["id"])
+    if work.count(_HELD, port_id=port["id"]) >= ADDRESSES_MAX:
+        raise TooMany("port", ADDRESSES_MAX, "addresses")
+    place = {"subnet_id": subnet["id"], "position": position(int(address))}
+    work.execute(insert(_HELD), [{"port_id": port["id"], "ip_address": str(address), **place}])
+
+
+def _assign_next(work: Work, port: Ref, subnets: Sequence[Ref]) -> None:
+    """Give a port a free address of the first subnet that has one; reserved subnets go first."""
+    for subnet in sorted(subnets, key=lambda one: not one["service_types"]):
+        number = _next_free(work, subnet)
         if number is not None:
-            table = model.subnets
-            is_it = table.c.id == subnet["id"]
-            work.connection.execute(update(table).where(is_it).values(last_address=number))
-            subnet["last_address"] = number
-            return {"subnet_id": subnet["id"], "number": number}
-    raise NoMoreAddresses(subnets[0]["network_id"])
+            table, last = model.subnets, position(number)
+            work.execute(update(table).where(table.c.id == subnet["id"]).values(last_position=last))
+            _take(work, port, subnet, address_in(ip_network(subnet["cidr"]), number))
+            return
+    raise NoMoreAddresses(port["network_id"])
 
 
-def _next_free(work: Work, subnet: Ref, given: Set[int]) -> int | None:
+def _next_free(work: Work, subnet: Ref) -> int | None:
     """Return the first free address of the pools after the last one given out, and else before."""
-    pools = [
-        (int(IPv4Address(one["start"])), int(IPv4Address(one["end"])))
-        for one in subnet["allocation_pools"]
-    ]
-    after = subnet["last_address"] + 1
-    spans = [(max(start, after), end) for start, end in pools]
-    spans += [(start, min(end, after - 1)) for start, end in pools]
+    pools, last = _spans(subnet), int(subnet["last_position"] or "0", 16)
+    spans = [(max(start, last + 1), end) for start, end in pools]
+    spans += [(start, min(end, last)) for start, end in pools]
     for start, end in spans:
         for low in range(start, end + 1, _STEP):
             high = min(low + _STEP - 1, end)
-            taken = _taken(work, subnet["id"], low, high) | given
-            free = next((number for number in range(low, high + 1) if number not in taken), None)
-            if free is not None:
-                return free
+            taken = _taken(work, subnet, low, high)
+            if len(taken) <= high - low:
+                return next(number for number in range(low, high + 1) if number not in taken)
     return None
 
 
-def _taken(work: Work, subnet_id: str, low: int, high: int) -> set[int]:
+def _taken(work: Work, subnet: Ref, low: int, high: int) -> set[int]:
     """Return which addresses of a span are some port's."""
-    table = model.addresses
-    within = (table.c.subnet_id == subnet_id) & table.c.number.between(low, high)
-    return set(work.column(select(table.c.number).where(within)))
+    within = _HELD.c.position.between(position(low), position(high))
+    statement = select(_HELD.c.position).where(_HELD.c.subnet_id == subnet["id"], within)
+    return {int(text, 16) for text in work.column(statement)}
 
 
-def _ends(range_: IPv4Network) -> tuple[IPv4Address, IPv4Address]:
-    """Return the first and last address that something may have."""
-    if range_.prefixlen >= 31:
-        return range_[0], range_[-1]
-    return range_[1], range_[-2]
+def _spans(subnet: Ref) -> list[tuple[int, int]]:
+    pools = subnet["allocation_pools"]
+    return sorted((int(ip_address(one["start"])), int(ip_address(one["end"]))) for one in pools)
 
 
-def _pool(start: IPv4Address, end: IPv4Address) -> Ref:
-    return {"start": str(start), "end": str(end)}
+def _pool(range_: Range, start: int, end: int) -> Ref:
+    return {"start": str(address_in(range_, start)), "end": str(address_in(range_, end))}

@@ -21,7 +21,7 @@ from net.names import FIRST_PORT, PRIVATE, PUBLIC, ROUTER
 from net.service import floating, groups, networks, ports, routers, subnets
 from net.service.net import ITSELF, Net
 from net.service.owners import AWAITED
-from net.service.work import Work, latest
+from net.service.work import Work
 
 PRIVATE_RANGE = "10.64.0.0/24"
 _CANDIDATES = IPv4Network("172.24.0.0/13")  # of which containers and laptops seldom have any
@@ -42,7 +42,7 @@ def make_first(work: Work, outside: IPv4Network) -> None:
         work: the transaction.
         outside: range of the external network.
     """
-    if latest(work):
+    if work.next_revision() > 1:
         return
     public = networks.create(
         work, {"name": PUBLIC, "project_id": "", "is_external": True, "is_default": True}

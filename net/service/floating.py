@@ -11,15 +11,17 @@ from atoll.usage import Usage, tell_usage
 from net import model
 from net.errors import (
     BadRequest,
+    FloatingInUse,
     FloatingIPNotFound,
     FloatingTaken,
     NoWayOut,
 )
 from net.service import addresses
-from net.service.kinds import Kind, standard
-from net.service.networks import NETWORKS
+from net.service.extensions import qos
+from net.service.kinds import Kind, grouped, picked, standard
 from net.service.owners import FLOATING, GATEWAY, INTERFACE
-from net.service.ports import PORTS, discard, make_port, subnets_of
+from net.service.ports import PORTS, discard, make_service_port, subnets_of
+from net.service.routers import external_network, legs
 from net.service.work import Ref, Work
 
 _TARGET = ("port_id", "fixed_ip_address")
@@ -29,53 +31,52 @@ FLOATING_IPS = Kind("floating IP", model.floating_ips, lost=FloatingIPNotFound)
 def create(work: Work, ref: Ref) -> Ref:
     """Take an address of an external network, maybe for a port at once."""
     work.check_quota("floatingip", model.floating_ips, ref["project_id"])
-    network = NETWORKS.see(work, ref["floating_network_id"])
-    if not network["is_external"]:
-        raise BadRequest("floatingip", f"Network {network['id']} is not a valid external network")
-    if ref.get("floating_ip_address"):
-        work.check_admin("create_floatingip:floating_ip_address")
-    wanted = {"ip_address": ref.get("floating_ip_address"), "subnet_id": ref.pop("subnet_id", None)}
-    subnets = subnets_of(work, network["id"])
+    network = external_network(work, ref["floating_network_id"], "floatingip")
+    work.reserve("create_floatingip", {}, ref, "floating_ip_address")
+    wanted = {"ip_address": ref.get("floating_ip_address"), "subnet_id": ref.get("subnet_id")}
+    subnets = [one for one in subnets_of(work, network["id"]) if one["ip_version"] == 4]
     if not subnets:
         raise BadRequest("floatingip", f"Network {network['id']} does not contain any IPv4 subnet")
-    given = addresses.allocate(work, subnets, [wanted] if any(wanted.values()) else ())
+    qos.check_usable(work, ref.get("qos_policy_id"))
     id_ = work.new_id()
-    holder = {"device_owner": FLOATING, "device_id": id_, "port_security_enabled": False}
-    port = make_port(work, network, {"project_id": "", **holder})
-    addresses.take(work, port["id"], given)
-    (fixed,) = addresses.fixed_ips(work, [port["id"]])[port["id"]]
-    target = {name: ref.pop(name, None) for name in _TARGET}
+    port = make_service_port(work, network["id"], FLOATING, id_)
+    if any(wanted.values()):
+        addresses.assign(work, port, subnets, [wanted])
+    else:
+        addresses.assign_usual(work, port, subnets)
+    (fixed,) = addresses.held(work, port["id"])
+    target = {name: ref.get(name) for name in _TARGET}
     row = FLOATING_IPS.create(
         work,
         {
             **ref,
+            **dict.fromkeys(_TARGET),
             "id": id_,
             "floating_port_id": port["id"],
             "floating_ip_address": fixed["ip_address"],
         },
     )
     tell_usage(work.connection, usage_of(row))
-    return _lead(work, row, target) if target["port_id"] else row
+    return _lead(work, row, target) if any(target.values()) else row
 
 
 def change(work: Work, row: Ref, changes: Ref) -> Ref:
     """Change a floating IP, or where it leads; what is not said stays."""
-    target = {name: changes.pop(name) for name in _TARGET if name in changes}
-    if changes:
-        row = FLOATING_IPS.change(work, row, changes)
-    if target.get("fixed_ip_address") and not target.get("port_id"):
-        raise BadRequest("floatingip", "fixed_ip_address cannot be specified without a port_id")
-    return _lead(work, row, target) if "port_id" in target else row
+    if others := changes.keys() - set(_TARGET):
+        qos.check_usable(work, changes.get("qos_policy_id"))
+        row = FLOATING_IPS.change(work, row, picked(changes, *others))
+        work.touch("router", row["router_id"])
+    if "port_id" in changes or changes.get("fixed_ip_address"):
+        return _lead(work, row, {name: changes.get(name) for name in _TARGET})
+    return row
 
 
 def remove(work: Work, row: Ref) -> None:
     """Give an address back."""
-    if row["router_id"]:
-        work.touch("router", row["router_id"])
+    work.touch("router", row["router_id"])
     FLOATING_IPS.delete(work, row["id"])
     tell_usage(work.connection, usage_of(row, is_gone=True))
-    for port in work.rows(select(model.ports).where(model.ports.c.id == row["floating_port_id"])):
-        discard(work, port)
+    discard(work, PORTS.get(work, row["floating_port_id"]))
 
 
 def list_usage(work: Work) -> list[Usage]:
@@ -97,19 +98,45 @@ def usage_of(row: Ref, *, is_gone: bool = False) -> Usage:
 
 def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
     """Return floating IPs as Neutron shows them."""
-    names = ("floating_network_id", "floating_ip_address", "router_id", *_TARGET)
-    ports = model.ports
-    led = select(ports).where(ports.c.id.in_([row["port_id"] for row in rows if row["port_id"]]))
-    found = {port["id"]: port for port in work.rows(led)}
+    names = ("floating_network_id", "floating_ip_address", "router_id", "qos_policy_id", *_TARGET)
+    led, table = work.by_id(model.ports, (row["port_id"] for row in rows)), model.forwardings
+    forwarded = grouped(
+        work.where(table, table.c.floatingip_id.in_([row["id"] for row in rows])), "floatingip_id"
+    )
     return [
         {
             **shown,
-            "status": "ACTIVE" if row["port_id"] else "DOWN",
-            "port_details": _details(found.get(row["port_id"])),
-            "port_forwardings": [],
+            "status": "ACTIVE" if shown["router_id"] else "DOWN",
+            "port_details": _details(led.get(shown["port_id"])),
+            "port_forwardings": show_forwardings(work, forwarded[shown["id"]]),
+            "dns_name": "",
+            "dns_domain": "",
         }
-        for row, shown in zip(rows, standard(work, rows, *names), strict=True)
+        for shown in standard(work, rows, *names)
     ]
+
+
+def show_forwardings(_work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    """Return port forwardings as Neutron shows them."""
+    names = ("id", "description", "protocol", "internal_port_id", "internal_ip_address")
+    return [picked(row, *names) | _span(row, "internal") | _span(row, "external") for row in rows]
+
+
+def way_in(work: Work, row: Ref, port_id: str, address: str | None) -> tuple[str, str]:
+    """Return the address of a port that a floating IP would lead to, and the router between."""
+    fixed = _fixed(work, PORTS.own(work, port_id), address)
+    router_id = _router_between(work, row["floating_network_id"], fixed["subnet_id"])
+    if router_id is None:
+        raise NoWayOut(row["floating_network_id"], fixed["subnet_id"], port_id)
+    return fixed["ip_address"], router_id
+
+
+def _span(row: Ref, side: str) -> Ref:
+    first, last = row[f"{side}_first"], row[f"{side}_last"]
+    return {
+        f"{side}_port": first if first == last else None,
+        f"{side}_port_range": f"{first}:{last}",
+    }
 
 
 def _details(port: Ref | None) -> Ref | None:
@@ -128,35 +155,30 @@ def _details(port: Ref | None) -> Ref | None:
 
 def _lead(work: Work, row: Ref, target: Ref) -> Ref:
     """Have a floating IP lead to a port's address, by the router that is between the two."""
-    if row["router_id"]:
-        work.touch("router", row["router_id"])
-    if target["port_id"] is None:
-        nowhere = {"port_id": None, "fixed_ip_address": None, "router_id": None}
-        return FLOATING_IPS.change(work, row, nowhere)
-    port = PORTS.see(work, target["port_id"])
-    fixed = _fixed(work, port, target.get("fixed_ip_address"))
-    network_id, address = row["floating_network_id"], fixed["ip_address"]
-    router_id = _router_between(work, network_id, fixed["subnet_id"])
-    if router_id is None:
-        raise NoWayOut(network_id, fixed["subnet_id"], port["id"])
-    table = model.floating_ips
-    same = (
-        (table.c.port_id == port["id"])
-        & (table.c.fixed_ip_address == address)
-        & (table.c.floating_network_id == network_id)
-        & (table.c.id != row["id"])
+    port_id, address, router_id = target["port_id"], target["fixed_ip_address"] or None, None
+    if address and not port_id:
+        raise BadRequest("floatingip", "fixed_ip_address cannot be specified without a port_id")
+    if work.count(model.forwardings, floatingip_id=row["id"]):
+        if port_id:
+            raise FloatingInUse(row["id"], "has port forwardings")
+        return row
+    if port_id:
+        address, router_id = way_in(work, row, port_id, address)
+        network_id = row["floating_network_id"]
+        for other in work.where(model.floating_ips, port_id=port_id, fixed_ip_address=address):
+            if other["id"] != row["id"] and other["floating_network_id"] == network_id:
+                raise FloatingTaken(
+                    row["floating_ip_address"], row["id"], port_id, address, network_id
+                )
+    work.touch("router", row["router_id"], router_id)
+    return FLOATING_IPS.change(
+        work, row, {"port_id": port_id, "fixed_ip_address": address, "router_id": router_id}
     )
-    if work.column(select(table.c.id).where(same)):
-        told = (row["floating_ip_address"], row["id"], port["id"], address, network_id)
-        raise FloatingTaken(*told)
-    work.touch("router", router_id)
-    there = {"port_id": port["id"], "fixed_ip_address": address, "router_id": router_id}
-    return FLOATING_IPS.change(work, row, there)
 
 
 def _fixed(work: Work, port: Ref, wanted: str | None) -> Ref:
     """Return the address of a port that is meant: the one that is named, or the only one."""
-    held = addresses.fixed_ips(work, [port["id"]])[port["id"]]
+    held = [one for one in addresses.held(work, port["id"]) if ":" not in one["ip_address"]]
     if not held:
         raise BadRequest(
             "floatingip",
@@ -177,17 +199,13 @@ def _fixed(work: Work, port: Ref, wanted: str | None) -> Ref:
 
 
 def _router_between(work: Work, network_id: str, subnet_id: str) -> str | None:
-    """Return the router that is in a subnet, and has its gateway in an external network."""
-    inner, outer, held = model.ports.alias(), model.ports.alias(), model.addresses
-    statement = (
-        select(inner.c.device_id)
-        .join(held, held.c.port_id == inner.c.id)
-        .join(outer, outer.c.device_id == inner.c.device_id)
-        .where(
-            inner.c.device_owner == INTERFACE,
-            held.c.subnet_id == subnet_id,
-            outer.c.device_owner == GATEWAY,
-            outer.c.network_id == network_id,
-        )
-    )
-    return next(iter(work.column(statement)), None)
+    """Return a router from an external network to a subnet: its gateway, if that is one."""
+    (subnet,) = work.where(model.subnets, id=subnet_id)
+    found = {
+        one["ip_address"]: leg["device_id"]
+        for leg in work.where(model.ports, network_id=subnet["network_id"], device_owner=INTERFACE)
+        if any(one["network_id"] == network_id for one in legs(work, leg["device_id"], GATEWAY))
+        for one in addresses.held(work, leg["id"])
+        if one["subnet_id"] == subnet_id
+    }
+    return found.get(subnet["gateway_ip"]) or next(iter(found.values()), None)

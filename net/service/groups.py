@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from ipaddress import ip_network
 from types import MappingProxyType
 
-from sqlalchemy import and_, select
+from sqlalchemy import ColumnElement, select, true
 
 from net import model
 from net.errors import (
+    AddressGroupNotFound,
     DefaultGroup,
     DefaultGroupExists,
+    DefaultRuleNotFound,
     FamilyConflict,
     GroupInUse,
     GroupNotFound,
@@ -26,12 +27,35 @@ from net.errors import (
     RuleConflict,
     RuleExists,
     RuleNotFound,
+    TooMany,
 )
-from net.service.kinds import Kind, grouped, standard
+from net.service.ip import parse_range
+from net.service.kinds import Kind, drop_parts, grouped, picked, standard
+from net.service.sharing import granted
 from net.service.work import Ref, Work
+from net.wanted import PORTS_MAX, WITH_PORTS
 
-GROUPS = Kind("security group", model.groups, lost=GroupNotFound, used=GroupInUse)
-RULES = Kind("security group rule", model.rules, lost=RuleNotFound)
+
+def _in_shared_group(work: Work) -> ColumnElement[bool]:
+    return model.rules.c.security_group_id.in_(granted(work.project_id, "security_group"))
+
+
+GROUPS = Kind("security group", model.groups, lost=GroupNotFound, object_type="security_group")
+RULES = Kind("security group rule", model.rules, lost=RuleNotFound, also=_in_shared_group)
+ADDRESS_GROUPS = Kind(
+    "address group", model.address_groups, lost=AddressGroupNotFound, object_type="address_group"
+)
+DEFAULT_RULES = Kind(
+    "default security group rule",
+    model.default_rules,
+    lost=DefaultRuleNotFound,
+    also=lambda _work: true(),
+)
+"""What new groups begin with."""
+
+RULES_MAX = 1000
+PARENT = "PARENT"
+"""In a default rule: the group that the rule will be in."""
 
 DEFAULT = "default"
 PROTOCOLS: Mapping[str, int] = MappingProxyType(
@@ -63,10 +87,9 @@ PROTOCOLS: Mapping[str, int] = MappingProxyType(
 )
 """Names that a rule may use instead of a number."""
 
-WITH_PORTS = frozenset((6, 17, 33, 132, 136))
 ICMP = frozenset((1, 58))
 _OF_IPV6 = frozenset((41, 43, 44, 58, 59, 60))
-_DISTINCT = (
+RULE_ATTRIBUTES = (
     "direction",
     "ethertype",
     "protocol",
@@ -74,40 +97,41 @@ _DISTINCT = (
     "port_range_max",
     "remote_ip_prefix",
     "remote_group_id",
+    "remote_address_group_id",
 )
+
+
+def find_default(work: Work, project_id: str) -> str | None:
+    """Return the id of a project's default group, if it has one yet."""
+    return next(
+        (row["id"] for row in work.where(model.groups, project_id=project_id, name=DEFAULT)), None
+    )
 
 
 def ensure_default(work: Work, project_id: str) -> str:
     """Return the id of a project's default group, which is made when the project first needs it."""
-    table = model.groups
-    is_it = and_(table.c.project_id == project_id, table.c.name == DEFAULT)
-    found = work.column(select(table.c.id).where(is_it).order_by(table.c.created_at))
-    if found:
-        return str(found[0])
     ref = {"project_id": project_id, "name": DEFAULT, "description": "Default security group"}
-    id_ = str(GROUPS.create(work, ref)["id"])
-    _let_out(work, id_, project_id)
-    for ethertype in ("IPv4", "IPv6"):
-        _make_rule(work, id_, project_id, "ingress", ethertype, remote_group_id=id_)
-    return id_
+    return find_default(work, project_id) or _make(work, ref, used_in_default_sg=True)["id"]
 
 
 def create(work: Work, ref: Ref) -> Ref:
-    """Make a group that lets everything out and nothing in."""
+    """Make a group with the default rules."""
     if ref["project_id"]:
         ensure_default(work, ref["project_id"])
     if ref.get("name") == DEFAULT:
         raise DefaultGroupExists
     work.check_quota("security_group", model.groups, ref["project_id"])
-    row = GROUPS.create(work, ref)
-    _let_out(work, row["id"], row["project_id"])
-    return row
+    return _make(work, ref, used_in_non_default_sg=True)
 
 
 def change(work: Work, row: Ref, changes: Ref) -> Ref:
     """Change a group; the default one keeps its name."""
     if row["name"] == DEFAULT and changes.get("name", DEFAULT) != DEFAULT:
         raise DefaultGroup
+    if row["name"] != DEFAULT and changes.get("name") == DEFAULT:
+        raise DefaultGroupExists
+    if changes.get("stateful", row["stateful"]) != row["stateful"]:
+        _check_empty(work, row)
     return GROUPS.change(work, row, changes)
 
 
@@ -115,12 +139,9 @@ def remove(work: Work, row: Ref) -> None:
     """Delete a group that no port is in."""
     if row["name"] == DEFAULT and not work.is_admin:
         raise DefaultGroup
-    joined = model.port_groups
-    if work.column(
-        select(joined.c.port_id).where(joined.c.security_group_id == row["id"]).limit(1)
-    ):
-        raise GroupInUse(row["id"])
+    _check_empty(work, row)
     touch_members(work, [row["id"]])
+    drop_parts(work, model.rules, security_group_id=row["id"])
     GROUPS.delete(work, row["id"])
 
 
@@ -130,8 +151,8 @@ def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
     found = work.rows(select(table).where(table.c.security_group_id.in_(ids)).order_by(table.c.id))
     of_group = grouped(show_rules(work, found), "security_group_id")
     return [
-        {**shown, "security_group_rules": of_group.get(row["id"], []), "shared": False}
-        for row, shown in zip(rows, standard(work, rows, "stateful"), strict=True)
+        {**shown, "security_group_rules": of_group[shown["id"]]}
+        for shown in GROUPS.show(work, rows)
     ]
 
 
@@ -139,32 +160,36 @@ def create_rule(work: Work, ref: Ref) -> Ref:
     """Add a rule to a group."""
     group = GROUPS.own(work, ref["security_group_id"])
     work.check_quota("security_group_rule", model.rules, ref["project_id"])
-    if ref.get("remote_group_id"):
-        if ref.get("remote_ip_prefix"):
-            raise PrefixAndGroup
-        GROUPS.see(work, ref["remote_group_id"])
     ref = {**ref, "project_id": group["project_id"], **_checked(ref)}
-    table = model.rules
-    same = [table.c[name].is_not_distinct_from(ref.get(name)) for name in _DISTINCT]
-    is_same = and_(table.c.security_group_id == group["id"], *same)
-    if found := work.column(select(table.c.id).where(is_same)):
-        raise RuleExists(found[0])
-    row = RULES.create(work, ref)
-    touch_users(work, [group["id"]])
-    return row
+    if ref.get("remote_group_id"):
+        GROUPS.see(work, ref["remote_group_id"])
+    if ref.get("remote_address_group_id"):
+        ADDRESS_GROUPS.see(work, ref["remote_address_group_id"])
+    _check_new(ref, work.where(model.rules, security_group_id=group["id"]))
+    _revise(work, group["id"])
+    return RULES.create(work, ref)
+
+
+def create_default_rule(work: Work, ref: Ref) -> Ref:
+    """Add a rule to those that new groups begin with."""
+    ref = {**ref, "project_id": "", **_checked(ref)}
+    if ref.get("remote_group_id") not in (None, PARENT) or ref.get("remote_address_group_id"):
+        raise InvalidInput(f"a default rule is for all projects, so it names no group but {PARENT}")
+    _check_new(ref, work.where(model.default_rules))
+    return DEFAULT_RULES.create(work, ref)
 
 
 def remove_rule(work: Work, row: Ref) -> None:
     """Take a rule from its group."""
     RULES.delete(work, row["id"])
-    touch_users(work, [row["security_group_id"]])
+    _revise(work, row["security_group_id"])
 
 
 def show_rules(work: Work, rows: Sequence[Ref]) -> list[Ref]:
     """Return rules as Neutron shows them."""
-    names = ("security_group_id", *_DISTINCT)
+    names = ("security_group_id", *RULE_ATTRIBUTES)
     return [
-        {**shown, "normalized_cidr": row["remote_ip_prefix"], "remote_address_group_id": None}
+        {**shown, "normalized_cidr": row["remote_ip_prefix"]}
         for row, shown in zip(rows, standard(work, rows, *names), strict=True)
     ]
 
@@ -187,20 +212,62 @@ def touch_members(work: Work, groups: Iterable[str]) -> None:
     touch_users(work, work.column(asks.distinct()))
 
 
-def _let_out(work: Work, group_id: str, project_id: str) -> None:
-    for ethertype in ("IPv4", "IPv6"):
-        _make_rule(work, group_id, project_id, "egress", ethertype)
+def check_members(work: Work, groups: Iterable[str]) -> None:
+    """See that hosts can be told all addresses of the members of some groups."""
+    for id_ in groups:
+        if work.count(model.port_groups, security_group_id=id_) > PORTS_MAX:
+            raise TooMany("security group", PORTS_MAX, "ports")
 
 
-def _make_rule(
-    work: Work, group_id: str, project_id: str, direction: str, ethertype: str, **more: str
-) -> None:
-    ref = {"security_group_id": group_id, "project_id": project_id, **more}
-    RULES.create(work, {**ref, "direction": direction, "ethertype": ethertype})
+def protocol_number(rule: Ref) -> int | None:
+    """Return the IP protocol that a rule is for; None for all."""
+    number = _protocol(rule.get("protocol"))[1]
+    return 58 if number == 1 and rule["ethertype"] == "IPv6" else number or None
+
+
+def _revise(work: Work, group_id: str) -> None:
+    work.revise(model.groups, model.groups.c.id == group_id)
+    touch_users(work, [group_id])
+
+
+def _check_empty(work: Work, row: Ref) -> None:
+    if work.exists(model.port_groups.c.security_group_id == row["id"]):
+        raise GroupInUse(row["id"])
+
+
+def _check_new(rule: Ref, others: Sequence[Ref]) -> None:
+    if len(others) >= RULES_MAX:
+        raise TooMany("security group", RULES_MAX, "rules")
+    meaning = _meaning(rule)
+    for other in others:
+        if _meaning(other) == meaning:
+            raise RuleExists(other["id"])
+
+
+def _meaning(rule: Ref) -> Ref:
+    """Return what is equal of rules that differ in spelling alone."""
+    found = {name: rule.get(name) for name in RULE_ATTRIBUTES} | {"protocol": protocol_number(rule)}
+    is_open = found["remote_ip_prefix"] in ("0.0.0.0/0", "::/0")
+    return {**found, "remote_ip_prefix": None} if is_open else found
+
+
+def _make(work: Work, ref: Ref, **which: bool) -> Ref:
+    """Make a group with some of the default rules."""
+    row = GROUPS.create(work, ref)
+    for usual in work.where(model.default_rules, **which):
+        own = {
+            "security_group_id": row["id"],
+            "project_id": row["project_id"],
+            "remote_group_id": usual["remote_group_id"] and row["id"],
+        }
+        RULES.create(work, picked(usual, "description", *RULE_ATTRIBUTES) | own)
+    return row
 
 
 def _checked(ref: Ref) -> Ref:
     """Return what a rule says of protocol, ports and addresses, as it is kept."""
+    if sum(bool(ref.get(name)) for name in RULE_ATTRIBUTES if name.startswith("remote")) > 1:
+        raise PrefixAndGroup
     ethertype = ref.get("ethertype") or "IPv4"
     protocol, number = _protocol(ref.get("protocol"))
     if number in _OF_IPV6 and ethertype == "IPv4":
@@ -217,7 +284,7 @@ def _checked(ref: Ref) -> Ref:
             raise MissingIcmpType(last)
     elif first is not None or last is not None:
         _check_ports(number, first, last)
-    prefix = ref.get("remote_ip_prefix")
+    prefix = ref.get("remote_ip_prefix") or None
     if prefix is not None:
         prefix = _prefix(prefix, ethertype)
     return {"ethertype": ethertype, "protocol": protocol, "remote_ip_prefix": prefix}
@@ -228,7 +295,7 @@ def _protocol(told: str | int | None) -> tuple[str | None, int | None]:
     if told is None or str(told).lower() in ("any", ""):
         return None, None
     text = str(told).lower()
-    if text.isascii() and text.isdigit() and int(text[:9]) <= 255:
+    if text.isascii() and text.isdigit() and len(text) <= 3 and int(text) <= 255:
         return str(int(text)), int(text)
     if text not in PROTOCOLS:
         raise InvalidProtocol(told, sorted(PROTOCOLS))
@@ -246,10 +313,7 @@ def _check_ports(number: int | None, first: int | None, last: int | None) -> Non
 
 
 def _prefix(text: str, ethertype: str) -> str:
-    try:
-        range_ = ip_network(text, strict=False)
-    except ValueError as error:
-        raise InvalidInput(f"'{text}' is not a valid IP subnet") from error
+    range_ = parse_range(text)
     if f"IPv{range_.version}" != ethertype:
         raise RuleConflict(ethertype, text)
     return str(range_)

@@ -9,9 +9,11 @@ from sqlalchemy import Table, or_, select
 
 from atoll.failures import ConflictError, InvalidError
 from net import model
-from net.errors import GroupNotFound, PortInUse
+from net.errors import AddressInUse, GroupNotFound, PortInUse
 from net.service import addresses, ports
+from net.service.extensions import dhcp, topology
 from net.service.groups import DEFAULT, ensure_default
+from net.service.hosts import bindings
 from net.service.kinds import grouped
 from net.service.networks import NETWORKS
 from net.service.ports import PORTS, groups_of, subnets_of
@@ -26,11 +28,13 @@ class Holder:
         device_id: of the guest.
         device_owner: what it is, such as "compute:nova".
         host: where it runs.
+        dns_name: under which its neighbours find it, unless the port has a name.
     """
 
     device_id: str
     device_owner: str
     host: str
+    dns_name: str = ""
 
 
 def network_of_project(work: Work) -> str | None:
@@ -60,12 +64,14 @@ def check_network(work: Work, network_id: str, address: str = "") -> None:
         NetFailure: there is no such network, or the address is not to be had.
         InvalidError: it has no addresses for guests.
     """
-    NETWORKS.see(work, network_id)
+    ports.usable_network(work, network_id)
     subnets = subnets_of(work, network_id)
     if not subnets:
         raise InvalidError(f"Network {network_id} requires a subnet in order to boot instances on.")
     if address:
-        addresses.allocate(work, subnets, [{"ip_address": address}])
+        subnet, wanted = addresses.locate(subnets, {"ip_address": address})
+        if wanted and addresses.holder(work, subnet["id"], wanted):
+            raise AddressInUse(address, subnet["id"])
 
 
 def check_port(work: Work, port_id: str) -> None:
@@ -122,12 +128,13 @@ def plug(
         "device_id": holder.device_id,
         "device_owner": holder.device_owner,
         "host": holder.host,
+        "dns_name": dhcp.label_of(holder.dns_name),
     }
-    found = work.rows(select(model.ports).where(model.ports.c.id == port_id))
+    found = work.where(model.ports, id=port_id)
     if found:
         if found[0]["device_id"] not in ("", holder.device_id):
             raise PortInUse(port_id, found[0]["network_id"], found[0]["device_id"])
-        ports.change(work, found[0], held)
+        ports.change(work, found[0], {**held, "dns_name": found[0]["dns_name"] or held["dns_name"]})
         return
     ref: Ref = {"id": port_id, "network_id": network_id, "project_id": work.project_id, **held}
     if address:
@@ -138,12 +145,36 @@ def plug(
 
 
 def unplug(work: Work, port_id: str, *, deletes: bool) -> None:
-    """Have a port be no guest's any more, or be no more."""
-    for row in work.rows(select(model.ports).where(model.ports.c.id == port_id)):
-        if deletes:
+    """Have a port be no guest's any more, or be no more; a trunk's parent always stays."""
+    for row in work.where(model.ports, id=port_id):
+        if deletes and not work.count(model.trunks, port_id=port_id):
             ports.remove(work, row)
         else:
-            ports.change(work, row, {"device_id": "", "device_owner": "", "host": ""})
+            names = ("device_id", "device_owner", "host", "inactive_host", "dns_name")
+            ports.change(work, row, dict.fromkeys(names, ""))
+
+
+def bind_also(work: Work, device_id: str, host: str) -> None:
+    """Prepare the ports of a guest on the host that it is about to move to."""
+    for row in _of_devices(work, [device_id]):
+        bindings.add(work, row, host)
+
+
+def activate(work: Work, device_id: str, host: str) -> None:
+    """Lead a guest's packets to a host; its ports stay on the old one until `unbind`."""
+    for row in _of_devices(work, [device_id]):
+        bindings.activate(work, row, host)
+
+
+def unbind(work: Work, device_id: str, host: str) -> None:
+    """Take the ports of a guest from a host."""
+    for row in _of_devices(work, [device_id]):
+        bindings.drop(work, row, host)
+
+
+def auto_allocate(work: Work) -> str:
+    """Return the id of a network that is made for the caller's project when it first asks."""
+    return topology.allocate(work, work.project_id)
 
 
 def change_groups(work: Work, device_id: str, *, join: str = "", leave: str = "") -> None:
@@ -175,7 +206,7 @@ def add_address(work: Work, device_id: str, network_id: str) -> None:
     """
     for row in _of_devices(work, [device_id]):
         if row["network_id"] == network_id:
-            held = addresses.fixed_ips(work, [row["id"]])[row["id"]]
+            held = addresses.held(work, row["id"])
             subnet = {"subnet_id": subnets_of(work, network_id)[0]["id"]}
             ports.change(work, row, {"fixed_ips": [*held, subnet]})
             return
@@ -189,7 +220,7 @@ def remove_address(work: Work, device_id: str, address: str) -> None:
         InvalidError: the guest does not have it.
     """
     for row in _of_devices(work, [device_id]):
-        held = addresses.fixed_ips(work, [row["id"]])[row["id"]]
+        held = addresses.held(work, row["id"])
         kept = [one for one in held if one["ip_address"] != address]
         if len(kept) < len(held):
             ports.change(work, row, {"fixed_ips": kept})

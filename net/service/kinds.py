@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from sqlalchemy import ColumnElement, Connection, and_, delete, insert, or_, select, true
+from sqlalchemy import ColumnElement, Connection, Table, delete, insert, or_, select, true
 
 from atoll.listing import ALL, Page
 from atoll.sql import TableOperations
 from atoll.sql.paging import read_page
 from net import model
 from net.errors import NetFailure, NotYours
+from net.service.sharing import SHARED, follow_flags, granted
 from net.service.work import Ref, Work
 
 
@@ -21,14 +23,12 @@ class Kind(TableOperations[Work]):
 
     Attributes:
         lost: what is said of an id that nothing has, or nothing that the caller sees.
-        used: what is said where something refers to it.
-        shares: columns that are true of what all projects see.
+        object_type: what RBAC policies call it; empty if it cannot be shared.
         also: condition of what else the caller sees.
     """
 
     lost: type[NetFailure] = NetFailure
-    used: type[NetFailure] = NetFailure
-    shares: tuple[str, ...] = ()
+    object_type: str = ""
     also: Callable[[Work], ColumnElement[bool]] | None = None
 
     def connection(self, work: Work) -> Connection:
@@ -39,16 +39,33 @@ class Kind(TableOperations[Work]):
         """Return the error for an id that nothing has."""
         return self.lost(resource_id)
 
-    def in_use(self, resource_id: str) -> NetFailure:  # type: ignore[override]
-        """Return the error for what something refers to."""
-        return self.used(resource_id)
+    def find(self, work: Work, resource_id: str) -> Ref | None:
+        """Return the resource with an id, whoever asks."""
+        return next(iter(work.where(self.table, id=resource_id)), None)
+
+    def shared(self, work: Work) -> set[str]:
+        """Return the ids of what is shared with the caller."""
+        return set(work.column(granted(work.project_id, self.object_type, SHARED)))
+
+    def show(self, work: Work, rows: Sequence[Ref]) -> list[Ref]:
+        """Return resources with all their columns."""
+        shown = standard(work, rows, *self.table.c.keys())
+        if not self.object_type:
+            return shown
+        shared = self.shared(work)
+        return [{**one, "shared": one["id"] in shared} for one in shown]
+
+    def remove(self, work: Work, row: Ref) -> None:
+        """Delete a resource that nothing depends on."""
+        self.delete(work, row["id"])
 
     def seen(self, work: Work) -> ColumnElement[bool]:
         """Return the condition of what the caller sees."""
         if work.is_admin:
             return true()
-        ways: list[ColumnElement[bool]] = [self.table.c[name] for name in self.shares]
-        ways += [self.also(work)] if self.also else []
+        ways = [self.also(work)] if self.also else []
+        if self.object_type:
+            ways.append(self.table.c.id.in_(granted(work.project_id, self.object_type)))
         return or_(self.table.c.project_id == work.project_id, *ways)
 
     def see(self, work: Work, resource_id: str) -> Ref:
@@ -57,11 +74,10 @@ class Kind(TableOperations[Work]):
         Raises:
             NetFailure: there is none.
         """
-        is_it = and_(self.table.c.id == resource_id, self.seen(work))
-        found = work.rows(select(self.table).where(is_it))
-        if not found:
+        row = self.get(work, resource_id)
+        if not work.owns(row) and not work.exists(self.table.c.id == resource_id, self.seen(work)):
             raise self.missing(resource_id)
-        return found[0]
+        return row
 
     def own(self, work: Work, resource_id: str) -> Ref:
         """Return a resource that the caller may change.
@@ -70,7 +86,7 @@ class Kind(TableOperations[Work]):
             NetFailure: there is none, or it is only shared with them.
         """
         row = self.see(work, resource_id)
-        if not work.is_admin and row["project_id"] != work.project_id:
+        if not work.owns(row):
             raise NotYours(f"A change of {self.name} {resource_id}")
         return row
 
@@ -84,17 +100,39 @@ class Kind(TableOperations[Work]):
         """Keep a new resource and return it."""
         now = work.now()
         times = {"created_at": now, "updated_at": now, "revision_number": 1}
-        return TableOperations.create(self, work, {"id": work.new_id(), **ref, **times})
+        row = TableOperations.create(self, work, {"id": work.new_id(), **ref, **times})
+        follow_flags(work, self.object_type, {}, row)
+        if ref.get("tags"):
+            set_tags(work, row["id"], ref["tags"])
+        return row
 
     def change(self, work: Work, old: Ref, new: Ref) -> Ref:
         """Change attributes of a resource and return it."""
-        revision = {"updated_at": work.now(), "revision_number": old["revision_number"] + 1}
-        return TableOperations.change(self, work, old, {**new, **revision})
+        values = {name: value for name, value in self._values(new).items() if value != old[name]}
+        work.revise(self.table, self.table.c.id == old["id"], **values)
+        follow_flags(work, self.object_type, old, old | values)
+        if "tags" in new:
+            set_tags(work, old["id"], new["tags"] or ())
+        return self.get(work, old["id"])
 
     def delete(self, work: Work, resource_id: str) -> None:
-        """Delete a resource and its tags."""
+        """Delete a resource, its tags, and the policies that share it."""
         TableOperations.delete(self, work, resource_id)
-        work.connection.execute(delete(model.tags).where(model.tags.c.resource_id == resource_id))
+        set_tags(work, resource_id, ())
+        if self.object_type:
+            work.execute(delete(model.rbac_policies).filter_by(object_id=resource_id))
+
+
+def drop_parts(work: Work, table: Table, **values: str) -> None:
+    """Delete resources that go with another, and their tags."""
+    ids = select(table.c.id).filter_by(**values)
+    work.execute(delete(model.tags).where(model.tags.c.resource_id.in_(ids)))
+    work.execute(delete(table).filter_by(**values))
+
+
+def picked(row: Ref, *names: str) -> Ref:
+    """Return some attributes."""
+    return {name: row[name] for name in names}
 
 
 def standard(work: Work, rows: Sequence[Ref], *names: str) -> list[Ref]:
@@ -102,7 +140,7 @@ def standard(work: Work, rows: Sequence[Ref], *names: str) -> list[Ref]:
     tags = tags_of(work, [row["id"] for row in rows])
     always = ("id", "name", "description", "created_at", "updated_at", "revision_number")
     return [
-        {name: row[name] for name in (*always, *names)}
+        picked(row, *always, *names)
         | {"project_id": row["project_id"], "tenant_id": row["project_id"], "tags": tags[row["id"]]}
         for row in rows
     ]
@@ -112,7 +150,11 @@ def tags_of(work: Work, ids: Iterable[str]) -> dict[str, list[str]]:
     """Return the tags of some resources."""
     found: dict[str, list[str]] = {id_: [] for id_ in ids}
     table = model.tags
-    statement = select(table).where(table.c.resource_id.in_(found)).order_by(table.c.tag)
+    statement = (
+        select(table)
+        .where(table.c.resource_id.in_(found))
+        .order_by(table.c.resource_id, table.c.tag)
+    )
     for row in work.rows(statement):
         found[row["resource_id"]].append(row["tag"])
     return found
@@ -120,16 +162,16 @@ def tags_of(work: Work, ids: Iterable[str]) -> dict[str, list[str]]:
 
 def set_tags(work: Work, resource_id: str, tags: Iterable[str]) -> list[str]:
     """Replace the tags of a resource and return them."""
-    work.connection.execute(delete(model.tags).where(model.tags.c.resource_id == resource_id))
+    work.execute(delete(model.tags).where(model.tags.c.resource_id == resource_id))
     rows = [{"resource_id": resource_id, "tag": tag} for tag in sorted(set(tags))]
     if rows:
-        work.connection.execute(insert(model.tags), rows)
+        work.execute(insert(model.tags), rows)
     return [row["tag"] for row in rows]
 
 
-def grouped(rows: Iterable[Ref], key: str) -> dict[str, list[Ref]]:
-    """Return rows by what they have in a column."""
-    found: dict[str, list[Ref]] = {}
+def grouped(rows: Iterable[Ref], key: str, *, keeps_key: bool = True) -> dict[str, list[Ref]]:
+    """Return rows by what they have in a column; any other value has no rows."""
+    found: dict[str, list[Ref]] = defaultdict(list)
     for row in rows:
-        found.setdefault(row[key], []).append(row)
+        found[row[key] if keeps_key else row.pop(key)].append(row)
     return found

@@ -10,15 +10,12 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping
-from ipaddress import IPv4Address
 from typing import Any, TypedDict
 
-from sqlalchemy import select
-
 from atoll.bus import Body
-from net import model
+from net.service.addresses import port_at
+from net.service.ip import parse_address
 from net.service.net import ITSELF, Net
-from net.service.work import Ref, Work
 
 COMPUTE = "compute.metadata"
 DEADLINE_S = 8.0
@@ -50,7 +47,7 @@ class Question(TypedDict):
 async def tell_guest(net: Net, asked: Mapping[str, Any]) -> Body:
     """Return the answer to a guest."""
     address = str(asked["address"])
-    port = await net.read(ITSELF, port_at, str(asked["network"]), address)
+    port = await net.read(ITSELF, port_at, str(asked["network"]), parse_address(address))
     if port is None or not port["device_id"]:
         body = base64.b64encode(_UNKNOWN).decode()
         return {"status": 404, "kind": "text/plain", "body": body}
@@ -64,14 +61,3 @@ async def tell_guest(net: Net, asked: Mapping[str, Any]) -> Body:
         body=str(asked["body"]),
     )
     return await net.bus.call(COMPUTE, question, deadline_s=DEADLINE_S)
-
-
-def port_at(work: Work, network_id: str, address: str) -> Ref | None:
-    """Return the port that has an address in a network."""
-    ports, held = model.ports, model.addresses
-    statement = (
-        select(ports)
-        .join(held, held.c.port_id == ports.c.id)
-        .where(ports.c.network_id == network_id, held.c.number == int(IPv4Address(address)))
-    )
-    return next(iter(work.rows(statement)), None)

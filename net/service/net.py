@@ -8,11 +8,11 @@ from typing import Concatenate, ParamSpec, TypeVar
 
 from sqlalchemy import Connection
 
-from atoll.bus import Bus
-from atoll.sql import Database
-from atoll.world import World
+from atoll.sealer import Sealer
+from atoll.web import ServiceContext
 from identity.service.identity import Identity
-from net.service.work import Work, commit_changes
+from net.service.hosts.delivery import commit_changes
+from net.service.work import Work
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -47,25 +47,23 @@ class Net:
         identity: knows projects and their quotas.
         bus: leads to the compute service.
         lack: why there can be no networks here; empty where there can.
+        store: has the certificates that projects give their load balancers.
+        heard: hosts → when this process last heard of each, by trio's clock.
     """
 
     def __init__(
-        self,
-        cloud: str,
-        epoch: int,
-        database: Database,
-        identity: Identity,
-        world: World,
-        bus: Bus,
-        lack: str,
+        self, cloud: str, secret: bytes, context: ServiceContext, identity: Identity, lack: str
     ) -> None:
         self.cloud = cloud
-        self.epoch = epoch
-        self.database = database
+        self.epoch = context.epoch
+        self.database = context.database
         self.identity = identity
-        self.bus = bus
+        self.bus = context.bus
         self.lack = lack
-        self._world = world
+        self.store = context.store
+        self.heard: dict[str, float] = {}
+        self._world = context.world
+        self._sealer = Sealer(secret, "atoll load balancer certificates 1", context.world.random)
 
     async def read(
         self,
@@ -107,6 +105,7 @@ class Net:
             random=self._world.random,
             now_s=self._world.clock.wall_ns() / 1e9,
             epoch=self.epoch,
+            sealer=self._sealer,
             project_id=caller.project_id,
             is_admin=caller.is_admin,
             quotas=caller.quotas or {},

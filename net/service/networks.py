@@ -4,107 +4,135 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from sqlalchemy import delete, select
+from sqlalchemy import select
 
 from net import model
-from net.errors import ExternalInUse, InvalidInput, NetworkInUse, NetworkNotFound
+from net.errors import (
+    DefaultExternalExists,
+    ExternalInUse,
+    InvalidInput,
+    NetworkInUse,
+    NetworkNotFound,
+)
+from net.service.extensions import qos, segments
 from net.service.groups import ensure_default
-from net.service.kinds import Kind, grouped, standard
-from net.service.owners import DHCP, FLOATING, GATEWAY, INTERFACE, ZONE
+from net.service.hosts.scheduling import check_zones, zones_of
+from net.service.kinds import Kind, drop_parts, grouped, standard
+from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS
 from net.service.work import Ref, Work
 
-NETWORKS = Kind(
-    "network",
-    model.networks,
-    lost=NetworkNotFound,
-    used=NetworkInUse,
-    shares=("shared", "is_external"),
-)
-GUEST_MTU, EXTERNAL_MTU = 1450, 1500
-"""Frames of guests leave room for what VXLAN puts around them."""
+NETWORKS = Kind("network", model.networks, lost=NetworkNotFound, object_type="network")
+OVERLAY_MTU, PHYSICAL_MTU = 1450, 1500
+"""Frames of an overlay leave room for what VXLAN puts around them."""
 MTU_MIN, MTU_MAX = 576, 9000
+IPV6_MTU_MIN = 1280
+
+_FOR_ADMINS = ("shared", "is_external", "is_default")
+_COLUMNS = (
+    "admin_state_up",
+    "mtu",
+    "port_security_enabled",
+    "is_default",
+    "dns_domain",
+    "qos_policy_id",
+    "availability_zone_hints",
+)
 
 
 def create(work: Work, ref: Ref) -> Ref:
     """Make a network."""
-    for name, what in (("shared", "shared"), ("is_external", "router:external")):
-        if ref.get(name):
-            work.check_admin(f"create_network:{what}")
+    work.reserve("create_network", {}, ref, *_FOR_ADMINS, "segments", *segments.ATTRIBUTES)
     work.check_quota("network", model.networks, ref["project_id"])
+    check_zones(work, ref)
     if ref["project_id"]:
         ensure_default(work, ref["project_id"])
-    mtu = EXTERNAL_MTU if ref.get("is_external") else GUEST_MTU
-    row = NETWORKS.create(work, {**ref, "mtu": _mtu(ref.get("mtu") or mtu)})
-    work.touch("network", row["id"])
+    wanted = segments.wanted_by(ref)
+    is_overlay = any(one["network_type"] == "vxlan" for one in wanted)
+    mtu = ref.get("mtu") or (OVERLAY_MTU if is_overlay else PHYSICAL_MTU)
+    policy_id = ref.get("qos_policy_id") or qos.default_of(work, ref["project_id"])
+    row = NETWORKS.create(work, {**ref, "mtu": mtu, "qos_policy_id": policy_id})
+    _check(work, row)
+    for segment in wanted:
+        segments.create(work, {**segment, "network_id": row["id"]})
+    qos.check_usable(work, policy_id, row["id"])
     return row
 
 
 def change(work: Work, row: Ref, changes: Ref) -> Ref:
     """Change a network."""
-    for name, what in (("shared", "shared"), ("is_external", "router:external")):
-        if name in changes and changes[name] != row[name]:
-            work.check_admin(f"update_network:{what}")
-    if row["is_external"] and changes.get("is_external") is False:
-        ports = model.ports
-        used = (ports.c.network_id == row["id"]) & ports.c.device_owner.in_((GATEWAY, FLOATING))
-        if work.column(select(ports.c.id).where(used).limit(1)):
-            raise ExternalInUse(row["id"])
-    if "mtu" in changes:
-        changes = {**changes, "mtu": _mtu(changes["mtu"] or GUEST_MTU)}
-    changed = NETWORKS.change(work, row, changes)
-    work.touch("network", row["id"])
-    if changed["mtu"] != row["mtu"]:
-        work.touch("router", *routers_at(work, row["id"]))
+    work.reserve("update_network", row, changes, *_FOR_ADMINS)
+    ports = model.ports
+    leads_out = (ports.c.network_id == row["id"]) & ports.c.device_owner.in_((GATEWAY, FLOATING))
+    if changes.get("is_external") is False and work.exists(leads_out):
+        raise ExternalInUse(row["id"])
+    qos.check_usable(work, changes.get("qos_policy_id"), row["id"])
+    segments.change_of_network(work, row["id"], changes)
+    changed = NETWORKS.change(work, row, {**changes, "mtu": changes.get("mtu") or row["mtu"]})
+    _check(work, changed)
+    touch_with_devices(work, row["id"])
     return changed
 
 
 def remove(work: Work, row: Ref) -> None:
-    """Delete a network with its subnets, and floating IPs that lead nowhere, if nobody is in it."""
-    ports, floating = model.ports, model.floating_ips
-    there = work.rows(select(ports).where(ports.c.network_id == row["id"]))
-    is_idle = (floating.c.floating_network_id == row["id"]) & floating.c.port_id.is_(None)
-    idle = set(work.column(select(floating.c.floating_port_id).where(is_idle)))
-    if others := [
-        port["id"] for port in there if port["device_owner"] != DHCP and port["id"] not in idle
-    ]:
-        raise NetworkInUse(row["id"], ", ".join(others))
-    for port in there:
-        work.connection.execute(delete(ports).where(ports.c.id == port["id"]))
+    """Delete a network with its subnets, if nobody is in it."""
+    ports = model.ports
+    others = select(ports.c.id).where(ports.c.network_id == row["id"], ports.c.device_owner != DHCP)
+    if found := work.column(others.limit(20)):
+        raise NetworkInUse(row["id"], ", ".join(found))
+    for table in (ports, model.subnets):
+        drop_parts(work, table, network_id=row["id"])
     NETWORKS.delete(work, row["id"])
     work.touch("network", row["id"])
-    work.gone.add(row["id"])
 
 
 def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
     """Return networks as Neutron shows them."""
-    subnets, wanted = model.subnets, [row["id"] for row in rows]
-    columns = (subnets.c.id, subnets.c.network_id)
-    statement = select(*columns).where(subnets.c.network_id.in_(wanted)).order_by(subnets.c.id)
-    of_network = grouped(work.rows(statement), "network_id")
-    columns_shown = ("admin_state_up", "shared", "mtu", "port_security_enabled", "is_default")
+    subnets, pools, ids = model.subnets, model.subnet_pools, [row["id"] for row in rows]
+    statement = (
+        select(*subnets.c["id", "network_id", "ip_version"], pools.c.address_scope_id)
+        .outerjoin(pools, pools.c.id == subnets.c.subnetpool_id)
+        .where(subnets.c.network_id.in_(ids))
+    )
+    within = grouped(work.rows(statement.order_by(subnets.c.ordinal, subnets.c.id)), "network_id")
+    shared, zones = NETWORKS.shared(work), zones_of(work, rows)
+    providers = segments.of_networks(work, ids) if work.is_admin else {}
     return [
         {
             **shown,
             "status": "ACTIVE",
+            "shared": row["id"] in shared,
             "router:external": row["is_external"],
-            "subnets": [subnet["id"] for subnet in of_network.get(row["id"], ())],
-            "availability_zones": [ZONE],
-            "availability_zone_hints": [],
+            "subnets": [subnet["id"] for subnet in within[row["id"]]],
+            "availability_zones": zones[row["id"]],
             "ipv4_address_scope": None,
             "ipv6_address_scope": None,
+            **{
+                f"ipv{one['ip_version']}_address_scope": one["address_scope_id"]
+                for one in within[row["id"]]
+            },
+            **providers.get(row["id"], {}),
         }
-        for row, shown in zip(rows, standard(work, rows, *columns_shown), strict=True)
+        for row, shown in zip(rows, standard(work, rows, *_COLUMNS), strict=True)
     ]
 
 
-def routers_at(work: Work, network_id: str) -> list[str]:
-    """Return the routers that are plugged into a network."""
+def touch_with_devices(work: Work, network_id: str) -> None:
+    """Have hosts look at a network, and at the routers and load balancers in it."""
     ports = model.ports
-    is_leg = ports.c.device_owner.in_((INTERFACE, GATEWAY)) & (ports.c.network_id == network_id)
-    return work.column(select(ports.c.device_id).where(is_leg).distinct())
+    is_leg = ports.c.device_owner.in_(LEGS) & (ports.c.network_id == network_id)
+    work.touch("network", network_id)
+    work.touch("router", *work.column(select(ports.c.device_id).where(is_leg)))
+    work.touch(
+        "balancer", *work.column(select(model.balancers.c.id).filter_by(vip_network_id=network_id))
+    )
 
 
-def _mtu(mtu: int) -> int:
-    if not MTU_MIN <= mtu <= MTU_MAX:
-        raise InvalidInput(f"MTU must be from {MTU_MIN} to {MTU_MAX}, not {mtu}")
-    return mtu
+def _check(work: Work, row: Ref) -> None:
+    has_ipv6 = work.where(model.subnets, network_id=row["id"], ip_version=6)
+    least = IPV6_MTU_MIN if has_ipv6 else MTU_MIN
+    if not least <= row["mtu"] <= MTU_MAX:
+        raise InvalidInput(f"MTU must be from {least} to {MTU_MAX}, not {row['mtu']}")
+    if row["is_default"] and row["is_external"]:
+        for other in work.where(model.networks, is_default=True, is_external=True):
+            if other["id"] != row["id"]:
+                raise DefaultExternalExists(other["id"])

@@ -4,11 +4,14 @@ DHCP = "network:dhcp"
 INTERFACE = "network:router_interface"
 GATEWAY = "network:router_gateway"
 FLOATING = "network:floatingip"
-OURS = frozenset((DHCP, INTERFACE, GATEWAY, FLOATING))
+VIP = "Octavia"
+SUBPORT = "trunk:subport"
+LEGS = (INTERFACE, GATEWAY)
+OURS = frozenset((DHCP, INTERFACE, GATEWAY, FLOATING, VIP))
 """Ports that come and go with something else."""
 
 AWAITED = "atoll:awaited"
 """Waits for the first server; before that one comes, nothing is plugged in."""
 
 ZONE = "nova"
-"""The one availability zone."""
+"""The availability zone of hosts that name none."""

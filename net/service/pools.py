@@ -1,130 +1,203 @@
-"""Subnet pools: ranges that subnets take theirs of."""
+"""Subnet pools, which subnets take ranges from, and address scopes, which keep pools apart."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from ipaddress import IPv4Network, collapse_addresses
-
-from sqlalchemy import select
+from ipaddress import ip_network
+from typing import Any
 
 from net import model
 from net.errors import (
+    AddressScopeInUse,
+    AddressScopeNotFound,
     InvalidInput,
     NoMorePrefixes,
+    PoolQuota,
+    PrefixConflict,
     PrefixTooLong,
     PrefixTooShort,
     SubnetPoolInUse,
     SubnetPoolNotFound,
 )
-from net.service.addresses import parse_range
+from net.service.ip import covers, merged, parse_range
 from net.service.kinds import Kind, standard
+from net.service.networks import NETWORKS
 from net.service.work import Ref, Work
+from net.values import Range
 
-POOLS = Kind(
-    "subnet pool",
-    model.subnet_pools,
-    lost=SubnetPoolNotFound,
-    used=SubnetPoolInUse,
-    shares=("shared",),
+POOLS = Kind("subnet pool", model.subnet_pools, lost=SubnetPoolNotFound, object_type="subnetpool")
+SCOPES = Kind(
+    "address scope", model.address_scopes, lost=AddressScopeNotFound, object_type="address_scope"
 )
-PREFIX_MIN, PREFIX_MAX = 8, 32
+
+_SHORTEST = {4: 8, 6: 64}  # prefix length, unless a pool says otherwise
+_QUOTA_UNIT = {4: 1, 6: 2**64}  # addresses
 
 
 def create(work: Work, ref: Ref) -> Ref:
     """Make a pool."""
-    for name in ("shared", "is_default"):
-        if ref.get(name):
-            work.check_admin(f"create_subnetpool:{name}")
+    work.reserve("create_subnetpool", {}, ref, "shared", "is_default")
     work.check_quota("subnetpool", model.subnet_pools, ref["project_id"])
-    lengths = _lengths({**ref, "prefixes": ref["prefixes"]})
-    return POOLS.create(work, {**ref, **lengths, "prefixes": _merged(ref["prefixes"])})
+    ref = {**ref, "id": work.new_id(), "ip_version": parse_range(ref["prefixes"][0]).version}
+    return POOLS.create(work, _checked(work, ref))
 
 
 def change(work: Work, row: Ref, changes: Ref) -> Ref:
-    """Change a pool; it keeps all that it had."""
-    if changes.get("is_default"):
-        work.check_admin("update_subnetpool:is_default")
-    prefixes = _merged(changes.get("prefixes") or row["prefixes"])
-    for old in map(IPv4Network, row["prefixes"]):
-        if not any(old.subnet_of(IPv4Network(new)) for new in prefixes):
-            raise InvalidInput("Existing prefixes must be a subset of the new prefixes")
-    ref = {**row, **{name: value for name, value in changes.items() if value is not None}}
-    return POOLS.change(work, row, {**changes, **_lengths(ref), "prefixes": prefixes})
+    """Change a pool; it keeps all addresses that it had."""
+    work.reserve("update_subnetpool", row, changes, "is_default")
+    ref = _checked(work, row | changes)
+    if not all(_has(ref, old) for old in _prefixes(row)):
+        raise InvalidInput("Existing prefixes must be a subset of the new prefixes")
+    return POOLS.change(work, row, ref)
 
 
 def remove(work: Work, row: Ref) -> None:
     """Delete a pool that no subnet is of."""
-    if _used(work, row["id"]):
+    if _used(work, row):
         raise SubnetPoolInUse
     POOLS.delete(work, row["id"])
 
 
-def allocate(work: Work, pool: Ref, length: int | None, wanted: IPv4Network | None) -> IPv4Network:
+def add_prefixes(work: Work, row: Ref, ref: Ref) -> Ref:
+    """Add prefixes to a subnet pool."""
+    return {
+        "prefixes": change(work, row, {"prefixes": row["prefixes"] + ref["prefixes"]})["prefixes"]
+    }
+
+
+def remove_prefixes(work: Work, row: Ref, ref: Ref) -> Ref:
+    """Take prefixes that no subnet uses from a subnet pool."""
+    left: list[Any] = _prefixes(row)
+    for cut in (parse_range(text, row["ip_version"]) for text in ref["prefixes"]):
+        if any(cut.overlaps(used) for used in _used(work, row)):
+            raise PrefixConflict(cut, "a subnet of the pool")
+        parts = [part for one in left if covers(one, cut) for part in one.address_exclude(cut)]
+        left = [one for one in left if not one.overlaps(cut)] + parts
+    prefixes = {"prefixes": [str(one) for one in merged(left)]}
+    POOLS.change(work, row, prefixes)
+    return prefixes
+
+
+def onboard(work: Work, row: Ref, ref: Ref) -> Ref:
+    """Bring the subnets of a network into a subnet pool."""
+    network = NETWORKS.own(work, ref["network_id"])
+    subnets = work.where(model.subnets, network_id=network["id"], ip_version=row["ip_version"])
+    new, used = [one for one in subnets if one["subnetpool_id"] != row["id"]], _used(work, row)
+    for subnet in new:
+        if any(ip_network(subnet["cidr"]).overlaps(one) for one in used):
+            raise PrefixConflict(subnet["cidr"], "a subnet of the pool")
+        work.revise(model.subnets, model.subnets.c.id == subnet["id"], subnetpool_id=row["id"])
+    add_prefixes(work, row, {"prefixes": [one["cidr"] for one in new]})
+    return {"subnets": [{"id": one["id"], "cidr": one["cidr"]} for one in new]}
+
+
+def allocate(work: Work, pool: Ref, subnet: Ref, wanted: Range | None) -> Range:
     """Return a free range of a pool.
 
     Args:
         work: the transaction.
         pool: whose.
-        length: of the range's prefix; by default the pool's.
+        subnet: what is asked for; without `prefixlen` it gets the pool's.
         wanted: the very range that is asked for, if any.
     """
-    length = wanted.prefixlen if wanted else length or pool["default_prefixlen"]
+    if subnet["ip_version"] != pool["ip_version"]:
+        raise InvalidInput(f"subnet pool {pool['id']} has IPv{pool['ip_version']} only")
+    length = wanted.prefixlen if wanted else subnet.get("prefixlen") or pool["default_prefixlen"]
     if length < pool["min_prefixlen"]:
         raise PrefixTooShort(length, pool["min_prefixlen"])
     if length > pool["max_prefixlen"]:
         raise PrefixTooLong(length, pool["max_prefixlen"])
-    used = _used(work, pool["id"])
-    for prefix in map(IPv4Network, pool["prefixes"]):
-        if wanted is not None:
-            if wanted.subnet_of(prefix) and not any(wanted.overlaps(one) for one in used):
-                return wanted
-        elif prefix.prefixlen <= length:
-            found = _first_free(prefix, length, used)
-            if found is not None:
-                return found
-    raise NoMorePrefixes(length)
+    used, places = _used(work, pool), _prefixes(pool)
+    if wanted:
+        places = [wanted] if _has(pool, wanted) else []
+    found = next((free for one in places if (free := _first_free(one, length, used))), None)
+    if found is None:
+        raise NoMorePrefixes(length)
+    if pool["default_quota"]:
+        own = [found, *_used(work, pool, project_id=subnet["project_id"])]
+        if (
+            sum(one.num_addresses for one in own)
+            > pool["default_quota"] * _QUOTA_UNIT[found.version]
+        ):
+            raise PoolQuota
+    return found
 
 
 def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
     """Return pools as Neutron shows them."""
-    flags = ("shared", "is_default", "ip_version", "prefixes", "default_quota")
+    columns = ("is_default", "ip_version", "prefixes", "default_quota", "address_scope_id")
     lengths = ("default_prefixlen", "min_prefixlen", "max_prefixlen")
+    shared = POOLS.shared(work)
     return [
-        {**shown, **{name: str(row[name]) for name in lengths}, "address_scope_id": None}
-        for row, shown in zip(rows, standard(work, rows, *flags), strict=True)
+        {**shown, **{name: str(row[name]) for name in lengths}, "shared": row["id"] in shared}
+        for row, shown in zip(rows, standard(work, rows, *columns), strict=True)
     ]
 
 
-def _first_free(
-    prefix: IPv4Network, length: int, used: Sequence[IPv4Network]
-) -> IPv4Network | None:
+def create_scope(work: Work, ref: Ref) -> Ref:
+    """Make an address scope."""
+    work.reserve("create_address_scope", {}, ref, "shared")
+    work.check_quota("address_scope", model.address_scopes, ref["project_id"])
+    return SCOPES.create(work, ref)
+
+
+def change_scope(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change an address scope."""
+    work.reserve("update_address_scope", row, changes, "shared")
+    return SCOPES.change(work, row, changes)
+
+
+def remove_scope(work: Work, row: Ref) -> None:
+    """Delete an address scope that no pool is in."""
+    if work.exists(model.subnet_pools.c.address_scope_id == row["id"]):
+        raise AddressScopeInUse(row["id"])
+    SCOPES.delete(work, row["id"])
+
+
+def _first_free(prefix: Range, length: int, used: Sequence[Range]) -> Range | None:
     """Return the first range of a length that no used one overlaps; it steps over the used ones."""
-    at, end, size = int(prefix[0]), int(prefix[-1]), 2 ** (32 - length)
-    while at + size - 1 <= end:
-        candidate = IPv4Network((at, length))
-        taken = next((one for one in used if one.overlaps(candidate)), None)
-        if taken is None:
-            return candidate
-        after = int(taken[-1]) + 1
-        at = max(at + size, -(-after // size) * size)
-    return None
+    at, size = int(prefix[0]), 2 ** (prefix.max_prefixlen - length)
+    for first, last in sorted((int(one[0]), int(one[-1])) for one in used):
+        if first < at + size and last >= at:
+            at = (last // size + 1) * size
+    return type(prefix)((at, length)) if at + size - 1 <= int(prefix[-1]) else None
 
 
-def _used(work: Work, pool_id: str) -> list[IPv4Network]:
-    table = model.subnets
-    statement = select(table.c.cidr).where(table.c.subnetpool_id == pool_id)
-    return [IPv4Network(cidr) for cidr in work.column(statement)]
+def _used(work: Work, pool: Ref, **more: str) -> list[Range]:
+    return [
+        ip_network(one["cidr"])
+        for one in work.where(model.subnets, subnetpool_id=pool["id"], **more)
+    ]
 
 
-def _merged(texts: Sequence[str]) -> list[str]:
-    return [str(range_) for range_ in collapse_addresses(map(parse_range, texts))]
+def _prefixes(pool: Ref) -> list[Range]:
+    return [parse_range(text, pool["ip_version"]) for text in pool["prefixes"]]
 
 
-def _lengths(ref: Ref) -> Ref:
-    """Return the lengths of prefixes that subnets may have."""
-    least = ref.get("min_prefixlen") or PREFIX_MIN
-    most = ref.get("max_prefixlen") or PREFIX_MAX
+def _has(pool: Ref, range_: Range) -> bool:
+    return any(covers(prefix, range_) for prefix in _prefixes(pool))
+
+
+def _checked(work: Work, ref: Ref) -> Ref:
+    """Return a pool as it is kept."""
+    version, prefixes = ref["ip_version"], merged(_prefixes(ref))
+    bits = 32 if version == 4 else 128
+    least, most = ref.get("min_prefixlen") or _SHORTEST[version], ref.get("max_prefixlen") or bits
     usual = ref.get("default_prefixlen") or least
-    if not 0 < least <= usual <= most <= PREFIX_MAX:
-        raise InvalidInput(f"Illegal prefix lengths: {least} <= {usual} <= {most} must hold")
-    return {"min_prefixlen": least, "max_prefixlen": most, "default_prefixlen": usual}
+    if not 0 < least <= usual <= most <= bits:
+        raise InvalidInput(
+            f"Illegal prefix lengths: {least} <= {usual} <= {most} <= {bits} must hold"
+        )
+    table = model.subnet_pools
+    others = (table.c.id != ref["id"]) & (table.c.ip_version == version)
+    if ref.get("is_default") and work.exists(others, table.c.is_default):
+        raise InvalidInput("A default subnetpool for this IP family has already been set")
+    if scope_id := ref.get("address_scope_id"):
+        if SCOPES.see(work, scope_id)["ip_version"] != version:
+            raise InvalidInput(f"address scope {scope_id} is not of IPv{version}")
+        for other in work.where(table, others, address_scope_id=scope_id):
+            for prefix in prefixes:
+                if any(prefix.overlaps(one) for one in _prefixes(other)):
+                    raise PrefixConflict(prefix, "another pool of the address scope")
+    lengths = {"min_prefixlen": least, "max_prefixlen": most, "default_prefixlen": usual}
+    return {**ref, **lengths, "prefixes": [str(one) for one in prefixes]}

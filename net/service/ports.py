@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
-from ipaddress import IPv4Address
 
-from sqlalchemy import ColumnElement, delete, insert, select, update
+from sqlalchemy import ColumnElement, delete, insert, select
 
 from net import model
 from net.errors import (
@@ -14,28 +12,47 @@ from net.errors import (
     GuardedGroups,
     InvalidInput,
     MacInUse,
+    MixedGroups,
     PairsNeedSecurity,
+    PortBound,
+    PortInTrunk,
     PortNotFound,
     ServicePort,
+    TooMany,
 )
 from net.service import addresses
-from net.service.addresses import parse_range
-from net.service.groups import GROUPS, ensure_default, touch_members
-from net.service.kinds import Kind, standard
+from net.service.extensions import dhcp, qos
+from net.service.groups import GROUPS, check_members, ensure_default, touch_members
+from net.service.ip import parse_mac, parse_range
+from net.service.kinds import Kind, grouped, standard
 from net.service.networks import NETWORKS
-from net.service.owners import OURS
+from net.service.owners import FLOATING, LEGS, OURS, SUBPORT, VIP
 from net.service.work import Ref, Work
+from net.wanted import PORTS_MAX
 
 MAC_PREFIX = "fa:16:3e"
-_MAC = re.compile(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}")
 PAIRS_MAX = 10
 """As many as Neutron allows; each costs every packet."""
 
+_COLUMNS = (
+    "network_id",
+    "mac_address",
+    "admin_state_up",
+    "status",
+    "device_id",
+    "device_owner",
+    "port_security_enabled",
+    "allowed_address_pairs",
+    "extra_dhcp_opts",
+    "dns_name",
+    "qos_policy_id",
+)
+
 
 def _in_own_network(work: Work) -> ColumnElement[bool]:
-    networks = model.networks
-    own = select(networks.c.id).where(networks.c.project_id == work.project_id)
-    return model.ports.c.network_id.in_(own)
+    return model.ports.c.network_id.in_(
+        select(model.networks.c.id).filter_by(project_id=work.project_id)
+    )
 
 
 PORTS = Kind("port", model.ports, lost=PortNotFound, also=_in_own_network)
@@ -43,64 +60,72 @@ PORTS = Kind("port", model.ports, lost=PortNotFound, also=_in_own_network)
 
 def create(work: Work, ref: Ref) -> Ref:
     """Plug something into a network."""
-    network = NETWORKS.see(work, ref["network_id"])
-    is_mine = network["shared"] or network["project_id"] == work.project_id
-    if not is_mine:
-        work.check_admin("create_port on an external network of others")
-    _check_binding(work, ref)
+    network = usable_network(work, ref["network_id"])
+    usual = {"port_security_enabled": network["port_security_enabled"]}
+    _check_rights(work, "create_port", network, usual, ref)
     work.check_quota("port", model.ports, ref["project_id"])
-    groups, fixed = ref.pop("security_groups", None), ref.pop("fixed_ips", None)
-    subnets = subnets_of(work, network["id"])
-    given = [] if fixed == [] else addresses.allocate(work, subnets, fixed or ())
-    if ref.get("port_security_enabled") is None:
-        ref["port_security_enabled"] = network["port_security_enabled"]
-    if groups is None:
-        groups = [ensure_default(work, ref["project_id"])] if ref["port_security_enabled"] else []
-    port = make_port(work, network, ref)
-    _check_security(port, groups, given)
-    addresses.take(work, port["id"], given)
-    _join(work, port["id"], groups)
+    port = _make(work, usual | ref)
+    subnets, groups = subnets_of(work, network["id"]), ref.get("security_groups")
+    if ref.get("fixed_ips") is None:
+        addresses.assign_usual(work, port, subnets)
+    else:
+        addresses.assign(work, port, subnets, ref["fixed_ips"])
+    if groups is None and port["port_security_enabled"]:
+        groups = [ensure_default(work, ref["project_id"])]
+    if groups and not port["port_security_enabled"]:
+        raise GroupsNeedSecurity
+    _join(work, port["id"], [], groups or [])
     return port
 
 
-def make_port(work: Work, network: Ref, ref: Ref) -> Ref:
-    """Make a port without addresses."""
-    mac = _mac(ref.get("mac_address") or f"{MAC_PREFIX}:{work.random.randbytes(3).hex(':')}")
-    table = model.ports
-    is_it = (table.c.network_id == network["id"]) & (table.c.mac_address == mac)
-    if work.column(select(table.c.id).where(is_it)):
-        raise MacInUse(network["id"], mac)
-    pairs = _pairs(ref.get("allowed_address_pairs") or (), mac)
-    row = {**ref, "network_id": network["id"], "mac_address": mac, "allowed_address_pairs": pairs}
-    work.touch("network", network["id"])
-    return PORTS.create(work, {"status": "DOWN", "vnic_type": "normal", **row})
+def usable_network(work: Work, network_id: str) -> Ref:
+    """Return a network in which the caller may have ports."""
+    network = NETWORKS.see(work, network_id)
+    if not work.owns(network) and network_id not in NETWORKS.shared(work):
+        work.check_admin("create_port on an external network of others")
+    return network
+
+
+def make_service_port(
+    work: Work, network_id: str, owner: str, device_id: str, project_id: str = ""
+) -> Ref:
+    """Make a port without addresses for a device of the cloud's own, such as a router."""
+    device = {"device_owner": owner, "device_id": device_id, "port_security_enabled": False}
+    return _make(work, {"network_id": network_id, "project_id": project_id, **device})
 
 
 def change(work: Work, row: Ref, changes: Ref) -> Ref:
     """Change a port."""
-    if "mac_address" in changes and changes["mac_address"] != row["mac_address"]:
+    _check_rights(work, "update_port", NETWORKS.get(work, row["network_id"]), row, changes)
+    changed = store(work, row, _checked(work, row, changes))
+    if changed["mac_address"] != row["mac_address"]:
         work.check_admin("update_port:mac_address")
-    _check_binding(work, changes)
-    groups, fixed = changes.pop("security_groups", None), changes.pop("fixed_ips", None)
-    old_groups = groups_of(work, [row["id"]])[row["id"]]
-    held = addresses.held(work, row["id"])
-    if fixed is not None:
-        subnets = subnets_of(work, row["network_id"])
-        addresses.take(work, row["id"], ())
-        held = addresses.allocate(work, subnets, addresses.kept(fixed, held)) if fixed else []
-        addresses.take(work, row["id"], held)
-        _lead_elsewhere(work, row["id"], held)
-    if "allowed_address_pairs" in changes:
-        mac = changes.get("mac_address") or row["mac_address"]
-        pairs = _pairs(changes["allowed_address_pairs"] or (), mac)
-        changes["allowed_address_pairs"] = pairs
-    changed = PORTS.change(work, row, changes)
-    new_groups = old_groups if groups is None else groups
-    _check_security(changed, new_groups, held)
-    if groups is not None:
-        _join(work, row["id"], groups)
-    touch_members(work, {*old_groups, *new_groups})
-    work.touch("network", row["network_id"])
+        if row["host"]:
+            raise PortBound(row["id"])
+    _readdress(work, row, changed, changes.get("fixed_ips"))
+    old = groups_of(work, [row["id"]])[row["id"]]
+    groups = changes.get("security_groups", old) or []
+    if groups and not changed["port_security_enabled"]:
+        raise GuardedGroups
+    _join(work, row["id"], old, groups)
+    return changed
+
+
+def store(work: Work, row: Ref, columns: Ref) -> Ref:
+    """Keep a change of a port, and tell hosts. Subports are bound where their parent is."""
+    new = row | columns
+    new["host"] = new["host"] or ""
+    if new["host"] == new["inactive_host"]:
+        new["inactive_host"] = ""
+    if any(new[name] != row[name] for name in ("host", "admin_state_up", "device_owner")):
+        new |= {"status": "DOWN", "wanted_revision": work.next_revision()}
+    changed = PORTS.change(work, row, new)
+    _touch(work, row)
+    _touch(work, changed)
+    hosts = {name: new[name] for name in ("host", "inactive_host")}
+    for trunk in work.where(model.trunks, port_id=row["id"]):
+        for child in work.where(model.ports, device_id=trunk["id"], device_owner=SUBPORT):
+            store(work, child, hosts)
     return changed
 
 
@@ -108,35 +133,45 @@ def remove(work: Work, row: Ref) -> None:
     """Unplug something from its network; a floating IP that led there leads nowhere then."""
     if row["device_owner"] in OURS:
         raise ServicePort(row["id"], row["device_owner"])
+    check_no_trunk(work, row)
     discard(work, row)
+
+
+def check_no_trunk(work: Work, row: Ref) -> None:
+    """See that a port is neither parent nor subport of a trunk."""
+    if row["device_owner"] == SUBPORT:
+        raise PortInTrunk(row["id"], "a subport", row["device_id"])
+    for trunk in work.where(model.trunks, port_id=row["id"]):
+        raise PortInTrunk(row["id"], "the parent port", trunk["id"])
 
 
 def discard(work: Work, row: Ref) -> None:
     """Delete a port, whatever it is for."""
     _lead_elsewhere(work, row["id"], ())
     touch_members(work, groups_of(work, [row["id"]])[row["id"]])
+    _touch(work, row)
     PORTS.delete(work, row["id"])
     if row["device_owner"] not in OURS:
         work.gone_ports[row["id"]] = row["network_id"]
-    work.touch("network", row["network_id"])
 
 
 def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
     """Return ports as Neutron shows them."""
     ids = [row["id"] for row in rows]
-    fixed, groups = addresses.fixed_ips(work, ids), groups_of(work, ids)
-    names = ("network_id", "mac_address", "admin_state_up", "status", "device_id", "device_owner")
-    more = ("port_security_enabled", "allowed_address_pairs")
+    fixed, groups, trunks = addresses.fixed_ips(work, ids), groups_of(work, ids), _trunks(work, ids)
+    networks = work.by_id(model.networks, (row["network_id"] for row in rows))
     return [
         {
             **shown,
             "fixed_ips": fixed[row["id"]],
             "security_groups": groups[row["id"]],
-            "extra_dhcp_opts": [],
+            "dns_assignment": dhcp.assignment(networks[row["network_id"]], row, fixed[row["id"]]),
+            "qos_network_policy_id": networks[row["network_id"]]["qos_policy_id"],
             "binding:vnic_type": row["vnic_type"],
             **(_binding(row) if work.is_admin else {}),
+            **trunks.get(row["id"], {}),
         }
-        for row, shown in zip(rows, standard(work, rows, *names, *more), strict=True)
+        for row, shown in zip(rows, standard(work, rows, *_COLUMNS), strict=True)
     ]
 
 
@@ -144,17 +179,103 @@ def subnets_of(work: Work, network_id: str) -> list[Ref]:
     """Return the subnets of a network, oldest first."""
     table = model.subnets
     statement = select(table).where(table.c.network_id == network_id)
-    return work.rows(statement.order_by(table.c.created_at, table.c.id))
+    return work.rows(statement.order_by(table.c.ordinal, table.c.created_at, table.c.id))
 
 
 def groups_of(work: Work, port_ids: Iterable[str]) -> dict[str, list[str]]:
     """Return the ids of the security groups of ports."""
     found: dict[str, list[str]] = {id_: [] for id_ in port_ids}
     table = model.port_groups
-    statement = select(table).where(table.c.port_id.in_(found))
-    for row in work.rows(statement.order_by(table.c.security_group_id)):
-        found[row["port_id"]].append(row["security_group_id"])
+    for port_id, group_id in sorted(work.execute(select(table).where(table.c.port_id.in_(found)))):
+        found[port_id].append(group_id)
     return found
+
+
+def _make(work: Work, ref: Ref) -> Ref:
+    if work.count(model.ports, network_id=ref["network_id"]) >= PORTS_MAX:
+        raise TooMany("network", PORTS_MAX, "ports")
+    blank = {"network_id": ref["network_id"], "mac_address": "", "extra_dhcp_opts": []}
+    state = {"status": "DOWN", "vnic_type": "normal", "wanted_revision": work.next_revision()}
+    port = PORTS.create(work, state | _checked(work, blank, {"mac_address": None, **ref}))
+    _touch(work, port)
+    return port
+
+
+def _touch(work: Work, port: Ref) -> None:
+    if port["device_owner"] != FLOATING:  # hosts know these from their routers
+        work.touch("network", port["network_id"])
+    if port["device_owner"] in LEGS:
+        work.touch("router", port["device_id"])
+    if port["device_owner"] == VIP:
+        work.touch("balancer", port["device_id"].removeprefix("lb-"))
+
+
+def _check_rights(work: Work, action: str, network: Ref, old: Ref, new: Ref) -> None:
+    """See that nobody poses as a device of the cloud, or as a neighbour in a shared network."""
+    work.reserve(action, old, new, "host", "profile")
+    if not work.owns(network):
+        work.reserve(
+            action, old, new, "mac_address", "allowed_address_pairs", "port_security_enabled"
+        )
+        named = {one.get("ip_address") for one in new.get("fixed_ips") or ()} - {None}
+        if named - {one["ip_address"] for one in addresses.held(work, old.get("id", ""))}:
+            work.check_admin(f"{action}:fixed_ips:ip_address")
+    fixed = ["device_owner", "device_id", "host"]
+    if old.get("device_owner") in OURS:
+        fixed += ["port_security_enabled", "qos_policy_id"]
+    for owner in {old.get("device_owner"), new.get("device_owner")} & {*OURS, SUBPORT}:
+        for name in fixed:
+            if name in new and (new[name] or None) != (old.get(name) or None):
+                raise InvalidInput(f"{name} of a port for {owner} is set by the cloud")
+
+
+def _checked(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Return changes of a port as they are kept."""
+    ref = row | changes
+    if "mac_address" in changes:
+        ref["mac_address"] = _free_mac(work, row, changes["mac_address"])
+    if "extra_dhcp_opts" in changes:
+        ref["extra_dhcp_opts"] = dhcp.merged(
+            row["extra_dhcp_opts"], changes["extra_dhcp_opts"] or ()
+        )
+    if changes.get("dns_name"):
+        ref["dns_name"] = dhcp.checked_name(
+            NETWORKS.get(work, row["network_id"]), changes["dns_name"]
+        )
+    qos.check_usable(work, changes.get("qos_policy_id"), row["network_id"])
+    pairs = _pairs(ref.get("allowed_address_pairs") or (), ref["mac_address"])
+    if pairs and not ref["port_security_enabled"]:
+        raise PairsNeedSecurity
+    return {**ref, "allowed_address_pairs": pairs}
+
+
+def _free_mac(work: Work, row: Ref, wanted: str | None) -> str:
+    """Return the MAC that was asked for, or a new one, if no neighbour has it."""
+    while True:  # a network has room for a thousandth of the MACs that are drawn from
+        mac = parse_mac(wanted or f"{MAC_PREFIX}:{work.random.randbytes(3).hex(':')}")
+        if mac == row["mac_address"] or not work.count(
+            model.ports, network_id=row["network_id"], mac_address=mac
+        ):
+            return mac
+        if wanted:
+            raise MacInUse(row["network_id"], mac)
+
+
+def _readdress(work: Work, old: Ref, port: Ref, wanted: Sequence[Ref] | None) -> None:
+    """Give a port the addresses that it asks for, or that follow from its new MAC."""
+    subnets, before = subnets_of(work, port["network_id"]), addresses.held(work, port["id"])
+    if wanted is None and port["mac_address"] != old["mac_address"]:
+        wanted = [{"subnet_id": one["subnet_id"]} for one in before]
+    if wanted is None:
+        return
+    addresses.assign(work, port, subnets, wanted)
+    after = addresses.held(work, port["id"])
+    is_moved = [one["subnet_id"] for one in after] != [one["subnet_id"] for one in before]
+    if port["device_owner"] in OURS and (
+        is_moved if port["device_owner"] in LEGS else after != before
+    ):
+        raise InvalidInput(f"fixed_ips of a port for {port['device_owner']} are set by the cloud")
+    _lead_elsewhere(work, port["id"], after)
 
 
 def _binding(row: Ref) -> Ref:
@@ -168,30 +289,35 @@ def _binding(row: Ref) -> Ref:
     }
 
 
-def _join(work: Work, port_id: str, groups: Iterable[str]) -> None:
+def _trunks(work: Work, port_ids: Sequence[str]) -> dict[str, Ref]:
+    """Return what parent ports show of their trunks."""
+    trunks = work.where(model.trunks, model.trunks.c.port_id.in_(port_ids))
+    if not trunks:
+        return {}
+    statement = select(model.subports, model.ports.c.mac_address).join(model.ports)
+    children = grouped(
+        work.rows(statement.where(model.subports.c.trunk_id.in_(one["id"] for one in trunks))),
+        "trunk_id",
+        keeps_key=False,
+    )
+    return {
+        one["port_id"]: {"trunk_details": {"trunk_id": one["id"], "sub_ports": children[one["id"]]}}
+        for one in trunks
+    }
+
+
+def _join(work: Work, port_id: str, old: Sequence[str], new: Sequence[str]) -> None:
     """Put a port into security groups, and into no others."""
-    table, ids = model.port_groups, sorted({GROUPS.see(work, id_)["id"] for id_ in groups})
-    work.connection.execute(delete(table).where(table.c.port_id == port_id))
-    rows = [{"port_id": port_id, "security_group_id": id_} for id_ in ids]
-    if rows:
-        work.connection.execute(insert(table), rows)
-    touch_members(work, ids)
-
-
-def _check_binding(work: Work, ref: Ref) -> None:
-    """See that only administrators say where a port is."""
-    if ref.get("host") or ref.get("profile"):
-        work.check_admin("port:binding:host_id")
-
-
-def _check_security(port: Ref, groups: Iterable[str], given: Sequence[Ref]) -> None:
-    """See that what guards a port goes together."""
-    if port["port_security_enabled"]:
-        return
-    if list(groups):
-        raise GuardedGroups if port["revision_number"] > 1 else GroupsNeedSecurity
-    if port["allowed_address_pairs"]:
-        raise PairsNeedSecurity
+    if set(new) != set(old):
+        groups = [(GROUPS.get if id_ in old else GROUPS.see)(work, id_) for id_ in set(new)]
+        if len({group["stateful"] for group in groups}) > 1:
+            raise MixedGroups
+        table = model.port_groups
+        work.execute(delete(table).where(table.c.port_id == port_id))
+        for group in groups:
+            work.execute(insert(table), [{"port_id": port_id, "security_group_id": group["id"]}])
+    check_members(work, new)
+    touch_members(work, {*old, *new})
 
 
 def _pairs(pairs: Sequence[Ref], mac: str) -> list[Ref]:
@@ -199,29 +325,31 @@ def _pairs(pairs: Sequence[Ref], mac: str) -> list[Ref]:
     if len(pairs) > PAIRS_MAX:
         raise InvalidInput(f"a port has at most {PAIRS_MAX} allowed address pairs")
     found = [
-        {
-            "ip_address": pair["ip_address"],
-            "mac_address": _mac(pair.get("mac_address") or mac),
-        }
+        {"ip_address": pair["ip_address"], "mac_address": parse_mac(pair.get("mac_address") or mac)}
         for pair in pairs
-        if parse_range(pair["ip_address"])
     ]
-    if any(found.count(pair) > 1 for pair in found):
+    if len({(parse_range(one["ip_address"]), one["mac_address"]) for one in found}) < len(found):
         raise InvalidInput("duplicate allowed address pairs")
     return found
 
 
-def _mac(text: str) -> str:
-    if not _MAC.fullmatch(text.lower()):
-        raise InvalidInput(f"'{text}' is not a valid MAC address")
-    return text.lower()
-
-
 def _lead_elsewhere(work: Work, port_id: str, held: Sequence[Ref]) -> None:
-    """Have floating IPs lead nowhere whose fixed address the port no longer has."""
-    table = model.floating_ips
-    kept = [str(IPv4Address(one["number"])) for one in held]
-    is_lost = (table.c.port_id == port_id) & table.c.fixed_ip_address.not_in(kept)
-    work.touch("router", *filter(None, work.column(select(table.c.router_id).where(is_lost))))
-    nowhere = {"port_id": None, "fixed_ip_address": None, "router_id": None}
-    work.connection.execute(update(table).where(is_lost).values(nowhere))
+    """End floating IPs and port forwardings to addresses that the port no longer has."""
+    floating, forwardings = model.floating_ips, model.forwardings
+    kept = [one["ip_address"] for one in held]
+    is_ended = (
+        forwardings.c.internal_port_id == port_id
+    ) & forwardings.c.internal_ip_address.not_in(kept)
+    ids = work.column(select(forwardings.c.floatingip_id).where(is_ended))
+    work.execute(delete(forwardings).where(is_ended))
+    is_lost = (floating.c.port_id == port_id) & floating.c.fixed_ip_address.not_in(kept)
+    for row in [*work.where(floating, is_lost), *work.by_id(floating, ids).values()]:
+        work.touch("router", row["router_id"])
+        if not work.count(forwardings, floatingip_id=row["id"]):
+            work.revise(
+                floating,
+                floating.c.id == row["id"],
+                port_id=None,
+                fixed_ip_address=None,
+                router_id=None,
+            )

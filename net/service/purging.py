@@ -2,36 +2,39 @@
 
 from __future__ import annotations
 
-from sqlalchemy import Table, delete, select
+from contextlib import suppress
 
+from atoll.failures import ConflictError
 from net import model
-from net.service import floating, groups, networks, pools, ports, routers, subnets
-from net.service.owners import INTERFACE, OURS
+from net.service import floating, groups, networks, pools, ports, routers
+from net.service.balancers import balancers
+from net.service.extensions import address_groups, qos, trunks
+from net.service.owners import INTERFACE
 from net.service.work import Ref, Work
 
 
 def purge_project(work: Work, project_id: str) -> None:
-    """Delete the networks of a project and all that hangs on them. It may be repeated."""
+    """Delete what a project has, but for what other projects still use. It may be repeated."""
+    for table, remove in (
+        (model.floating_ips, floating.remove),
+        (model.balancers, balancers.remove_all),
+        (model.trunks, trunks.remove),
+        (model.routers, _remove_router),
+        (model.ports, ports.remove),
+        (model.networks, networks.remove),
+        (model.groups, groups.remove),
+        (model.address_groups, address_groups.remove),
+        (model.subnet_pools, pools.remove),
+        (model.address_scopes, pools.remove_scope),
+        (model.qos_policies, qos.remove),
+    ):
+        for row in work.where(table, project_id=project_id):
+            with suppress(ConflictError):  # each of them refuses before it changes anything
+                remove(work, row)
 
-    def of_project(table: Table) -> list[Ref]:
-        return work.rows(select(table).where(table.c.project_id == project_id))
 
-    for row in of_project(model.floating_ips):
-        floating.remove(work, row)
-    for row in of_project(model.routers):
+def _remove_router(work: Work, row: Ref) -> None:
+    if not work.count(model.floating_ips, router_id=row["id"]):
         for port in routers.legs(work, row["id"], INTERFACE):
             ports.discard(work, port)
-        routers.remove(work, {**row, "routes": []})
-    for row in of_project(model.ports):
-        if row["device_owner"] not in OURS:
-            ports.discard(work, row)
-    for row in of_project(model.subnets):
-        subnets.remove(work, row)
-    for row in of_project(model.networks):
-        networks.remove(work, row)
-    joined = model.port_groups
-    for row in of_project(model.groups):
-        work.connection.execute(delete(joined).where(joined.c.security_group_id == row["id"]))
-        groups.GROUPS.delete(work, row["id"])
-    for row in of_project(model.subnet_pools):
-        pools.POOLS.delete(work, row["id"])
+        routers.remove(work, row)

@@ -19,6 +19,10 @@ DEFAULTS: Mapping[str, int] = MappingProxyType(
         "floatingip": 50,
         "security_group": 10,
         "security_group_rule": 100,
+        "rbac_policy": 10,
+        "trunk": -1,
+        "address_group": 100,
+        "address_scope": 100,
     }
 )
 """Neutron's; -1 is no limit."""
@@ -33,5 +37,9 @@ TABLES: Mapping[str, Table] = MappingProxyType(
         "floatingip": model.floating_ips,
         "security_group": model.groups,
         "security_group_rule": model.rules,
+        "rbac_policy": model.rbac_policies,
+        "trunk": model.trunks,
+        "address_group": model.address_groups,
+        "address_scope": model.address_scopes,
     }
 )

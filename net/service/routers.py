@@ -1,9 +1,10 @@
-"""Routers: their legs in networks, their way out, and floating IPs' way in."""
+"""Routers: their legs in networks, their way out, and their static routes."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import ip_address, ip_network
+from itertools import combinations
 
 from sqlalchemy import select
 
@@ -19,177 +20,235 @@ from net.errors import (
     RouterInUse,
     RouterNotFound,
     SubnetInterfaceNotFound,
+    TooMany,
 )
-from net.service import addresses
-from net.service.addresses import parse_address, parse_range
-from net.service.kinds import Kind, standard
+from net.service import addresses, ports
+from net.service.extensions import qos
+from net.service.hosts.scheduling import check_zones, zones_of
+from net.service.ip import parse_routes
+from net.service.kinds import Kind, picked, standard
 from net.service.networks import NETWORKS
-from net.service.owners import GATEWAY, INTERFACE, ZONE
-from net.service.ports import PORTS, discard, make_port, subnets_of
+from net.service.owners import GATEWAY, INTERFACE, LEGS
+from net.service.ports import PORTS, subnets_of
+from net.service.sharing import EXTERNAL, granted
 from net.service.subnets import SUBNETS
 from net.service.work import Ref, Work
 
-ROUTERS = Kind("router", model.routers, lost=RouterNotFound, used=RouterInUse)
+ROUTERS = Kind("router", model.routers, lost=RouterNotFound)
+ROUTES_MAX = 1000
+"""Kubernetes adds one for each node."""
+LEGS_MAX = 250
 
 
 def create(work: Work, ref: Ref) -> Ref:
     """Make a router."""
     work.check_quota("router", model.routers, ref["project_id"])
-    gateway = ref.pop("external_gateway_info", None)
-    row = ROUTERS.create(work, ref)
+    work.reserve("create_router", {"ha": True}, ref, "ha")
+    check_zones(work, ref)
+    row = ROUTERS.create(work, {**ref, "routes": []})
     work.touch("router", row["id"])
-    return _set_gateway(work, row, gateway) if gateway else row
+    later = {name: ref[name] for name in ("external_gateway_info", "routes") if ref.get(name)}
+    return change(work, row, later) if later else row
 
 
 def change(work: Work, row: Ref, changes: Ref) -> Ref:
     """Change a router."""
+    work.reserve("update_router", row, changes, "ha")
+    ref = row | changes
     if "external_gateway_info" in changes:
-        row = _set_gateway(work, row, changes.pop("external_gateway_info"))
-    if "routes" in changes:
-        changes["routes"] = _routes(work, row, changes["routes"] or [])
+        info = changes["external_gateway_info"] or {}
+        _set_gateway(work, row, info)
+        ref["enable_snat"] = info.get("enable_snat", True)
+        ref["qos_policy_id"] = info.get("qos_policy_id")
+        qos.check_usable(work, ref["qos_policy_id"])
+    ref["routes"] = parse_routes(ref["routes"] or ())
+    changed = ROUTERS.change(work, row, ref)
+    _check_routes(work, changed, row["routes"])
     work.touch("router", row["id"])
-    return ROUTERS.change(work, row, changes)
+    return changed
 
 
 def remove(work: Work, row: Ref) -> None:
     """Delete a router that is in no network of guests."""
     if legs(work, row["id"], INTERFACE):
         raise RouterInUse(row["id"], "still has ports")
-    _set_gateway(work, row, None)
+    _set_gateway(work, row, {})
     ROUTERS.delete(work, row["id"])
     work.touch("router", row["id"])
-    work.gone.add(row["id"])
+
+
+def add_routes(work: Work, row: Ref, ref: Ref) -> Ref:
+    """Add static routes to a router; those that it has stay."""
+    new = [one for one in parse_routes(ref["router"]["routes"]) if one not in row["routes"]]
+    return {"router": show(work, [change(work, row, {"routes": row["routes"] + new})])[0]}
+
+
+def remove_routes(work: Work, row: Ref, ref: Ref) -> Ref:
+    """Take static routes from a router."""
+    ended = parse_routes(ref["router"]["routes"])
+    kept = [one for one in row["routes"] if one not in ended]
+    return {"router": show(work, [change(work, row, {"routes": kept})])[0]}
 
 
 def add_interface(work: Work, row: Ref, ref: Ref) -> Ref:
-    """Plug a router into the network of a subnet, or use a port that is there."""
+    """Plug a router into a subnet, or make a port the router's."""
     if bool(ref.get("subnet_id")) == bool(ref.get("port_id")):
         reason = "Either subnet_id or port_id must be specified"
         raise BadRequest("router", f"{reason}, and not both" if ref.get("port_id") else reason)
+    if len(legs(work, row["id"], INTERFACE)) >= LEGS_MAX:
+        raise TooMany("router", LEGS_MAX, "interfaces")
     if ref.get("port_id"):
-        port = _adopt(work, row, ref["port_id"])
+        port = _adopt(work, row, PORTS.own(work, ref["port_id"]))
     else:
-        port = _plug(work, row, SUBNETS.see(work, ref["subnet_id"]))
-    work.touch("router", row["id"])
-    work.touch("network", port["network_id"])
+        port = _plug(work, row, SUBNETS.own(work, ref["subnet_id"]))
+    _check_apart(connected(work, row["id"]))
+    ROUTERS.change(work, row, {})
     return _interface(work, row, port)
 
 
 def remove_interface(work: Work, row: Ref, ref: Ref) -> Ref:
-    """Unplug a router from a network."""
-    if not ref.get("subnet_id") and not ref.get("port_id"):
+    """Unplug a router from a subnet."""
+    port_id, subnet_id = ref.get("port_id"), ref.get("subnet_id")
+    if not subnet_id and not port_id:
         raise BadRequest("router", "Either subnet_id or port_id must be specified")
-    found = legs(work, row["id"], INTERFACE)
-    fixed = addresses.fixed_ips(work, [port["id"] for port in found])
-    for port in found:
-        subnets = [one["subnet_id"] for one in fixed[port["id"]]]
-        if ref.get("port_id") in (None, port["id"]) and ref.get("subnet_id") in (None, *subnets):
-            _check_unneeded(work, row, port, subnets)
-            told = _interface(work, row, port)
-            discard(work, port)
-            work.touch("router", row["id"])
-            return told
-    if ref.get("port_id"):
-        raise InterfaceNotFound(row["id"], ref["port_id"])
-    raise SubnetInterfaceNotFound(row["id"], ref["subnet_id"])
+    inner = [one for one in connected(work, row["id"]) if one["device_owner"] == INTERFACE]
+    ended = [
+        one for one in inner if port_id in (None, one["port_id"]) and subnet_id in (None, one["id"])
+    ]
+    if not ended:
+        raise (
+            InterfaceNotFound(row["id"], port_id)
+            if port_id
+            else SubnetInterfaceNotFound(row["id"], subnet_id)
+        )
+    for subnet in ended:
+        _check_unneeded(work, row, subnet)
+    port = PORTS.get(work, ended[0]["port_id"])
+    told = _interface(work, row, port) | {"subnet_id": ended[0]["id"]}
+    kept = [one for one in addresses.held(work, port["id"]) if one["subnet_id"] != subnet_id]
+    if subnet_id and kept:
+        addresses.assign(work, port, subnets_of(work, port["network_id"]), kept)
+        ports.store(work, port, {})
+    else:
+        ports.discard(work, port)
+    ROUTERS.change(work, row, {})
+    return told
 
 
 def legs(work: Work, router_id: str, owner: str) -> list[Ref]:
     """Return a router's ports in networks of guests, or outside."""
-    ports = model.ports
-    is_it = (ports.c.device_id == router_id) & (ports.c.device_owner == owner)
-    return work.rows(select(ports).where(is_it).order_by(ports.c.created_at, ports.c.id))
+    return work.where(model.ports, device_id=router_id, device_owner=owner)
+
+
+def connected(work: Work, router_id: str) -> list[Ref]:
+    """Return a router's subnets, with `port_id`, `device_owner` and `ip_address` of its legs."""
+    held, table = model.fixed_ips, model.ports
+    statement = (
+        select(model.subnets, *held.c["port_id", "ip_address"], table.c.device_owner)
+        .select_from(table.join(held).join(model.subnets, model.subnets.c.id == held.c.subnet_id))
+        .where(table.c.device_id == router_id, table.c.device_owner.in_(LEGS))
+    )
+    return work.rows(statement.order_by(held.c.position))
+
+
+def external_network(work: Work, network_id: str, resource: str) -> Ref:
+    """Return a network by which the caller may go outside, for a request about some resource."""
+    network = NETWORKS.see(work, network_id)
+    is_open = work.owns(network) or network_id in work.column(
+        granted(work.project_id, "network", EXTERNAL)
+    )
+    if not (network["is_external"] and is_open):
+        raise BadRequest(resource, f"Network {network_id} is not a valid external network")
+    return network
 
 
 def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
     """Return routers as Neutron shows them."""
+    ids = [row["id"] for row in rows]
+    outer = work.where(model.ports, model.ports.c.device_id.in_(ids), device_owner=GATEWAY)
+    fixed, zones = addresses.fixed_ips(work, [port["id"] for port in outer]), zones_of(work, rows)
+    gateways = {
+        port["device_id"]: {
+            "network_id": port["network_id"],
+            "external_fixed_ips": fixed[port["id"]],
+        }
+        for port in outer
+    }
+    columns = ("admin_state_up", "routes", "availability_zone_hints")
     return [
         {
             **shown,
             "status": "ACTIVE",
-            "external_gateway_info": _gateway_info(work, row),
-            "availability_zones": [ZONE],
-            "availability_zone_hints": [],
+            "external_gateway_info": gateways[row["id"]]
+            | picked(row, "enable_snat", "qos_policy_id")
+            if row["id"] in gateways
+            else None,
+            "availability_zones": zones[row["id"]],
             "flavor_id": None,
+            **({"ha": row["ha"]} if work.is_admin else {}),
         }
-        for row, shown in zip(rows, standard(work, rows, "admin_state_up", "routes"), strict=True)
+        for row, shown in zip(rows, standard(work, rows, *columns), strict=True)
     ]
 
 
-def _gateway_info(work: Work, row: Ref) -> Ref | None:
-    found = legs(work, row["id"], GATEWAY)
-    if not found:
-        return None
-    return {
-        "network_id": found[0]["network_id"],
-        "enable_snat": row["enable_snat"],
-        "external_fixed_ips": addresses.fixed_ips(work, [found[0]["id"]])[found[0]["id"]],
-    }
-
-
-def _set_gateway(work: Work, row: Ref, info: Ref | None) -> Ref:
+def _set_gateway(work: Work, row: Ref, info: Ref) -> None:
     """Lead a router to an external network, or to none."""
-    wanted = (info or {}).get("network_id")
-    old = legs(work, row["id"], GATEWAY)
-    work.touch("router", row["id"])
-    if old and (old[0]["network_id"] != wanted or (info and info.get("external_fixed_ips"))):
-        if old[0]["network_id"] != wanted:
-            _check_no_floating(work, row, old[0]["network_id"])
-        discard(work, old[0])
-        old = []
-    if wanted and not old:
-        network = NETWORKS.see(work, wanted)
-        if not network["is_external"]:
-            raise BadRequest("router", f"Network {wanted} is not an external network")
-        _check_ranges(work, row, subnets_of(work, wanted))
-        given = addresses.allocate(
-            work, subnets_of(work, wanted), (info or {}).get("external_fixed_ips") or ()
-        )
-        port = make_port(work, network, _leg(row, GATEWAY, project_id=""))
-        addresses.take(work, port["id"], given)
-    snat = (info or {}).get("enable_snat")
-    return ROUTERS.change(work, row, {"enable_snat": True if snat is None else snat})
+    wanted, fixed = info.get("network_id"), info.get("external_fixed_ips") or []
+    port = next(iter(legs(work, row["id"], GATEWAY)), None)
+    if port and port["network_id"] != wanted:
+        if work.count(model.floating_ips, router_id=row["id"]):
+            raise GatewayNeeded(row["id"], port["network_id"])
+        ports.discard(work, port)
+        port = None
+    if not wanted:
+        return
+    network, subnets = external_network(work, wanted, "router"), subnets_of(work, wanted)
+    port = (
+        ports.store(work, port, {})
+        if port
+        else ports.make_service_port(work, wanted, GATEWAY, row["id"])
+    )
+    held = {one["ip_address"] for one in addresses.held(work, port["id"])}
+    if {one.get("ip_address") for one in fixed} - {None, *held} and not work.owns(network):
+        work.check_admin("update_router:external_gateway_info:external_fixed_ips")
+    if fixed:
+        addresses.assign(work, port, subnets, fixed)
+    elif not held:
+        addresses.assign_usual(work, port, subnets)
+    _check_apart(connected(work, row["id"]))
 
 
 def _plug(work: Work, row: Ref, subnet: Ref) -> Ref:
     """Give a router the gateway's address of a subnet."""
     if not subnet["gateway_ip"]:
         raise BadRequest("router", "Subnet for router interface must have a gateway IP")
-    _check_ranges(work, row, [subnet])
-    wanted = [{"subnet_id": subnet["id"], "ip_address": subnet["gateway_ip"]}]
-    given = addresses.allocate(work, [subnet], wanted)
-    network = NETWORKS.see(work, subnet["network_id"])
-    port = make_port(work, network, _leg(row, INTERFACE, project_id=row["project_id"]))
-    addresses.take(work, port["id"], given)
+    if subnet["ipv6_address_mode"] and not subnet["ipv6_ra_mode"]:
+        raise BadRequest(
+            "router", f"IPv6 subnet {subnet['id']} expects RAs from an external router"
+        )
+    _check_apart([*connected(work, row["id"]), {**subnet, "port_id": ""}])
+    port = ports.make_service_port(
+        work, subnet["network_id"], INTERFACE, row["id"], row["project_id"]
+    )
+    addresses.assign(work, port, [subnet], [{"ip_address": subnet["gateway_ip"]}])
     return port
 
 
-def _adopt(work: Work, row: Ref, port_id: str) -> Ref:
+def _adopt(work: Work, row: Ref, port: Ref) -> Ref:
     """Make a port that somebody made the router's own."""
-    port = PORTS.see(work, port_id)
     if port["device_id"]:
-        raise PortInUse(port_id, port["network_id"], port["device_id"])
-    fixed = addresses.fixed_ips(work, [port_id])[port_id]
-    if not fixed:
+        raise PortInUse(port["id"], port["network_id"], port["device_id"])
+    ports.check_no_trunk(work, port)
+    if not addresses.held(work, port["id"]):
         raise BadRequest("router", "Router port must have at least one fixed IP")
-    subnets = [SUBNETS.see(work, one["subnet_id"]) for one in fixed]
-    _check_ranges(work, row, subnets)
-    owned = {"device_id": row["id"], "device_owner": INTERFACE, "port_security_enabled": False}
-    return PORTS.change(work, port, owned)
-
-
-def _leg(row: Ref, owner: str, *, project_id: str) -> Ref:
-    return {
-        "project_id": project_id,
-        "device_owner": owner,
-        "device_id": row["id"],
-        "port_security_enabled": False,
-    }
+    port = ports.change(work, port, {"security_groups": []})
+    owned = {"device_id": row["id"], "device_owner": INTERFACE, "host": "", "inactive_host": ""}
+    return ports.store(work, port, owned)
 
 
 def _interface(work: Work, row: Ref, port: Ref) -> Ref:
     """Return what adding and removing an interface tells."""
-    subnets = [one["subnet_id"] for one in addresses.fixed_ips(work, [port["id"]])[port["id"]]]
+    subnets = [one["subnet_id"] for one in addresses.held(work, port["id"])]
     return {
         "id": row["id"],
         "tenant_id": row["project_id"],
@@ -201,64 +260,63 @@ def _interface(work: Work, row: Ref, port: Ref) -> Ref:
     }
 
 
-def _check_ranges(work: Work, row: Ref, subnets: Sequence[Ref]) -> None:
-    """See that a router would know which way each address is."""
-    held, ports, table = model.addresses, model.ports, model.subnets
-    statement = (
-        select(table.c.id, table.c.cidr)
-        .join(held, held.c.subnet_id == table.c.id)
-        .join(ports, ports.c.id == held.c.port_id)
-        .where(ports.c.device_id == row["id"], ports.c.device_owner.in_((INTERFACE, GATEWAY)))
-    )
-    for there in work.rows(statement.distinct()):
-        for subnet in subnets:
-            if there["id"] == subnet["id"]:
-                raise BadRequest("router", f"Router already has a port on subnet {subnet['id']}")
-            if IPv4Network(there["cidr"]).overlaps(IPv4Network(subnet["cidr"])):
-                raise BadRequest(
-                    "router",
-                    f"Cidr {subnet['cidr']} of subnet {subnet['id']} overlaps with cidr "
-                    f"{there['cidr']} of subnet {there['id']}",
-                )
+def _check_apart(subnets: Sequence[Ref]) -> None:
+    """See that a router with legs in these subnets would know which way each address is."""
+    ranges = {subnet["id"]: ip_network(subnet["cidr"]) for subnet in subnets}
+    for old, new in combinations(subnets, 2):
+        if old["port_id"] == new["port_id"]:
+            continue
+        if old["id"] == new["id"]:
+            raise BadRequest("router", f"Router already has a port on subnet {new['id']}")
+        if ranges[old["id"]].overlaps(ranges[new["id"]]):
+            raise BadRequest(
+                "router",
+                f"Cidr {new['cidr']} of subnet {new['id']} overlaps with cidr "
+                f"{old['cidr']} of subnet {old['id']}",
+            )
 
 
-def _check_unneeded(work: Work, row: Ref, port: Ref, subnets: Sequence[str]) -> None:
-    """See that no floating IP leads into subnets by this router, and no route out by them."""
-    floating, held = model.floating_ips, model.addresses
-    statement = (
-        select(floating.c.id)
-        .join(held, held.c.port_id == floating.c.port_id)
-        .where(floating.c.router_id == row["id"], held.c.subnet_id.in_(subnets))
-    )
-    if work.column(statement.limit(1)):
-        raise InterfaceNeeded(subnets[0], row["id"])
-    ranges = [IPv4Network(SUBNETS.see(work, id_)["cidr"]) for id_ in subnets]
+def _check_unneeded(work: Work, row: Ref, subnet: Ref) -> None:
+    """See that no floating IP leads into a subnet by this router, and no route out by it."""
+    floating, range_ = model.floating_ips, ip_network(subnet["cidr"])
+    targets = select(floating.c.fixed_ip_address, model.forwardings.c.internal_ip_address)
+    statement = targets.outerjoin(model.forwardings).where(floating.c.router_id == row["id"])
+    if any(ip_address(fixed or inner) in range_ for fixed, inner in work.execute(statement).all()):
+        raise InterfaceNeeded(subnet["id"], row["id"])
+    if any(ip_address(route["nexthop"]) in range_ for route in row["routes"]):
+        raise InterfaceNeededByRoute(subnet["id"], row["id"])
+
+
+def _check_routes(work: Work, row: Ref, old: Sequence[Ref]) -> None:
+    """See that each static route leads to a neighbour, and no new one in a circle."""
+    if len(row["routes"]) > ROUTES_MAX:
+        raise TooMany("router", ROUTES_MAX, "routes")
+    near = connected(work, row["id"])
     for route in row["routes"]:
-        if any(IPv4Address(route["nexthop"]) in range_ for range_ in ranges):
-            raise InterfaceNeededByRoute(subnets[0], row["id"])
+        if _subnet_of(near, route["nexthop"]) is None:
+            raise InvalidRoutes(route, "the nexthop is not connected with router")
+        if any(one["ip_address"] == route["nexthop"] for one in near):
+            raise InvalidRoutes(route, "the nexthop is used by router")
+        if route not in old and _is_cycle(work, row, route["destination"]):
+            raise InvalidRoutes(route, "routers would pass these packets around in a cycle")
 
 
-def _check_no_floating(work: Work, row: Ref, network_id: str) -> None:
-    floating = model.floating_ips
-    if work.column(select(floating.c.id).where(floating.c.router_id == row["id"]).limit(1)):
-        raise GatewayNeeded(row["id"], network_id)
+def _is_cycle(work: Work, router: Ref, destination: str) -> bool:
+    """Return whether the routes to one destination lead to some router twice."""
+    seen = set()
+    while router["id"] not in seen:
+        seen.add(router["id"])
+        near = connected(work, router["id"])
+        via = next(
+            (one["nexthop"] for one in router["routes"] if one["destination"] == destination), ""
+        )
+        subnet = _subnet_of(near, via) if via else None
+        port = subnet and addresses.port_at(work, subnet["network_id"], ip_address(via))
+        if not port or port["device_owner"] not in LEGS:
+            return False
+        router = ROUTERS.get(work, port["device_id"])
+    return True
 
 
-def _routes(work: Work, row: Ref, routes: Sequence[Ref]) -> list[Ref]:
-    """Return static routes, each by a neighbour that the router has."""
-    ports = [port["id"] for owner in (INTERFACE, GATEWAY) for port in legs(work, row["id"], owner)]
-    fixed = [one for held in addresses.fixed_ips(work, ports).values() for one in held]
-    table, ids = model.subnets, [one["subnet_id"] for one in fixed]
-    near = [
-        IPv4Network(one) for one in work.column(select(table.c.cidr).where(table.c.id.in_(ids)))
-    ]
-    own = {one["ip_address"] for one in fixed}
-    found = []
-    for route in routes:
-        to, via = parse_range(route["destination"]), parse_address(route["nexthop"])
-        if not any(via in range_ for range_ in near):
-            raise InvalidRoutes(routes, "the nexthop is not connected with router")
-        if str(via) in own:
-            raise InvalidRoutes(routes, "the nexthop is used by router")
-        found.append({"destination": str(to), "nexthop": str(via)})
-    return found
+def _subnet_of(subnets: Sequence[Ref], address: str) -> Ref | None:
+    return next((one for one in subnets if ip_address(address) in ip_network(one["cidr"])), None)

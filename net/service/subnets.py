@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import ip_address, ip_network
 
-from sqlalchemy import delete, select
+from sqlalchemy import ColumnElement, delete, select
 
 from atoll.listing import ALL
 from net import model
@@ -15,211 +15,217 @@ from net.errors import (
     GatewayInUse,
     InvalidInput,
     NoMoreAddresses,
+    PoolAffinity,
     SubnetInUse,
     SubnetNotFound,
+    TooMany,
 )
-from net.service import addresses
-from net.service.addresses import parse_address, parse_range
+from net.service import addresses, pools, ports
+from net.service.ip import address_in, parse_address, parse_range, parse_routes, usable
 from net.service.kinds import Kind, standard
-from net.service.networks import NETWORKS, routers_at
-from net.service.owners import DHCP
-from net.service.pools import POOLS, allocate
-from net.service.ports import PORTS, make_port
+from net.service.networks import IPV6_MTU_MIN, NETWORKS, touch_with_devices
+from net.service.owners import DHCP, FLOATING, INTERFACE, VIP
+from net.service.ports import subnets_of
+from net.service.sharing import SHARED, granted
 from net.service.work import Ref, Work
+from net.values import Address, Range
 
-PREFIX_MAX = 30
+SUBNETS_MAX = 50
+"""Of one network; its DHCP port has an address in each."""
 
-_IS_SHARED = model.subnets.c.network_id.in_(
-    select(model.networks.c.id).where(model.networks.c.shared)
+_RESERVED = (
+    "0.0.0.0/8",
+    "127.0.0.0/8",
+    "169.254.169.254/32",
+    "224.0.0.0/4",
+    "255.255.255.255/32",
+    "::/8",
+    "fe80::/10",
+    "ff00::/8",
 )
-SUBNETS = Kind(
-    "subnet", model.subnets, lost=SubnetNotFound, used=SubnetInUse, also=lambda _work: _IS_SHARED
+_COLUMNS = (
+    "network_id",
+    "ip_version",
+    "cidr",
+    "enable_dhcp",
+    "allocation_pools",
+    "dns_nameservers",
+    "host_routes",
+    "ipv6_ra_mode",
+    "ipv6_address_mode",
+    "service_types",
 )
+
+
+def _in_usable_network(work: Work) -> ColumnElement[bool]:
+    own = select(model.networks.c.id).filter_by(project_id=work.project_id)
+    return model.subnets.c.network_id.in_(own.union(granted(work.project_id, "network", SHARED)))
+
+
+SUBNETS = Kind("subnet", model.subnets, lost=SubnetNotFound, also=_in_usable_network)
 
 
 def create(work: Work, ref: Ref) -> Ref:
     """Make a subnet; without a range of its own it gets one of its pool."""
     network = NETWORKS.own(work, ref["network_id"])
     work.check_quota("subnet", model.subnets, ref["project_id"])
-    range_ = _range(work, ref)
-    if range_.prefixlen > PREFIX_MAX:
-        raise InvalidInput(f"a subnet with DHCP needs more room than {range_}")
-    _check_apart(work, network["id"], range_)
-    gateway = _gateway(ref, range_)
-    pools = ref.get("allocation_pools")
-    if pools is None:
-        pools = addresses.default_pools(range_, gateway)
-    else:
-        addresses.check_pools(pools, range_, gateway)
+    ref = {"ip_version": 4, **ref}
+    ref["subnetpool_id"] = _pool_id(work, ref)
+    range_, others = _range(work, ref), subnets_of(work, network["id"])
+    _check_place(network, others, range_, ref["subnetpool_id"])
+    ref.setdefault("gateway_ip", str(address_in(range_, usable(range_)[0])))
+    if ref.get("allocation_pools") is None:
+        ref["allocation_pools"] = addresses.default_pools(range_, _gateway(ref, range_))
+    ordinal = others[-1]["ordinal"] + 1 if others else 0
     row = SUBNETS.create(
-        work,
-        {
-            **ref,
-            "cidr": str(range_),
-            "gateway_ip": str(gateway or ""),
-            "allocation_pools": pools,
-            "dns_nameservers": _servers(ref.get("dns_nameservers") or []),
-            "host_routes": _routes(ref.get("host_routes") or []),
-        },
+        work, {**ref, **_checked(ref, range_), "cidr": str(range_), "ordinal": ordinal}
     )
-    serve(work, network)
+    _check_modes(row, range_)
+    if addresses.is_automatic(row):  # interfaces that are there take an address by themselves
+        for port in work.where(model.ports, network_id=network["id"]):
+            if port["device_owner"] not in (INTERFACE, FLOATING, VIP):
+                addresses.assign_in(work, port, row)
+                ports.change(work, port, {})
+    _serve(work, network)
     return row
 
 
 def change(work: Work, row: Ref, changes: Ref) -> Ref:
     """Change a subnet."""
-    range_ = IPv4Network(row["cidr"])
-    ref = {**row, **changes}
-    if "gateway_ip" in changes:
-        gateway = _gateway(changes, range_)
-        if row["gateway_ip"] and str(gateway or "") != row["gateway_ip"]:
-            _check_gateway_free(work, row)
-    else:
-        gateway = parse_address(row["gateway_ip"]) if row["gateway_ip"] else None
-    if {"gateway_ip", "allocation_pools"} & changes.keys():
-        addresses.check_pools(ref["allocation_pools"], range_, gateway)
-    changed = SUBNETS.change(
-        work,
-        row,
-        {
-            **changes,
-            "gateway_ip": str(gateway or ""),
-            "dns_nameservers": _servers(ref["dns_nameservers"] or []),
-            "host_routes": _routes(ref["host_routes"] or []),
-        },
-    )
-    serve(work, NETWORKS.see(work, row["network_id"]))
+    range_ = ip_network(row["cidr"])
+    changed = SUBNETS.change(work, row, changes | _checked(row | changes, range_))
+    _check_modes(changed, range_)
+    if row["gateway_ip"] not in ("", changed["gateway_ip"]):
+        port = addresses.port_at(work, row["network_id"], ip_address(row["gateway_ip"]))
+        if port and port["device_owner"] == INTERFACE:
+            raise GatewayInUse(row["gateway_ip"], port["id"])
+    _serve(work, NETWORKS.get(work, row["network_id"]))
     return changed
 
 
 def remove(work: Work, row: Ref) -> None:
-    """Delete a subnet, if nobody has an address there."""
-    held, ports = model.addresses, model.ports
-    statement = (
-        select(ports.c.device_owner)
-        .join(held, held.c.port_id == ports.c.id)
-        .where(held.c.subnet_id == row["id"], ports.c.device_owner != DHCP)
-    )
-    if work.column(statement.limit(1)):
-        reason = "One or more ports have an IP allocation from this subnet."
-        raise SubnetInUse(row["id"], reason)
-    work.connection.execute(delete(held).where(held.c.subnet_id == row["id"]))
+    """Delete a subnet, if nobody was given an address there."""
+    held = model.fixed_ips
+    users = work.rows(select(model.ports).join(held).where(held.c.subnet_id == row["id"]))
+    owners = {port["device_owner"] for port in users} - {DHCP}
+    if owners & {INTERFACE, VIP} if addresses.is_automatic(row) else owners:
+        raise SubnetInUse(row["id"], "One or more ports have an IP allocation from this subnet.")
+    work.execute(delete(held).where(held.c.subnet_id == row["id"]))
     SUBNETS.delete(work, row["id"])
-    serve(work, NETWORKS.see(work, row["network_id"]))
-
-
-def serve(work: Work, network: Ref) -> None:
-    """Have the host an address of its own in each subnet that it gives out addresses of."""
-    table, ports = model.subnets, model.ports
-    subnets = work.rows(select(table).where(table.c.network_id == network["id"]))
-    served = [subnet for subnet in subnets if subnet["enable_dhcp"]]
-    is_own = (ports.c.network_id == network["id"]) & (ports.c.device_owner == DHCP)
-    found = work.rows(select(ports).where(is_own))
-    work.touch("network", network["id"])
-    work.touch("router", *routers_at(work, network["id"]))
-    if not served:
-        for port in found:
-            PORTS.delete(work, port["id"])
-        return
-    own = (
-        found[0]
-        if found
-        else make_port(
-            work,
-            network,
-            {
-                "project_id": network["project_id"],
-                "device_owner": DHCP,
-                "device_id": f"dhcp-{network['id']}",
-                "port_security_enabled": False,
-            },
-        )
-    )
-    held = {one["subnet_id"]: one for one in addresses.held(work, own["id"])}
-    given = []
-    for subnet in served:
-        if subnet["id"] in held:
-            given.append(held[subnet["id"]])
-        else:
-            with suppress(NoMoreAddresses):  # a full subnet is served by nobody
-                given += addresses.allocate(work, [subnet], ())
-    addresses.take(work, own["id"], given)
+    for port in users:
+        ports.change(work, port, {})
+    _serve(work, NETWORKS.get(work, row["network_id"]))
 
 
 def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
     """Return subnets as Neutron shows them."""
-    names = ("network_id", "ip_version", "cidr", "enable_dhcp", "allocation_pools")
-    lists = ("dns_nameservers", "host_routes")
     return [
         {
             **shown,
             "gateway_ip": row["gateway_ip"] or None,
             "subnetpool_id": row["subnetpool_id"] or None,
-            "ipv6_ra_mode": None,
-            "ipv6_address_mode": None,
-            "service_types": [],
+            "segment_id": None,
         }
-        for row, shown in zip(rows, standard(work, rows, *names, *lists), strict=True)
+        for row, shown in zip(rows, standard(work, rows, *_COLUMNS), strict=True)
     ]
 
 
-def _range(work: Work, ref: Ref) -> IPv4Network:
-    """Return the range of a new subnet: as it was asked for, or as its pool has it."""
-    if ref.get("ip_version") == 6:
-        raise InvalidInput("this cloud has no IPv6 subnets yet; use ip_version 4")
-    length, cidr = ref.pop("prefixlen", None), ref.get("cidr")
-    if ref.pop("use_default_subnetpool", False):
-        pools = POOLS.list(work, ALL, model.subnet_pools.c.is_default)
-        if not pools:
-            raise BadRequest("subnets", "No default subnetpool found")
-        ref["subnetpool_id"] = pools[0]["id"]
-    wanted = parse_range(cidr) if cidr else None
+def _serve(work: Work, network: Ref) -> None:
+    """Give the DHCP server an address in each subnet that it serves, and in no other."""
+    NETWORKS.change(work, network, {})
+    touch_with_devices(work, network["id"])
+    served = {one["id"]: one for one in subnets_of(work, network["id"]) if one["enable_dhcp"]}
+    found = work.where(model.ports, network_id=network["id"], device_owner=DHCP)
+    if not served:
+        for port in found:
+            ports.discard(work, port)
+        return
+    device = (DHCP, f"dhcp-{network['id']}", network["project_id"])
+    own = found[0] if found else ports.make_service_port(work, network["id"], *device)
+    kept = [one for one in addresses.held(work, own["id"]) if one["subnet_id"] in served]
+    addresses.assign(work, own, list(served.values()), kept)
+    for id_ in served.keys() - {one["subnet_id"] for one in kept}:
+        with suppress(NoMoreAddresses):  # a full subnet is served by nobody
+            addresses.assign_in(work, own, served[id_])
+
+
+def _pool_id(work: Work, ref: Ref) -> str:
+    if not ref.get("use_default_subnetpool"):
+        return ref.get("subnetpool_id") or ""
     if ref.get("subnetpool_id"):
-        return allocate(work, POOLS.see(work, ref["subnetpool_id"]), length, wanted)
+        raise BadRequest(
+            "subnets", "subnetpool_id and use_default_subnetpool cannot both be specified"
+        )
+    table = model.subnet_pools
+    found = pools.POOLS.list(work, ALL, table.c.is_default, table.c.ip_version == ref["ip_version"])
+    if not found:
+        raise BadRequest("subnets", f"No default subnetpool found for IPv{ref['ip_version']}")
+    return str(found[0]["id"])
+
+
+def _range(work: Work, ref: Ref) -> Range:
+    """Return the range of a new subnet: as it was asked for, or as its pool has it."""
+    wanted = parse_range(ref["cidr"], ref["ip_version"]) if ref.get("cidr") else None
+    if wanted and ref.get("prefixlen"):
+        raise BadRequest("subnets", "cidr and prefixlen must not be supplied together")
+    if ref["subnetpool_id"]:
+        return pools.allocate(work, pools.POOLS.see(work, ref["subnetpool_id"]), ref, wanted)
     if wanted is None:
         raise BadRequest("subnets", "a subnetpool must be specified in the absence of a cidr")
     return wanted
 
 
-def _gateway(ref: Ref, range_: IPv4Network) -> IPv4Address | None:
-    """Return the gateway that was asked for; null is none, and silence the first address."""
-    if "gateway_ip" not in ref:
-        return range_[1]
-    if ref["gateway_ip"] is None:
+def _check_place(network: Ref, others: Sequence[Ref], range_: Range, pool_id: str) -> None:
+    """See that a network can have one more range."""
+    if len(others) >= SUBNETS_MAX:
+        raise TooMany("network", SUBNETS_MAX, "subnets")
+    for reserved in _RESERVED:
+        if range_.overlaps(ip_network(reserved)):
+            raise InvalidInput(f"{range_} has addresses of {reserved}, which no guest can have")
+    if range_.version == 6 and network["mtu"] < IPV6_MTU_MIN:
+        raise InvalidInput(f"IPv6 needs a network with an MTU of at least {IPV6_MTU_MIN}")
+    for other in others:
+        if range_.overlaps(ip_network(other["cidr"])):
+            raise InvalidInput(
+                f"Requested subnet with cidr: {range_} for network: {network['id']} overlaps with "
+                "another subnet"
+            )
+        if other["ip_version"] == range_.version and other["subnetpool_id"] != pool_id:
+            raise PoolAffinity
+
+
+def _checked(ref: Ref, range_: Range) -> Ref:
+    """Return the attributes of a subnet that are addresses, as they are kept."""
+    gateway = _gateway(ref, range_)
+    servers = [str(parse_address(text)) for text in ref.get("dns_nameservers") or ()]
+    if len(set(servers)) < len(servers):
+        raise InvalidInput("Duplicate nameserver")
+    return {
+        "gateway_ip": str(gateway or ""),
+        "allocation_pools": addresses.checked_pools(ref["allocation_pools"] or (), range_, gateway),
+        "dns_nameservers": servers,
+        "host_routes": parse_routes(ref.get("host_routes") or (), range_.version),
+    }
+
+
+def _gateway(ref: Ref, range_: Range) -> Address | None:
+    if not ref["gateway_ip"]:
         return None
-    gateway = parse_address(ref["gateway_ip"])
-    if gateway not in range_ or gateway in (range_[0], range_[-1]):
+    gateway = parse_address(ref["gateway_ip"], range_.version)
+    first, last = usable(range_)
+    if not first <= int(gateway) <= last:
         raise InvalidInput("Gateway is not valid on subnet")
     return gateway
 
 
-def _check_gateway_free(work: Work, row: Ref) -> None:
-    """See that no router has the gateway's address: it would lose its guests."""
-    held, number = model.addresses, int(IPv4Address(row["gateway_ip"]))
-    is_it = (held.c.subnet_id == row["id"]) & (held.c.number == number)
-    if used := work.column(select(held.c.port_id).where(is_it)):
-        raise GatewayInUse(row["gateway_ip"], used[0])
-
-
-def _check_apart(work: Work, network_id: str, range_: IPv4Network) -> None:
-    table = model.subnets
-    for cidr in work.column(select(table.c.cidr).where(table.c.network_id == network_id)):
-        if range_.overlaps(IPv4Network(cidr)):
-            raise InvalidInput(
-                f"Requested subnet with cidr: {range_} for network: {network_id} overlaps with "
-                "another subnet"
-            )
-
-
-def _servers(texts: Sequence[str]) -> list[str]:
-    return [str(parse_address(text)) for text in texts]
-
-
-def _routes(routes: Sequence[Ref]) -> list[Ref]:
-    return [
-        {
-            "destination": str(parse_range(route["destination"])),
-            "nexthop": str(parse_address(route["nexthop"])),
-        }
-        for route in routes
-    ]
+def _check_modes(row: Ref, range_: Range) -> None:
+    """See that guests can get their addresses as a subnet says."""
+    if row["enable_dhcp"] and range_.num_addresses < 4:
+        raise InvalidInput(f"a subnet with DHCP needs more room than {range_}")
+    modes = {row["ipv6_ra_mode"], row["ipv6_address_mode"]} - {None}
+    if modes and not (range_.version == 6 and row["enable_dhcp"]):
+        raise InvalidInput("ipv6_ra_mode and ipv6_address_mode need ip_version 6 and enable_dhcp")
+    if len(modes) > 1:
+        raise InvalidInput("ipv6_ra_mode and ipv6_address_mode must be the same if both are set")
+    if addresses.is_automatic(row) and range_.prefixlen != 64:
+        raise InvalidInput(f"addresses that follow from MACs (EUI-64) need a /64, not {range_}")

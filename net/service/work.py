@@ -2,21 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any, Final, TypeAlias
+from functools import cache
+from typing import Any, TypeAlias
 from uuid import UUID
 
-from sqlalchemy import Connection, Table, delete, func, insert, select, update
+from sqlalchemy import (
+    ColumnElement,
+    Connection,
+    CursorResult,
+    Executable,
+    Select,
+    Table,
+    bindparam,
+    func,
+    literal,
+    select,
+    update,
+)
 
-from atoll.sql import notify
+from atoll.sealer import Sealer
 from atoll.world import Random
 from net import model
 from net.errors import NotYours, OverQuota
 
 Ref: TypeAlias = dict[str, Any]
-CHANGED: Final = "net.changed"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,8 +43,8 @@ class Work:
         project_id: of whoever asks; empty where the cloud itself does.
         is_admin: whether they see and change what belongs to others.
         quotas: how much of each resource the project may have; what is missing has no limit.
-        touched: ids of networks and routers that changed for hosts.
-        gone: those of them that were deleted.
+        sealer: encrypts the private keys of load balancers.
+        touched: ids of networks, routers and load balancers that changed for hosts → which it is.
         gone_ports: guests' ports that were deleted → their network.
     """
 
@@ -43,8 +55,8 @@ class Work:
     project_id: str = ""
     is_admin: bool = True
     quotas: Mapping[str, int] = field(default_factory=dict)
+    sealer: Sealer
     touched: dict[str, str] = field(default_factory=dict)
-    gone: set[str] = field(default_factory=set)
     gone_ports: dict[str, str] = field(default_factory=dict)
 
     def new_id(self) -> str:
@@ -55,9 +67,9 @@ class Work:
         """Return the time as the API shows it."""
         return f"{datetime.fromtimestamp(self.now_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
-    def touch(self, kind: str, *ids: str) -> None:
-        """Have hosts look at some networks or routers again."""
-        self.touched.update(dict.fromkeys(ids, kind))
+    def touch(self, kind: str, *ids: str | None) -> None:
+        """Have hosts look at some networks, routers or load balancers again."""
+        self.touched.update(dict.fromkeys(filter(None, ids), kind))
 
     def check_admin(self, what: str) -> None:
         """Refuse what is for administrators alone.
@@ -68,22 +80,67 @@ class Work:
         if not self.is_admin:
             raise NotYours(what)
 
-    def check_quota(self, resource: str, table: Table, project_id: str, *, more: int = 1) -> None:
-        """See that a project may have more of something.
+    def reserve(self, action: str, old: Ref, new: Ref, *names: str) -> None:
+        """Refuse changes of attributes that only administrators may change."""
+        for name in names:
+            if name in new and (new[name] or None) != (old.get(name) or None):
+                self.check_admin(f"{action}:{model.ALIASES.get(name, name)}")
+
+    def owns(self, row: Ref) -> bool:
+        """Return whether the caller may change a resource."""
+        return self.is_admin or row["project_id"] == self.project_id
+
+    def check_quota(self, resource: str, table: Table, project_id: str) -> None:
+        """See that a project may have one more of something.
 
         Raises:
             OverQuota: it may not.
         """
         limit = self.quotas.get(resource, -1)
-        if limit >= 0:
-            used = self.count(table, project_id)
-            if used + more > limit:
-                raise OverQuota([resource])
+        if limit >= 0 and self.count(table, project_id=project_id) >= limit:
+            raise OverQuota([resource])
 
-    def count(self, table: Table, project_id: str) -> int:
-        """Return how much a project has of something."""
-        statement = select(func.count()).where(table.c.project_id == project_id)
-        return self.connection.execute(statement).scalar_one()
+    def next_revision(self) -> int:
+        """Return the revision under which hosts will hear of this transaction; the first is 1."""
+        return int(self.connection.scalar(select(model.progress.c.revision)) or 0) + 1
+
+    def count(self, table: Table, **values: object) -> int:
+        """Return how many rows have some values."""
+        return (
+            self.connection.scalar(select(func.count()).select_from(table).filter_by(**values)) or 0
+        )
+
+    def exists(self, *conditions: ColumnElement[bool]) -> bool:
+        """Return whether any row meets some conditions."""
+        return bool(self.column(select(literal(1)).where(*conditions).limit(1)))
+
+    def where(
+        self, table: Table, *conditions: ColumnElement[bool], **values: str | int
+    ) -> list[Ref]:
+        """Return the rows that meet conditions and have some values, oldest first."""
+        statement = _selection(table, *values)
+        found = self.connection.execute(
+            statement.where(*conditions) if conditions else statement, values
+        )
+        return [dict(row) for row in found.mappings()]
+
+    def by_id(self, table: Table, ids: Iterable[str | None]) -> dict[str, Ref]:
+        """Return the rows with some ids."""
+        wanted = set(filter(None, ids))
+        return (
+            {row["id"]: row for row in self.where(table, table.c.id.in_(wanted))} if wanted else {}
+        )
+
+    def revise(self, table: Table, which: ColumnElement[bool], **values: object) -> None:
+        """Change resources, which gives each a new revision."""
+        revision = {"updated_at": self.now(), "revision_number": table.c.revision_number + 1}
+        self.execute(update(table).where(which).values(**values, **revision))
+
+    def execute(
+        self, statement: Executable, rows: Sequence[Ref] | None = None
+    ) -> CursorResult[*tuple[Any, ...]]:
+        """Run a statement, maybe for each of some rows."""
+        return self.connection.execute(statement, rows)
 
     def rows(self, statement: Any) -> list[Ref]:
         """Return what a statement selects, row by row."""
@@ -94,48 +151,10 @@ class Work:
         return list(self.connection.execute(statement).scalars())
 
 
-def commit_changes(work: Work) -> None:
-    """Give what changed for hosts a revision, and wake them; the last thing in a transaction."""
-    if not work.touched:
-        return
-    wanted, connection = model.wanted, work.connection
-    revision = latest(work) + 1
-    connection.execute(update(model.progress).values(revision=revision))
-    old = set(work.column(select(wanted.c.id).where(wanted.c.id.in_(work.touched))))
-    for id_, kind in work.touched.items():
-        values = {"revision": revision, "is_gone": id_ in work.gone}
-        if id_ in old:
-            connection.execute(update(wanted).where(wanted.c.id == id_).values(values))
-        elif id_ not in work.gone:
-            connection.execute(insert(wanted).values({"id": id_, "kind": kind, **values}))
-    rows = [
-        {"id": id_, "network_id": network_id, "revision": revision}
-        for id_, network_id in work.gone_ports.items()
-        if network_id not in work.gone
-    ]
-    if rows:
-        connection.execute(insert(model.gone_ports), rows)
-    notify(connection, CHANGED, {"hosts": work.column(select(model.hosts.c.name))})
-
-
-def latest(work: Work) -> int:
-    """Return the revision of the last change; 0 where there was none yet."""
-    found = work.column(select(model.progress.c.revision))
-    if not found:
-        work.connection.execute(insert(model.progress).values(revision=0))
-    return found[0] if found else 0
-
-
-def forget_gone(work: Work, done: Mapping[str, int]) -> None:
-    """Forget tombstones that a host has carried out.
-
-    Args:
-        work: the transaction.
-        done: ids of networks and routers → revision that was carried out.
-    """
-    wanted, ports = model.wanted, model.gone_ports
-    for id_, revision in done.items():
-        is_it = (wanted.c.id == id_) & wanted.c.is_gone & (wanted.c.revision <= revision)
-        work.connection.execute(delete(wanted).where(is_it))
-        heard = (ports.c.network_id == id_) & (ports.c.revision <= revision)
-        work.connection.execute(delete(ports).where(heard))
+@cache
+def _selection(table: Table, *names: str) -> Select[Any]:
+    """Return a statement with a parameter for each name; to build costs more than to run."""
+    statement = select(table).where(*(table.c[name] == bindparam(name) for name in names))
+    return (
+        statement.order_by(table.c.created_at, table.c.id) if "created_at" in table.c else statement
+    )

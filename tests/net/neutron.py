@@ -107,7 +107,7 @@ async def neutron(data: Path, lack: str = "") -> AsyncIterator[Neutron]:
 
     @asynccontextmanager
     async def opened(context: ServiceContext) -> AsyncIterator[Net]:
-        net = Net(CLOUD, context.epoch, context.database, limits, context.world, context.bus, lack)  # type: ignore[arg-type]
+        net = Net(CLOUD, bytes(32), context, limits, lack)  # type: ignore[arg-type]
         found.append(net)
         yield net
 

@@ -94,7 +94,7 @@ async def test_subnets_that_cannot_be(cloud: Neutron) -> None:
         ("InvalidInput", {**near, "cidr": "$(reboot)"}),
         ("InvalidInput", {**near, "gateway_ip": "10.2.0.1"}),
         ("InvalidInput", {**near, "dns_nameservers": ["8.8.8.8; drop"]}),
-        ("InvalidInput", {**near, "ip_version": 6, "cidr": "fd00::/64"}),
+        ("InvalidInput", {**near, "cidr": "fd00::/64"}),
         ("OutOfBoundsAllocationPool", {**near, "allocation_pools": [{**pool, "end": "10.1.1.1"}]}),
         ("InvalidAllocationPool", {**near, "allocation_pools": [{**pool, "end": "10.1.0.1"}]}),
     ]

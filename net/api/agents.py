@@ -1,0 +1,202 @@
+"""Agents, one a host, and which routers and networks each has."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from sqlalchemy import select
+
+from atoll.listing import Listing
+from atoll.web import Call, Json, Route
+from net import model
+from net.api import queries
+from net.api.bodies import Body, Id, Text
+from net.api.collection import Collection, caller_of
+from net.api.collections import NETWORKS, ROUTERS
+from net.api.extension_bodies import OfNetwork
+from net.service.hosts import agents, scheduling
+from net.service.net import Net
+from net.service.work import Ref, Work
+
+_FILTERS = dict.fromkeys(
+    (
+        "id",
+        "agent_type",
+        "binary",
+        "host",
+        "topic",
+        "alive",
+        "admin_state_up",
+        "availability_zone",
+        "description",
+    )
+)
+
+
+class AgentChanges(Body):
+    """What can be changed of an agent."""
+
+    admin_state_up: bool = True
+    description: Text = ""
+
+
+class AgentBody(Body):
+    """A request that changes an agent."""
+
+    agent: AgentChanges
+
+
+class OfRouter(Body):
+    """A request about one router."""
+
+    router_id: Id
+
+
+async def list_agents(net: Net, call: Call[None]) -> Json:
+    """List the agents; only administrators see any."""
+
+    def work(transaction: Work) -> list[Ref]:
+        rows = transaction.where(model.hosts) if transaction.is_admin else []
+        return [agents.show(transaction, row) for row in sorted(rows, key=lambda row: row["name"])]
+
+    shown = queries.filtered(call, _FILTERS, await net.read(caller_of(call), work))
+    return {"agents": [queries.chosen(call, one) for one in shown]}
+
+
+async def get_agent(net: Net, call: Call[None]) -> Json:
+    """Show an agent."""
+    return {
+        "agent": await net.read(caller_of(call), lambda work: agents.show(work, _host(work, call)))
+    }
+
+
+async def update_agent(net: Net, call: Call[AgentBody]) -> Json:
+    """Change an agent. Routers leave one that is disabled."""
+
+    def work(transaction: Work) -> Ref:
+        changes = call.body.agent.model_dump(exclude_unset=True)
+        return agents.show(
+            transaction, agents.change(transaction, _host(transaction, call), changes)
+        )
+
+    return {"agent": await net.write(caller_of(call), work)}
+
+
+async def delete_agent(net: Net, call: Call[None]) -> Json:
+    """Forget the agent of a host that is gone."""
+    await net.write(caller_of(call), lambda work: agents.remove(work, _host(work, call)))
+    return None
+
+
+async def list_routers_of_agent(net: Net, call: Call[None]) -> Json:
+    """List the routers of a host."""
+    return await net.read(caller_of(call), _hosted, call, ROUTERS)
+
+
+async def list_networks_of_agent(net: Net, call: Call[None]) -> Json:
+    """List the networks of a host."""
+    return await net.read(caller_of(call), _hosted, call, NETWORKS)
+
+
+async def list_agents_of_router(net: Net, call: Call[None]) -> Json:
+    """List the agents that have a router."""
+    return await net.read(caller_of(call), _hosting, call, ROUTERS)
+
+
+async def list_agents_of_network(net: Net, call: Call[None]) -> Json:
+    """List the agents that have a network."""
+    return await net.read(caller_of(call), _hosting, call, NETWORKS)
+
+
+async def add_router(net: Net, call: Call[Any]) -> Json:
+    """Move a router to a host."""
+    return await net.write(caller_of(call), _schedule, call, ROUTERS, agents.add_router)
+
+
+async def remove_router(net: Net, call: Call[None]) -> Json:
+    """Move a router to another host."""
+    return await net.write(caller_of(call), _schedule, call, ROUTERS, agents.remove_router)
+
+
+async def add_network(net: Net, call: Call[OfNetwork]) -> Json:
+    """Keep a network on a host, even without ports there."""
+    return await net.write(caller_of(call), _schedule, call, NETWORKS, agents.add_network)
+
+
+async def remove_network(net: Net, call: Call[None]) -> Json:
+    """Take a network from a host that does not need it."""
+    return await net.write(caller_of(call), _schedule, call, NETWORKS, agents.remove_network)
+
+
+async def list_availability_zones(net: Net, call: Call[None]) -> Json:
+    """List the availability zones."""
+
+    def work(transaction: Work) -> list[Ref]:
+        working = {one["zone"] for one in scheduling.candidates(transaction, ()).values()}
+        return [
+            {
+                "name": zone,
+                "resource": kind,
+                "state": "available" if zone in working else "unavailable",
+            }
+            for zone in sorted(scheduling.zones(transaction))
+            for kind in ("network", "router")
+        ]
+
+    zones = await net.read(caller_of(call), work)
+    return {"availability_zones": queries.filtered(call, dict.fromkeys(zones[0]), zones)}
+
+
+def _host(work: Work, call: Call[Any]) -> Ref:
+    return agents.get(work, call.path["agent_id"])
+
+
+def _hosted(work: Work, call: Call[None], of: Collection) -> Json:
+    ids = select(model.deliveries.c.id).filter_by(host=_host(work, call)["name"], is_gone=False)
+    return {of.plural: of.show(work, work.where(of.kind.table, of.kind.table.c.id.in_(ids)))}
+
+
+def _hosting(work: Work, call: Call[None], of: Collection) -> Json:
+    row = of.kind.see(work, call.path[f"{of.name}_id"])
+    return {"agents": [agents.show(work, host) for host in agents.hosting(work, row["id"])]}
+
+
+def _schedule(
+    work: Work, call: Call[Any], of: Collection, move: Callable[[Work, Ref, Ref], None]
+) -> Json:
+    name = f"{of.name}_id"
+    move(
+        work, _host(work, call), of.kind.own(work, call.path.get(name) or getattr(call.body, name))
+    )
+    return None if call.request.method == "DELETE" else {}
+
+
+_ONE, _GET, _UPDATE = "/v2.0/agents/{agent_id}", "network:get_agent", "network:update_agent"
+ROUTES: tuple[Route[Net, Any], ...] = (
+    Route(
+        "GET",
+        "/v2.0/agents",
+        list_agents,
+        "network:list_agents",
+        listing=Listing(also=("fields", *_FILTERS)),
+    ),
+    Route("GET", _ONE, get_agent, _GET),
+    Route("PUT", _ONE, update_agent, _UPDATE, body=AgentBody),
+    Route("DELETE", _ONE, delete_agent, _UPDATE, status=204),
+    Route("GET", f"{_ONE}/l3-routers", list_routers_of_agent, _GET),
+    Route("POST", f"{_ONE}/l3-routers", add_router, _UPDATE, body=OfRouter, status=201),
+    Route("PUT", f"{_ONE}/l3-routers/{{router_id}}", add_router, _UPDATE, body=Body),
+    Route("DELETE", f"{_ONE}/l3-routers/{{router_id}}", remove_router, _UPDATE, status=204),
+    Route("GET", f"{_ONE}/dhcp-networks", list_networks_of_agent, _GET),
+    Route("POST", f"{_ONE}/dhcp-networks", add_network, _UPDATE, body=OfNetwork, status=201),
+    Route("DELETE", f"{_ONE}/dhcp-networks/{{network_id}}", remove_network, _UPDATE, status=204),
+    Route("GET", "/v2.0/routers/{router_id}/l3-agents", list_agents_of_router, _GET),
+    Route("GET", "/v2.0/networks/{network_id}/dhcp-agents", list_agents_of_network, _GET),
+    Route(
+        "GET",
+        "/v2.0/availability_zones",
+        list_availability_zones,
+        "network:list_availability_zones",
+    ),
+)

@@ -1,0 +1,94 @@
+"""Bindings of a port to two hosts at once, while its guest moves."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+from pydantic import Field
+
+from atoll.web import Call, Json, Route
+from net.api.bodies import Body, Text
+from net.api.collection import caller_of
+from net.errors import BadRequest, BindingActive, BindingExists, BindingNotFound
+from net.service.hosts import bindings
+from net.service.net import Net
+from net.service.ports import PORTS
+from net.service.work import Ref, Work
+
+
+class Binding(Body):
+    """One more host for a port."""
+
+    host: Annotated[Text, Field(min_length=1)]
+    vnic_type: Literal["normal"] = "normal"
+
+
+class BindingBody(Body):
+    """A request that binds a port."""
+
+    binding: Binding
+
+
+async def list_bindings(net: Net, call: Call[None]) -> Json:
+    """List the bindings of a port."""
+    return {"bindings": list(bindings.show(await net.read(caller_of(call), _port, call)).values())}
+
+
+async def get_binding(net: Net, call: Call[None]) -> Json:
+    """Show the binding of a port to a host."""
+    return {
+        "binding": bindings.show(await net.read(caller_of(call), _port, call))[call.path["host"]]
+    }
+
+
+async def create_binding(net: Net, call: Call[BindingBody]) -> Json:
+    """Bind a port to one more host."""
+    host = call.body.binding.host
+
+    def work(transaction: Work) -> Ref:
+        port = _port(transaction, call)
+        if not port["device_owner"].startswith("compute:"):
+            raise BadRequest("port", f"Invalid port {port['id']}: it is no server's")
+        if host == port["host"] or port["inactive_host"]:
+            raise BindingExists(port["id"], port["inactive_host"] or host)
+        return bindings.show(bindings.add(transaction, port, host))[host]
+
+    return {"binding": await net.write(caller_of(call), work)}
+
+
+async def activate_binding(net: Net, call: Call[None]) -> Json:
+    """Lead the packets of a port to the host of its other binding."""
+    host = call.path["host"]
+
+    def work(transaction: Work) -> Ref:
+        port = _port(transaction, call)
+        if port["host"] == host:
+            raise BindingActive(port["id"], host)
+        return bindings.show(bindings.activate(transaction, port, host))[host]
+
+    return await net.write(caller_of(call), work)
+
+
+async def delete_binding(net: Net, call: Call[None]) -> Json:
+    """Take a port from a host."""
+    await net.write(
+        caller_of(call), lambda work: bindings.drop(work, _port(work, call), call.path["host"])
+    )
+    return None
+
+
+def _port(work: Work, call: Call[Any]) -> Ref:
+    port = PORTS.own(work, call.path["port_id"])
+    if "host" in call.path and call.path["host"] not in bindings.show(port):
+        raise BindingNotFound(port["id"], call.path["host"][:255])
+    return port
+
+
+_ALL, _BIND = "/v2.0/ports/{port_id}/bindings", "network:bind_port"
+ROUTES: tuple[Route[Net, Any], ...] = (
+    Route("GET", _ALL, list_bindings, _BIND),
+    Route("POST", _ALL, create_binding, _BIND, body=BindingBody, status=201),
+    Route("GET", f"{_ALL}/{{host}}", get_binding, _BIND),
+    Route("DELETE", f"{_ALL}/{{host}}", delete_binding, _BIND, status=204),
+    Route("PUT", f"{_ALL}/{{host}}/activate", activate_binding, _BIND),
+)

@@ -1,0 +1,183 @@
+"""What requests may contain for the resources that extensions add."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, create_model
+
+from net.api.bodies import (
+    Body,
+    Changes,
+    Id,
+    IpVersion,
+    NetworkType,
+    New,
+    Owned,
+    Physical,
+    ProjectId,
+    Text,
+    lowered,
+)
+from net.service.extensions import qos
+from net.values import Amount, PortNumber
+
+PortRange = Annotated[str, Field(pattern=r"^[0-9]{1,5}(:[0-9]{1,5})?$")]
+Protocol = Annotated[Literal["tcp", "udp", "sctp", "dccp"], BeforeValidator(lowered)]
+
+
+class ForwardingChanges(Body):
+    """What can be changed of a port forwarding."""
+
+    description: Text = ""
+    protocol: Protocol = "tcp"
+    internal_port_id: Id = ""
+    internal_ip_address: str | None = None
+    internal_port: PortNumber | None = None
+    external_port: PortNumber | None = None
+    internal_port_range: PortRange | None = None
+    external_port_range: PortRange | None = None
+
+
+class NewForwarding(ForwardingChanges, Owned):
+    """A new port forwarding."""
+
+    protocol: Protocol
+    internal_port_id: Id
+
+
+class NewAddressGroup(New):
+    """A new address group."""
+
+    addresses: list[str] | None = None
+
+
+class Addresses(Body):
+    """Ranges that join or leave an address group."""
+
+    addresses: list[str]
+
+
+class Prefixes(Body):
+    """Ranges that join or leave a subnet pool."""
+
+    prefixes: Annotated[list[str], Field(max_length=100)]
+
+
+class OfNetwork(Body):
+    """A request about one network."""
+
+    network_id: Id
+
+
+class AddressScopeChanges(Changes):
+    """What can be changed of an address scope."""
+
+    shared: bool = False
+
+
+class NewAddressScope(New, AddressScopeChanges):
+    """A new address scope."""
+
+    ip_version: IpVersion
+
+
+class RbacPolicyChanges(Body):
+    """What can be changed of an RBAC policy."""
+
+    target_tenant: Annotated[ProjectId, Field(min_length=1)]
+
+
+class NewRbacPolicy(RbacPolicyChanges, Owned):
+    """A new RBAC policy."""
+
+    object_type: Literal[
+        "network", "qos_policy", "security_group", "address_scope", "subnetpool", "address_group"
+    ]
+    object_id: Id
+    action: Literal["access_as_shared", "access_as_external"]
+
+
+class Subport(Body):
+    """A port within a trunk."""
+
+    port_id: Id
+    segmentation_type: Literal["vlan", "inherit"] = "vlan"
+    segmentation_id: Annotated[int, Field(ge=1, le=4094)] | None = None
+
+
+class Subports(Body):
+    """Ports that join or leave a trunk."""
+
+    sub_ports: list[Subport]
+
+
+class TrunkChanges(Changes):
+    """What can be changed of a trunk."""
+
+    admin_state_up: bool = True
+
+
+class NewTrunk(New, TrunkChanges):
+    """A new trunk."""
+
+    port_id: Id
+    sub_ports: list[Subport] | None = None
+
+
+class NewSegment(Changes):
+    """A new segment of a network."""
+
+    network_id: Id
+    network_type: NetworkType
+    physical_network: Physical = None
+    segmentation_id: Amount | None = None
+
+
+class FlavorChanges(Changes):
+    """What can be changed of a flavor."""
+
+    enabled: bool = True
+
+
+class NewFlavor(FlavorChanges, Owned):
+    """A new flavor."""
+
+    service_type: Literal["L3_ROUTER_NAT"]
+
+
+class QosPolicyChanges(Changes):
+    """What can be changed of a QoS policy."""
+
+    shared: bool = False
+    is_default: bool = False
+
+
+class NewQosPolicy(New, QosPolicyChanges):
+    """A new QoS policy."""
+
+
+def qos_rule(type_: str, *, is_new: bool) -> type[BaseModel]:
+    """Return the form of a QoS rule of some type; a new one needs its first attribute."""
+    names = qos.TYPES[type_]
+    directions = (
+        Literal["egress", "ingress", "any"]
+        if type_ == qos.NEVER_HELD
+        else Literal["egress", "ingress"]
+    )
+    types = {
+        "direction": directions,
+        "dscp_mark": Annotated[int, AfterValidator(_mark), Field(ge=0)],
+    }
+    fields: dict[str, Any] = {
+        name: (types.get(name, Amount), ... if is_new and name == names[0] else None)
+        for name in names
+    }
+    title = f"{type_.title().replace('_', '')}Rule"
+    return create_model(f"New{title}" if is_new else f"{title}Changes", __base__=Body, **fields)
+
+
+def _mark(value: int) -> int:
+    if value not in qos.DSCP_MARKS:
+        raise ValueError(f"a DSCP mark is one of {qos.DSCP_MARKS}")
+    return value

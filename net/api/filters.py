@@ -1,0 +1,74 @@
+"""Filters of Neutron's listings that look into other tables."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from sqlalchemy import ColumnElement, String, cast, or_, select
+
+from net import model
+from net.api.queries import Narrow, truth
+from net.errors import InvalidInput
+from net.service.ip import parse_address
+from net.service.sharing import SHARED, granted
+from net.service.work import Work
+
+
+def by_column(column: ColumnElement[str]) -> Narrow:
+    """Return a filter that is a column under another name."""
+    return lambda _work, texts: column.in_(texts)
+
+
+def by_sharing(column: ColumnElement[str], object_type: str) -> Narrow:
+    """Return the filter `shared`, which depends on who asks."""
+
+    def narrow(work: Work, texts: Sequence[str]) -> ColumnElement[bool]:
+        is_shared = column.in_(granted(work.project_id, object_type, SHARED))
+        return or_(*(is_shared if truth(text) else ~is_shared for text in set(texts)))
+
+    return narrow
+
+
+def by_segment(name: str) -> Narrow:
+    """Return the filter of networks by a provider attribute."""
+
+    def narrow(work: Work, texts: Sequence[str]) -> ColumnElement[bool]:
+        work.check_admin(f"get_network:provider:{name}")
+        table = model.segments
+        return model.networks.c.id.in_(
+            select(table.c.network_id).where(cast(table.c[name], String).in_(texts))
+        )
+
+    return narrow
+
+
+def by_version(_work: Work, texts: Sequence[str]) -> ColumnElement[bool]:
+    """Return the condition that a network has a subnet of an IP version."""
+    table = model.subnets
+    return model.networks.c.id.in_(
+        select(table.c.network_id).where(cast(table.c.ip_version, String).in_(texts))
+    )
+
+
+def by_addresses(_work: Work, texts: Sequence[str]) -> ColumnElement[bool]:
+    """Return the condition of `fixed_ips=ip_address=10.0.0.5`: any value of each key must match."""
+    held = model.fixed_ips
+    ways: dict[str, list[ColumnElement[bool]]] = {}
+    for text in texts:
+        name, _, value = text.partition("=")
+        if name == "subnet_id":
+            way = held.c.subnet_id == value
+        elif name == "ip_address":
+            way = held.c.ip_address == str(parse_address(value))
+        elif name == "ip_address_substr":
+            way = held.c.ip_address.contains(value, autoescape=True)
+        else:
+            raise InvalidInput(f"'{text[:50]}' is no filter of fixed_ips")
+        ways.setdefault(name, []).append(way)
+    return model.ports.c.id.in_(select(held.c.port_id).where(*(or_(*one) for one in ways.values())))
+
+
+def by_groups(_work: Work, ids: Sequence[str]) -> ColumnElement[bool]:
+    """Return the condition that a port is in one of some security groups."""
+    joined = model.port_groups
+    return model.ports.c.id.in_(select(joined.c.port_id).where(joined.c.security_group_id.in_(ids)))

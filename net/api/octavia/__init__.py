@@ -1,0 +1,1 @@
+"""The API of load balancers: Octavia v2."""

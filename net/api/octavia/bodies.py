@@ -1,0 +1,234 @@
+"""What requests to Octavia may contain. Null resets an attribute to its default."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from pydantic import BeforeValidator, Field
+
+from net.api.bodies import (
+    Body,
+    DomainName,
+    OptionalId,
+    Owned,
+    Tags,
+    Text,
+    Unsupported,
+    blank_as_null,
+)
+from net.balancing import TEXT, Seconds, Token
+from net.values import Amount, PortNumber
+
+Algorithm = Literal["ROUND_ROBIN", "LEAST_CONNECTIONS", "SOURCE_IP"]
+PolicyAction = Literal["REJECT", "REDIRECT_TO_POOL", "REDIRECT_TO_URL", "REDIRECT_PREFIX"]
+RuleType = Literal["HOST_NAME", "PATH", "FILE_TYPE", "HEADER", "COOKIE"]
+Comparison = Literal["EQUAL_TO", "STARTS_WITH", "ENDS_WITH", "CONTAINS", "REGEX"]
+Header = Literal["X-Forwarded-For", "X-Forwarded-Port", "X-Forwarded-Proto"]
+Provider = Literal["amphora", "octavia", "haproxy"]
+"""All are the same. Clients decide by the name which features they use."""
+
+_BLANK = BeforeValidator(blank_as_null)
+Retries = Annotated[int, Field(ge=1, le=10)]
+Value = Annotated[Text, Field(pattern=TEXT)]
+Url = Annotated[Annotated[Text, Field(pattern=r"^https?://[!-~]+$")] | None, _BLANK]
+Codes = Annotated[str, Field(max_length=100, pattern=r"^[0-9]{3}(-[0-9]{3}|(, ?[0-9]{3}){0,20})$")]
+
+
+class Switchable(Body):
+    """What all parts have."""
+
+    admin_state_up: bool | None = True
+    tags: Tags | None = None
+
+
+class Changes(Switchable):
+    """What can be changed of all parts with a name."""
+
+    name: Text | None = ""
+    description: Text | None = ""
+
+
+class MemberChanges(Changes):
+    """What can be changed of a member."""
+
+    weight: Annotated[int, Field(ge=0, le=256)] | None = 1
+    backup: bool | None = False
+    monitor_address: Annotated[str | None, _BLANK] = None
+    monitor_port: PortNumber | None = None
+
+
+class NewMember(MemberChanges, Owned):
+    """A new member."""
+
+    address: str
+    protocol_port: PortNumber
+    subnet_id: OptionalId = None
+    request_sriov: Unsupported = None
+
+
+class Members(Body):
+    """All members of a pool."""
+
+    members: list[NewMember]
+
+
+class MonitorChanges(Changes):
+    """What can be changed of a health monitor."""
+
+    delay: Seconds = 5
+    timeout: Seconds = 5
+    max_retries: Retries = 3
+    max_retries_down: Retries | None = 3
+    http_method: (
+        Literal["GET", "HEAD", "POST", "PUT", "DELETE", "TRACE", "OPTIONS", "PATCH", "CONNECT"]
+        | None
+    ) = None
+    http_version: (
+        Annotated[
+            Literal["1.0", "1.1"],
+            BeforeValidator(lambda value: "1.0" if value == 1 else str(value)),
+        ]
+        | None
+    ) = None
+    url_path: Annotated[Text, Field(pattern=r"^/[!-~]*$")] | None = None
+    expected_codes: Codes | None = None
+    domain_name: Annotated[DomainName | None, _BLANK] = None
+
+
+class NewMonitor(MonitorChanges, Owned):
+    """A new health monitor."""
+
+    pool_id: OptionalId = None
+    type: Literal["TCP", "HTTP", "HTTPS", "TLS-HELLO"]
+    delay: Seconds
+    timeout: Seconds
+    max_retries: Retries
+
+
+class Persistence(Body):
+    """What leads a client to the same member again."""
+
+    type: Literal["SOURCE_IP", "HTTP_COOKIE", "APP_COOKIE"]
+    cookie_name: Annotated[Token | None, _BLANK] = None
+
+
+class TlsOptions(Body):
+    """What cannot be chosen of TLS."""
+
+    tls_ciphers: Unsupported = None
+    tls_versions: Unsupported = None
+    alpn_protocols: Unsupported = None
+
+
+class PoolChanges(Changes, TlsOptions):
+    """What can be changed of a pool."""
+
+    lb_algorithm: Algorithm = "ROUND_ROBIN"
+    session_persistence: Annotated[
+        Persistence | None, BeforeValidator(lambda value: value or None)
+    ] = None
+    tls_enabled: bool | None = False
+    tls_container_ref: Unsupported = None
+    ca_tls_container_ref: Unsupported = None
+    crl_container_ref: Unsupported = None
+
+
+class NewPool(PoolChanges, Owned):
+    """A new pool; within a larger request, its name alone stands for one of that request."""
+
+    protocol: Literal["TCP", "HTTP", "HTTPS", "PROXY", "PROXYV2"] | None = None
+    loadbalancer_id: OptionalId = None
+    listener_id: OptionalId = None
+    members: list[NewMember] | None = None
+    healthmonitor: NewMonitor | None = None
+
+
+class RuleChanges(Switchable):
+    """What can be changed of an L7 rule."""
+
+    type: RuleType = "PATH"
+    compare_type: Comparison = "EQUAL_TO"
+    value: Value = ""
+    key: Annotated[Token | None, _BLANK] = None
+    invert: bool | None = False
+
+
+class NewRule(RuleChanges, Owned):
+    """A new L7 rule."""
+
+    type: RuleType
+    compare_type: Comparison
+    value: Value
+
+
+class PolicyChanges(Changes):
+    """What can be changed of an L7 policy."""
+
+    action: PolicyAction = "REJECT"
+    position: Annotated[int, Field(ge=1, lt=2**31)] | None = None
+    redirect_pool_id: OptionalId = None
+    redirect_url: Url = None
+    redirect_prefix: Url = None
+    redirect_http_code: Literal[301, 302, 303, 307, 308] | None = None
+
+
+class NewPolicy(PolicyChanges, Owned):
+    """A new L7 policy."""
+
+    action: PolicyAction
+    listener_id: OptionalId = None
+    redirect_pool: NewPool | None = None
+    rules: list[NewRule] | None = None
+
+
+class ListenerChanges(Changes, TlsOptions):
+    """What can be changed of a listener."""
+
+    default_pool_id: OptionalId = None
+    connection_limit: Annotated[int, Field(ge=-1, le=1_000_000)] | None = -1
+    allowed_cidrs: Annotated[list[str], Field(max_length=1000)] | None = None
+    insert_headers: dict[Header, Literal["true", "false", "True", "False"]] | None = None
+    timeout_client_data: Amount | None = None
+    timeout_member_connect: Amount | None = None
+    timeout_member_data: Amount | None = None
+    timeout_tcp_inspect: Amount | None = None
+    default_tls_container_ref: Text | None = None
+    sni_container_refs: Annotated[list[Text], Field(max_length=24)] | None = None
+    client_authentication: Literal["NONE"] | None = None
+    client_ca_tls_container_ref: Unsupported = None
+    client_crl_container_ref: Unsupported = None
+    hsts_max_age: Unsupported = None
+    hsts_include_subdomains: Unsupported = None
+    hsts_preload: Unsupported = None
+
+
+class NewListener(ListenerChanges, Owned):
+    """A new listener."""
+
+    protocol: Literal["TCP", "HTTP", "HTTPS", "TERMINATED_HTTPS"]
+    protocol_port: PortNumber
+    loadbalancer_id: OptionalId = None
+    default_pool: NewPool | None = None
+    l7policies: list[NewPolicy] | None = None
+
+
+class BalancerChanges(Changes):
+    """What can be changed of a load balancer."""
+
+    vip_qos_policy_id: Unsupported = None
+    vip_sg_ids: Unsupported = None
+
+
+class NewBalancer(BalancerChanges, Owned):
+    """A new load balancer."""
+
+    vip_subnet_id: OptionalId = None
+    vip_network_id: OptionalId = None
+    vip_port_id: OptionalId = None
+    vip_address: str | None = None
+    provider: Provider | None = None
+    listeners: list[NewListener] | None = None
+    pools: list[NewPool] | None = None
+    flavor_id: Unsupported = None
+    availability_zone: Unsupported = None
+    additional_vips: Unsupported = None

@@ -1,0 +1,110 @@
+"""Tags of all kinds of resources."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from atoll.failures import NotFoundError
+from atoll.web import Call, Json, Route
+from net.api.bodies import TAGS_MAX, Body, Tags
+from net.api.collection import accessed, caller_of
+from net.api.collections import QOS_POLICIES, TAGGED
+from net.errors import InvalidInput, TagNotFound
+from net.service.kinds import Kind, tags_of
+from net.service.net import Net
+from net.service.work import Work
+
+_KINDS = {one.plural: one.kind for one in TAGGED}
+
+
+class TagsBody(Body):
+    """Tags for a resource."""
+
+    tags: Tags
+
+
+async def get_tags(net: Net, call: Call[None]) -> Json:
+    """List the tags of a resource."""
+    return {"tags": await net.read(caller_of(call), _tags, call)}
+
+
+async def check_tag(net: Net, call: Call[None]) -> Json:
+    """Tell whether a resource has a tag."""
+    _without(await net.read(caller_of(call), _tags, call), call.path["tag"])
+    return None
+
+
+async def set_tags(net: Net, call: Call[TagsBody]) -> Json:
+    """Replace all tags of a resource."""
+    return await _change(net, call, lambda _: call.body.tags)
+
+
+async def add_tags(net: Net, call: Call[TagsBody]) -> Json:
+    """Add tags to a resource."""
+    return await _change(net, call, lambda old: old + call.body.tags)
+
+
+async def add_tag(net: Net, call: Call[None]) -> Json:
+    """Add one tag to a resource."""
+    return await _change(net, call, lambda old: [*old, call.path["tag"]])
+
+
+async def delete_tags(net: Net, call: Call[None]) -> Json:
+    """Take all tags from a resource."""
+    await _change(net, call, lambda _: [])
+    return None
+
+
+async def delete_tag(net: Net, call: Call[None]) -> Json:
+    """Take one tag from a resource."""
+    await _change(net, call, lambda old: _without(old, call.path["tag"]))
+    return None
+
+
+async def _change(net: Net, call: Call[Any], change: Callable[[list[str]], list[str]]) -> Json:
+    def work(transaction: Work) -> Json:
+        (kind, id_), tags = _meant(call), sorted(set(change(_tags(transaction, call))))
+        if len(tags) > TAGS_MAX or any(len(tag) > 255 for tag in tags):
+            raise InvalidInput(f"a resource has at most {TAGS_MAX} tags of 255 characters")
+        kind.update(transaction, id_, {"tags": tags})
+        return {"tags": tags}
+
+    return await net.write(caller_of(call), work)
+
+
+def _tags(work: Work, call: Call[Any]) -> list[str]:
+    id_ = accessed(work, call, *_meant(call))["id"]
+    return tags_of(work, [id_])[id_]
+
+
+def _without(tags: list[str], tag: str) -> list[str]:
+    if tag not in tags:
+        raise TagNotFound(tag[:255])
+    return [one for one in tags if one != tag]
+
+
+def _meant(call: Call[Any]) -> tuple[Kind, str]:
+    """Return the kind and id of the resource whose tags are meant."""
+    plural = call.path.get("resource_type", QOS_POLICIES.plural).replace("-", "_")
+    if plural not in _KINDS:
+        raise NotFoundError("a resource with tags", plural[:50])
+    return _KINDS[plural], call.path["resource_id"]
+
+
+ROUTES: tuple[Route[Net, Any], ...] = tuple(
+    route
+    for path in (
+        "/v2.0/{resource_type}/{resource_id}/tags",
+        "/v2.0/qos/policies/{resource_id}/tags",
+    )
+    for route in (
+        Route("GET", path, get_tags, "network:get_tags"),
+        Route("PUT", path, set_tags, "network:update_tags", body=TagsBody),
+        Route("POST", path, add_tags, "network:update_tags", body=TagsBody),
+        Route("DELETE", path, delete_tags, "network:update_tags", status=204),
+        Route("GET", f"{path}/{{tag}}", check_tag, "network:get_tags", status=204),
+        Route("PUT", f"{path}/{{tag}}", add_tag, "network:update_tags", status=201),
+        Route("DELETE", f"{path}/{{tag}}", delete_tag, "network:update_tags", status=204),
+    )
+)

@@ -1,0 +1,129 @@
+"""The tables of load balancers. Columns are called as Octavia calls the attributes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from sqlalchemy import (
+    Column,
+    Integer,
+    LargeBinary,
+    String,
+    Table,
+)
+
+from net.model.columns import (
+    ID_LENGTH,
+    METADATA,
+    array,
+    flag,
+    link,
+    mapping,
+    number,
+    reference,
+    standard,
+    text,
+)
+
+
+def _part(name: str, *columns: Column[Any]) -> Table:
+    return Table(
+        name,
+        METADATA,
+        *standard(),
+        reference("loadbalancer"),
+        flag("admin_state_up", default=True),
+        *columns,
+    )
+
+
+balancers = Table(
+    "loadbalancer",
+    METADATA,
+    *standard(),
+    flag("admin_state_up", default=True),
+    text("provider", 64),
+    text("vip_address", 64),
+    reference("port", name="vip_port_id", dies_with=False),
+    link("vip_subnet_id"),
+    link("vip_network_id"),
+    flag("owns_port", default=True),
+    link("router_id"),
+    text("host", index=True),
+    number("wanted_revision"),
+    mapping("report"),
+)
+"""One without `router_id` has a namespace of its own."""
+
+listeners = _part(
+    "listener",
+    text("protocol", 16),
+    number("protocol_port"),
+    link("default_pool_id"),
+    number("connection_limit", -1),
+    array("allowed_cidrs"),
+    mapping("insert_headers"),
+    number("timeout_client_data", 50_000),
+    number("timeout_member_connect", 5000),
+    number("timeout_member_data", 50_000),
+    number("timeout_tcp_inspect"),
+    Column("default_tls_container_ref", String(255)),
+    array("sni_container_refs"),
+    Column("sealed_certificates", LargeBinary),
+)
+
+pools = _part(
+    "pool",
+    text("protocol", 16),
+    text("lb_algorithm", 32),
+    mapping("session_persistence"),
+    flag("tls_enabled", default=False),
+)
+
+members = _part(
+    "member",
+    reference("pool"),
+    text("address", 64),
+    number("protocol_port"),
+    number("weight", 1),
+    flag("backup", default=False),
+    Column("subnet_id", String(ID_LENGTH)),
+    Column("monitor_address", String(64)),
+    Column("monitor_port", Integer),
+)
+
+monitors = _part(
+    "healthmonitor",
+    reference("pool"),
+    text("type", 16),
+    number("delay"),
+    number("timeout"),
+    number("max_retries"),
+    number("max_retries_down", 3),
+    Column("http_method", String(8)),
+    Column("http_version", String(3)),
+    Column("url_path", String(255)),
+    Column("expected_codes", String(100)),
+    Column("domain_name", String(255)),
+)
+
+l7policies = _part(
+    "l7policy",
+    reference("listener"),
+    text("action", 32),
+    number("position"),
+    link("redirect_pool_id"),
+    Column("redirect_url", String(255)),
+    Column("redirect_prefix", String(255)),
+    Column("redirect_http_code", Integer),
+)
+
+l7rules = _part(
+    "l7rule",
+    reference("l7policy"),
+    text("type", 16),
+    text("compare_type", 16),
+    Column("key", String(255)),
+    text("value"),
+    flag("invert", default=False),
+)

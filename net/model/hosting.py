@@ -1,0 +1,70 @@
+"""The tables of hosts, and of what each has yet to hear."""
+
+from __future__ import annotations
+
+from sqlalchemy import (
+    BigInteger,
+    Column,
+    Index,
+    String,
+    Table,
+)
+
+from net.model.columns import (
+    METADATA,
+    array,
+    flag,
+    key,
+    mapping,
+    number,
+    reference,
+    text,
+)
+
+deliveries = Table(
+    "delivery",
+    METADATA,
+    key(),
+    Column("host", String(255), primary_key=True),
+    text("kind", 8),
+    number("revision"),
+    number("done_revision"),
+    flag("is_gone", default=False),
+    Index(None, "host", "revision"),
+)
+"""Which host gets which document: the revision of its last change, and the one carried out."""
+
+gone_ports = Table(
+    "gone_port",
+    METADATA,
+    key(),
+    reference("network"),
+    Column("revision", BigInteger, nullable=False),
+)
+"""Guests' ports that were deleted, until their hosts have heard of it."""
+
+hosts = Table(
+    "host",
+    METADATA,
+    key(),
+    Column("name", String(255), nullable=False, unique=True),
+    flag("admin_state_up", default=True),
+    text("description"),
+    text("created_at", 20),
+    text("started_at", 20),
+    flag("is_used", default=False),
+    Column("heard_s", BigInteger, nullable=False, default=0),
+    mapping("report"),
+    mapping("leases"),
+    text("address", 64),
+    text("zone"),
+    text("plugin"),
+    array("physical_networks"),
+    flag("is_failed", default=False),
+    number("ordinal"),
+)
+"""Hosts whose agents were heard of, and what they told last. One is left alone until something is
+to be plugged in there for the first time."""
+
+progress = Table("progress", METADATA, Column("revision", BigInteger, primary_key=True))
+"""One row: the revision of the last change of all."""

@@ -1,0 +1,1 @@
+"""Load balancers with their listeners, pools and rules, as Octavia has them."""

@@ -1,0 +1,80 @@
+"""What the parts of a load balancer share: its project, its quotas, and telling its host."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from net import model
+from net.errors import BalancerNotFound, BalancerQuota, NetFailure, TooMany
+from net.service.kinds import Kind
+from net.service.work import Ref, Work
+
+QUOTAS: Mapping[str, int] = {"loadbalancer": 50} | dict.fromkeys(
+    ("listener", "pool", "member", "healthmonitor", "l7policy", "l7rule"), -1
+)
+"""Of a project, by the names of the tables; -1 is no limit."""
+
+
+@dataclass(frozen=True, slots=True)
+class Part(Kind):
+    """A load balancer, or something within one; each change is one of the whole.
+
+    Attributes:
+        count_max: in one load balancer.
+    """
+
+    count_max: int = 1000
+
+    def missing(self, resource_id: str) -> NetFailure:  # type: ignore[override]
+        """Return the error for an id that nothing has."""
+        return BalancerNotFound(self.name, resource_id)
+
+    def create(self, work: Work, ref: Ref) -> Ref:
+        """Keep something new, if the project may have it."""
+        if (
+            0
+            <= work.quotas.get(self.table.name, -1)
+            <= work.count(self.table, project_id=ref["project_id"])
+        ):
+            raise BalancerQuota(self.name)
+        _revise(work, ref)
+        return Kind.create(self, work, ref)
+
+    def add(self, work: Work, parent: Ref, ref: Ref) -> Ref:
+        """Keep a new part below another, or below the load balancer itself."""
+        within = {"loadbalancer_id": balancer_id(parent)}
+        if work.count(self.table, **within) >= self.count_max:
+            raise TooMany("load balancer", self.count_max, f"of the kind {self.name}")
+        return self.create(work, {**ref, **within, "project_id": parent["project_id"]})
+
+    def change(self, work: Work, old: Ref, new: Ref) -> Ref:
+        """Change attributes and return the result."""
+        _revise(work, old)
+        return Kind.change(self, work, old, new)
+
+    def remove(self, work: Work, row: Ref) -> None:
+        """Delete it."""
+        _revise(work, row)
+        self.delete(work, row["id"])
+
+
+BALANCERS = Part("Load Balancer", model.balancers)
+LISTENERS = Part("Listener", model.listeners, count_max=200)
+POOLS = Part("Pool", model.pools)
+MEMBERS = Part("Member", model.members, count_max=5000)
+MONITORS = Part("Health Monitor", model.monitors)
+POLICIES = Part("L7Policy", model.l7policies)
+RULES = Part("L7Rule", model.l7rules, count_max=5000)
+
+
+def balancer_id(row: Ref) -> str:
+    """Return the id of the load balancer that something is, or is a part of."""
+    return str(row.get("loadbalancer_id") or row["id"])
+
+
+def _revise(work: Work, row: Ref) -> None:
+    id_, table = balancer_id(row), model.balancers
+    if work.count(table, id=id_, wanted_revision=work.next_revision()) == 0:
+        work.revise(table, table.c.id == id_, wanted_revision=work.next_revision())
+    work.touch("balancer", id_)

@@ -1,0 +1,174 @@
+"""Pools, their members, and the health monitors that check these."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from net import model
+from net.errors import BalancerConflict, BalancerInvalid
+from net.service.balancers.parts import BALANCERS, LISTENERS, MEMBERS, MONITORS, POOLS
+from net.service.ip import parse_address
+from net.service.kinds import drop_parts
+from net.service.subnets import SUBNETS
+from net.service.work import Ref, Work
+
+READS_HTTP = ("HTTP", "TERMINATED_HTTPS")
+"""Protocols of listeners that see the requests."""
+
+_BEHIND = {
+    "HTTP": ("HTTP",),
+    "TERMINATED_HTTPS": ("HTTP",),
+    "HTTPS": ("HTTPS", "TCP"),
+    "TCP": ("HTTP", "HTTPS", "TCP"),
+}
+_HTTP_CHECK = {
+    "http_method": "GET",
+    "url_path": "/",
+    "expected_codes": "200",
+    "http_version": None,
+    "domain_name": None,
+}
+
+
+def create(work: Work, ref: Ref) -> Ref:
+    """Make a pool; for a listener, it becomes the default one."""
+    if not ref.get("protocol") or not ref.get("lb_algorithm"):
+        raise BalancerInvalid("a pool needs protocol and lb_algorithm")
+    if not ref.get("listener_id") and not ref.get("loadbalancer_id"):
+        raise BalancerInvalid("Must provide at least one of: loadbalancer_id, listener_id")
+    listener = LISTENERS.own(work, ref["listener_id"]) if ref.get("listener_id") else {}
+    balancer = BALANCERS.own(work, ref.get("loadbalancer_id") or listener["loadbalancer_id"])
+    row = _checked(POOLS.add(work, balancer, ref))
+    if listener:
+        if listener["default_pool_id"]:
+            raise BalancerConflict(f"Listener {listener['id']} already has a default pool")
+        check_behind(work, listener, row["id"])
+        LISTENERS.change(work, listener, {"default_pool_id": row["id"]})
+    for member in ref.get("members") or ():
+        create_member(work, {**member, "pool_id": row["id"]})
+    if ref.get("healthmonitor"):
+        create_monitor(work, {**ref["healthmonitor"], "pool_id": row["id"]})
+    return row
+
+
+def embedded(work: Work, balancer_id: str, ref: Ref) -> str:
+    """Return the id of a pool within a larger request: a new one, or one that is only named."""
+    if ref.keys() == {"name"}:
+        for row in work.where(model.pools, loadbalancer_id=balancer_id, name=ref["name"] or ""):
+            return str(row["id"])
+    return str(create(work, {**ref, "loadbalancer_id": balancer_id})["id"])
+
+
+def change(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change a pool."""
+    return _checked(POOLS.change(work, row, changes))
+
+
+def remove(work: Work, row: Ref) -> None:
+    """Delete a pool that no policy leads to, with its members and monitor."""
+    for policy in work.where(model.l7policies, redirect_pool_id=row["id"]):
+        raise BalancerConflict(f"Pool {row['id']} is in use by L7 policy {policy['id']}")
+    work.revise(
+        model.listeners, model.listeners.c.default_pool_id == row["id"], default_pool_id=None
+    )
+    for table in (model.members, model.monitors):
+        drop_parts(work, table, pool_id=row["id"])
+    POOLS.remove(work, row)
+
+
+def check_behind(work: Work, listener: Ref, pool_id: str) -> None:
+    """See that a listener can hand its connections to a pool."""
+    pool = POOLS.see(work, pool_id)
+    if pool["loadbalancer_id"] != listener["loadbalancer_id"]:
+        raise BalancerInvalid(f"pool {pool_id} belongs to another load balancer")
+    if pool["protocol"] not in ("PROXY", "PROXYV2", *_BEHIND[listener["protocol"]]):
+        raise BalancerInvalid(
+            f"The pool protocol '{pool['protocol']}' is invalid while the listener protocol is "
+            f"'{listener['protocol']}'"
+        )
+
+
+def create_member(work: Work, ref: Ref) -> Ref:
+    """Add a member to a pool."""
+    pool, ref = POOLS.own(work, ref["pool_id"]), _addressed(ref)
+    if ref.get("subnet_id"):
+        SUBNETS.see(work, ref["subnet_id"])
+    address, port = ref["address"], ref["protocol_port"]
+    if work.count(model.members, pool_id=pool["id"], address=address, protocol_port=port):
+        raise BalancerConflict(f"Duplicate member with address {address} and protocol_port {port}")
+    return MEMBERS.add(work, pool, ref)
+
+
+def change_member(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change a member."""
+    return MEMBERS.change(work, row, _addressed(changes))
+
+
+def set_members(work: Work, pool_id: str, refs: Sequence[Ref], *, only_adds: bool) -> None:
+    """Replace the members of a pool; one with the same address and port keeps its id."""
+    POOLS.own(work, pool_id)
+    old = {
+        (one["address"], one["protocol_port"]): one
+        for one in work.where(model.members, pool_id=pool_id)
+    }
+    new = {(one["address"], one["protocol_port"]): one for one in map(_addressed, refs)}
+    if len(new) < len(refs):
+        raise BalancerConflict("Duplicate members in the request")
+    for key in () if only_adds else old.keys() - new.keys():
+        MEMBERS.remove(work, old[key])
+    for key, ref in new.items():
+        if key in old:
+            MEMBERS.change(work, old[key], {**ref, "project_id": old[key]["project_id"]})
+        else:
+            create_member(work, {**ref, "pool_id": pool_id})
+
+
+def create_monitor(work: Work, ref: Ref) -> Ref:
+    """Have the members of a pool checked."""
+    if not ref.get("pool_id"):
+        raise BalancerInvalid("a health monitor needs a pool_id")
+    pool = POOLS.own(work, ref["pool_id"])
+    if work.count(model.monitors, pool_id=pool["id"]):
+        raise BalancerConflict("This pool already has a health monitor")
+    return MONITORS.add(work, pool, _completed(ref))
+
+
+def change_monitor(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change a health monitor."""
+    return MONITORS.change(work, row, _completed(row | changes))
+
+
+def _checked(pool: Ref) -> Ref:
+    kind, cookie = (pool["session_persistence"].get(name) for name in ("type", "cookie_name"))
+    if (kind == "APP_COOKIE") != bool(cookie):
+        raise BalancerInvalid("cookie_name goes with the session persistence APP_COOKIE")
+    if kind in ("APP_COOKIE", "HTTP_COOKIE") and pool["protocol"] in ("TCP", "HTTPS"):
+        raise BalancerInvalid(f"a pool of {pool['protocol']} sees no cookies")
+    return pool
+
+
+def _addressed(member: Ref) -> Ref:
+    """Return a member whose addresses lead to servers, not into the balancer or to metadata."""
+    found = {
+        name: parse_address(member[name])
+        for name in ("address", "monitor_address")
+        if member.get(name) is not None
+    }
+    for one in found.values():
+        is_local = one.is_loopback or one.is_link_local or one.is_unspecified
+        if is_local or one.is_multicast or one.is_reserved or getattr(one, "ipv4_mapped", None):
+            raise BalancerInvalid(f"{one} is not a valid address for a member")
+    return member | {name: str(one) for name, one in found.items()}
+
+
+def _completed(monitor: Ref) -> Ref:
+    """Return a monitor with the defaults of its type."""
+    if monitor["type"] not in ("HTTP", "HTTPS"):
+        for name in filter(monitor.get, _HTTP_CHECK):
+            raise BalancerInvalid(
+                f"{name} is no option of health monitors of type {monitor['type']}"
+            )
+        return monitor
+    if monitor.get("domain_name") and monitor.get("http_version") != "1.1":
+        raise BalancerInvalid("domain_name needs http_version 1.1")
+    return monitor | {name: monitor.get(name) or usual for name, usual in _HTTP_CHECK.items()}

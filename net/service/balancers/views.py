@@ -1,0 +1,196 @@
+"""Load balancers as Octavia shows them. Each status follows from the host's report."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from functools import cache, partial
+
+from net import model
+from net.service.balancers.parts import BALANCERS, balancer_id
+from net.service.hosts.scheduling import is_alive
+from net.service.kinds import grouped, picked, tags_of
+from net.service.work import Ref, Work
+
+_COUNTERS = ("active_connections", "bytes_in", "bytes_out", "request_errors", "total_connections")
+_INTERNAL = frozenset(
+    (
+        "revision_number",
+        "loadbalancer_id",
+        "owns_port",
+        "router_id",
+        "host",
+        "wanted_revision",
+        "report",
+        "sealed_certificates",
+    )
+)
+
+
+class Tree:
+    """A load balancer and its parts. Each public method returns what one of them shows."""
+
+    def __init__(self, work: Work, id_: str) -> None:
+        parts = partial(work.where, loadbalancer_id=id_)
+        self._root = BALANCERS.get(work, id_)
+        self._listeners, self._pools = parts(model.listeners), parts(model.pools)
+        self._members = grouped(parts(model.members), "pool_id")
+        self._monitors = grouped(parts(model.monitors), "pool_id")
+        self._policies = grouped(parts(model.l7policies), "listener_id")
+        self._rules = grouped(parts(model.l7rules), "l7policy_id")
+        self._provisioning, self._fault = _provisioning(work, self._root)
+
+    def balancer(self, row: Ref) -> Ref:
+        """Show the load balancer; `fault` says why it is in ERROR."""
+        health = "ERROR" if self._fault else _overall(map(self.listener, self._listeners))
+        unset = dict.fromkeys(("flavor_id", "availability_zone", "vip_qos_policy_id"))
+        parts = {"listeners": _ids(self._listeners), "pools": _ids(self._pools)}
+        return {
+            **self._base(row, health),
+            **unset,
+            **parts,
+            "additional_vips": [],
+            "fault": self._fault or None,
+        }
+
+    def listener(self, row: Ref) -> Ref:
+        """Show a listener."""
+        return self._base(row, _overall(map(self.pool, self._behind(row)))) | {
+            "loadbalancers": _ids([self._root]),
+            "l7policies": _ids(self._policies[row["id"]]),
+            "allowed_cidrs": row["allowed_cidrs"] or None,
+            "client_authentication": "NONE",
+        }
+
+    def pool(self, row: Ref) -> Ref:
+        """Show a pool."""
+        members, persistence = self._members[row["id"]], row["session_persistence"]
+        return self._base(row, _overall(map(self.member, members))) | {
+            "loadbalancers": _ids([self._root]),
+            "listeners": _ids(one for one in self._listeners if row["id"] in self._pool_ids(one)),
+            "members": _ids(members),
+            "healthmonitor_id": next((one["id"] for one in self._monitors[row["id"]]), None),
+            "session_persistence": {"cookie_name": None, **persistence} if persistence else None,
+        }
+
+    def member(self, row: Ref) -> Ref:
+        """Show a member."""
+        unheard = "OFFLINE" if self._monitors[row["pool_id"]] else "NO_MONITOR"
+        return self._base(row, self._root["report"].get("members", {}).get(row["id"], unheard))
+
+    def monitor(self, row: Ref) -> Ref:
+        """Show a health monitor."""
+        version = row["http_version"] and float(row["http_version"])
+        return self._base(row) | {"pools": [{"id": row["pool_id"]}], "http_version": version}
+
+    def policy(self, row: Ref) -> Ref:
+        """Show an L7 policy."""
+        return self._base(row) | {"rules": _ids(self._rules[row["id"]])}
+
+    def rule(self, row: Ref) -> Ref:
+        """Show an L7 rule."""
+        return self._base(row)
+
+    def statuses(self) -> Ref:
+        """Show the states of all parts, one within the other."""
+
+        def pool(row: Ref) -> Ref:
+            members = [
+                _state(self.member(one), "address", "protocol_port")
+                for one in self._members[row["id"]]
+            ]
+            monitor = next(
+                (_state(self.monitor(one), "type") for one in self._monitors[row["id"]]), {}
+            )
+            return _state(self.pool(row)) | {"members": members, "health_monitor": monitor}
+
+        def listener(row: Ref) -> Ref:
+            policies = [
+                _state(self.policy(one), "action", "rules") for one in self._policies[row["id"]]
+            ]
+            return _state(self.listener(row)) | {
+                "pools": list(map(pool, self._behind(row))),
+                "l7policies": policies,
+            }
+
+        return _state(self.balancer(self._root)) | {
+            "listeners": list(map(listener, self._listeners))
+        }
+
+    def _pool_ids(self, listener: Ref) -> set[str]:
+        return {
+            listener["default_pool_id"],
+            *(one["redirect_pool_id"] for one in self._policies[listener["id"]]),
+        }
+
+    def _behind(self, listener: Ref) -> list[Ref]:
+        ids = self._pool_ids(listener)
+        return [one for one in self._pools if one["id"] in ids]
+
+    def _base(self, row: Ref, health: str = "ONLINE") -> Ref:
+        is_on = (
+            row["admin_state_up"]
+            and self._root["admin_state_up"]
+            and self._provisioning != "PENDING_CREATE"
+        )
+        return {
+            **{name: value for name, value in row.items() if name not in _INTERNAL},
+            **{name: row[name].removesuffix("Z") for name in ("created_at", "updated_at")},
+            "tenant_id": row["project_id"],
+            "provisioning_status": self._provisioning,
+            "operating_status": health if is_on else "OFFLINE",
+        }
+
+
+def show(view: Callable[[Tree, Ref], Ref], work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    """Return parts of one kind, by the method of `Tree` for that kind."""
+    tree, tags = cache(partial(Tree, work)), tags_of(work, [row["id"] for row in rows])
+    return [view(tree(balancer_id(row)), row) | {"tags": tags[row["id"]]} for row in rows]
+
+
+def statuses(work: Work, row: Ref, _ref: Ref) -> Ref:
+    """Show the states of a load balancer and of its parts."""
+    return {"statuses": {"loadbalancer": Tree(work, row["id"]).statuses()}}
+
+
+def statistics(work: Work, row: Ref, _ref: Ref) -> Ref:
+    """Show counters of connections and bytes."""
+    root = BALANCERS.get(work, balancer_id(row))
+    counted = [
+        one
+        for id_, one in root["report"].get("listeners", {}).items()
+        if row["id"] in (id_, root["id"])
+    ]
+    return {"stats": {name: sum(one[name] for one in counted) for name in _COUNTERS}}
+
+
+def _provisioning(work: Work, row: Ref) -> tuple[str, str]:
+    """Return how far a load balancer's last change has come, and why it gets no further."""
+    pending = "PENDING_CREATE" if row["revision_number"] == 1 else "PENDING_UPDATE"
+    if row["id"] in work.touched:
+        return pending, ""
+    hosts, document = work.where(model.hosts, name=row["host"]), row["router_id"] or row["id"]
+    if not hosts or not is_alive(work, hosts[0]):
+        return "ERROR", "no host with a running network agent has it"
+    problems = hosts[0]["report"].get("problems") or {}
+    if document != row["id"] and document in problems:
+        return "ERROR", problems[document]
+    sent = work.where(model.deliveries, id=document, host=row["host"])
+    is_done = any(one["done_revision"] >= row["wanted_revision"] for one in sent)
+    if row["id"] in problems and (is_done or document == row["id"]):
+        return "ERROR", problems[row["id"]]
+    return "ACTIVE" if is_done else pending, ""
+
+
+def _overall(parts: Iterable[Ref]) -> str:
+    states = {one["operating_status"] for one in parts} - {"OFFLINE"}
+    if states == {"ERROR"}:
+        return "ERROR"
+    return "DEGRADED" if states & {"ERROR", "DEGRADED"} else "ONLINE"
+
+
+def _ids(rows: Iterable[Ref]) -> list[Ref]:
+    return [picked(row, "id") for row in rows]
+
+
+def _state(shown: Ref, *more: str) -> Ref:
+    return picked(shown, "id", "name", "provisioning_status", "operating_status", *more)

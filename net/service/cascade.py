@@ -1,0 +1,173 @@
+"""Deletes a network with what hangs on it: first a plan, then its steps, in one transaction.
+
+What belongs to another project than the network's is never touched, not even for an administrator,
+and neither is the port of a server. Either blocks the whole deletion.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from ipaddress import ip_address, ip_network
+
+from net import model
+from net.errors import NetworkHeld
+from net.service import floating, networks, ports, routers, subnets
+from net.service.balancers import balancers
+from net.service.balancers.parts import BALANCERS
+from net.service.extensions import forwardings, trunks
+from net.service.kinds import Kind
+from net.service.owners import GATEWAY, LEGS, OURS, SUBPORT
+from net.service.work import Ref, Work
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """What happens to one dependent.
+
+    Attributes:
+        type: of the dependent, as the API shows it.
+        kind: of the resource that changes.
+        row: that resource.
+        action: "delete", or "detach" for what stays.
+        do: carries it out.
+    """
+
+    type: str
+    kind: Kind
+    row: Ref
+    action: str
+    do: Callable[[Work, Ref], object]
+
+    def run(self, work: Work) -> None:
+        """Carry it out on the resource as earlier steps have left it."""
+        self.do(work, self.kind.get(work, self.row["id"]))
+
+
+def dependents(work: Work, network: Ref, _ref: Ref) -> Ref:
+    """List what hangs on a network, in the order in which `?cascade=true` removes it."""
+    networks.NETWORKS.own(work, network["id"])
+    return {"dependents": [_show(work, network, step) for step in plan(work, network)]}
+
+
+def remove_all(work: Work, network: Ref) -> None:
+    """Delete a network and what hangs on it.
+
+    Raises:
+        NetworkHeld: some of that is not to be touched.
+    """
+    steps = list(plan(work, network))
+    held = [f"{one.type} {one.row['id']} {why}" for one in steps if (why := _hold(network, one))]
+    if held:
+        raise NetworkHeld(network["id"], "; ".join(held[:10]))
+    for step in steps:
+        step.run(work)
+    networks.remove(work, network)
+
+
+def remove_unused(work: Work, network: Ref) -> None:
+    """Delete a network as Neutron does: with its subnets, and floating IPs that lead nowhere."""
+    if network["is_external"]:
+        for row in work.where(model.floating_ips, floating_network_id=network["id"]):
+            if not row["router_id"]:
+                floating.remove(work, row)
+    networks.remove(work, network)
+
+
+def plan(work: Work, network: Ref) -> Iterator[Step]:
+    """Yield the steps after which a network is empty."""
+    within = work.where(model.ports, network_id=network["id"])
+    ranges, ids = ports.subnets_of(work, network["id"]), [port["id"] for port in within]
+    for row in work.where(model.forwardings, model.forwardings.c.internal_port_id.in_(ids)):
+        yield Step("port_forwarding", forwardings.FORWARDINGS, row, "delete", forwardings.remove)
+    for row in work.where(model.floating_ips, model.floating_ips.c.port_id.in_(ids)):
+        yield Step(
+            "floatingip",
+            floating.FLOATING_IPS,
+            row,
+            "detach",
+            partial(floating.change, changes={"port_id": None}),
+        )
+    for row in work.where(model.floating_ips, model.floating_ips.c.floating_port_id.in_(ids)):
+        yield Step("floatingip", floating.FLOATING_IPS, row, "delete", floating.remove)
+    balanced = work.where(model.balancers, vip_network_id=network["id"])
+    for row in balanced:
+        yield Step("loadbalancer", BALANCERS, row, "delete", balancers.remove_all)
+    for port in within:
+        if port["device_owner"] in LEGS:
+            yield from _unplugging(work, port)
+        elif port["device_owner"] == SUBPORT:
+            yield Step(
+                "trunk",
+                trunks.TRUNKS,
+                trunks.TRUNKS.get(work, port["device_id"]),
+                "detach",
+                partial(trunks.release, port_id=port["id"]),
+            )
+    for row in work.where(model.trunks, model.trunks.c.port_id.in_(ids)):
+        yield Step("trunk", trunks.TRUNKS, row, "delete", trunks.remove)
+    lent = {row["vip_port_id"] for row in balanced if not row["owns_port"]}
+    for port in within:
+        if port["device_owner"] not in OURS or port["id"] in lent:
+            yield Step("port", ports.PORTS, port, "delete", ports.remove)
+    for row in ranges:
+        yield Step("subnet", subnets.SUBNETS, row, "delete", subnets.remove)
+
+
+def _unplugging(work: Work, port: Ref) -> Iterator[Step]:
+    """Yield the steps that take a router's port away, after the routes that need it."""
+    kind, router = routers.ROUTERS, routers.ROUTERS.get(work, port["device_id"])
+    near = [
+        ip_network(one["cidr"])
+        for one in routers.connected(work, router["id"])
+        if one["port_id"] == port["id"]
+    ]
+    for route in router["routes"]:
+        if any(ip_address(route["nexthop"]) in one for one in near):
+            named = {**router, "name": f"{route['destination']} via {route['nexthop']}"}
+            yield Step(
+                "route",
+                kind,
+                named,
+                "delete",
+                partial(routers.remove_routes, ref={"router": {"routes": [route]}}),
+            )
+    if port["device_owner"] == GATEWAY:
+        yield Step(
+            "router_gateway",
+            kind,
+            router,
+            "detach",
+            partial(routers.change, changes={"external_gateway_info": None}),
+        )
+    else:
+        yield Step(
+            "router_interface",
+            kind,
+            router,
+            "detach",
+            partial(routers.remove_interface, ref={"port_id": port["id"]}),
+        )
+
+
+def _hold(network: Ref, step: Step) -> str:
+    """Return why a step must not be taken; empty if it may."""
+    if step.row["project_id"] != network["project_id"]:
+        return "belongs to another project"
+    if step.row.get("device_owner", "").startswith("compute:") and step.row["device_id"]:
+        return f"is attached to server {step.row['device_id']}"
+    return ""
+
+
+def _show(work: Work, network: Ref, step: Step) -> Ref:
+    row, reason = step.row, _hold(network, step)
+    name = row["name"] or row.get("floating_ip_address") or row.get("cidr", "")
+    return {
+        "type": step.type,
+        "id": row["id"],
+        "name": name if work.owns(row) else "",
+        "device_id": row.get("device_id", ""),
+        "action": "blocks" if reason else step.action,
+        "reason": reason,
+    }

@@ -1,0 +1,1 @@
+"""Resources that Neutron adds to networks, ports and routers by extensions."""

@@ -1,0 +1,37 @@
+"""How many addresses networks have, and how many are used."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from net import model
+from net.service import addresses
+from net.service.kinds import picked
+from net.service.ports import subnets_of
+from net.service.work import Ref, Work
+
+
+def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    """Return the IP availability of networks."""
+    return [_of_network(work, row) for row in rows]
+
+
+def _of_network(work: Work, row: Ref) -> Ref:
+    subnets = [
+        {
+            "subnet_id": subnet["id"],
+            "subnet_name": subnet["name"],
+            **picked(subnet, "cidr", "ip_version"),
+            "total_ips": addresses.capacity(subnet),
+            "used_ips": work.count(model.fixed_ips, subnet_id=subnet["id"]),
+        }
+        for subnet in subnets_of(work, row["id"])
+    ]
+    return {
+        "network_id": row["id"],
+        "network_name": row["name"],
+        "project_id": row["project_id"],
+        "tenant_id": row["project_id"],
+        "subnet_ip_availability": subnets,
+        **{name: sum(one[name] for one in subnets) for name in ("total_ips", "used_ips")},
+    }

@@ -1,0 +1,47 @@
+"""What a port is told besides its addresses: its name in DNS, and extra options of DHCP."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from net.errors import InvalidInput, TooMany
+from net.service.work import Ref
+
+USUAL_DOMAIN = "openstacklocal"
+OPTIONS_MAX = 100
+
+
+def domain_of(network: Ref) -> str:
+    """Return the domain of a network's ports, without the final dot."""
+    return str(network["dns_domain"]).lower().rstrip(".") or USUAL_DOMAIN
+
+
+def label_of(text: str) -> str:
+    """Return the first label of a name, without what DNS cannot have; it may be empty."""
+    return re.sub(r"[^a-z0-9]", "-", text.lower().partition(".")[0])[:63].strip("-")
+
+
+def checked_name(network: Ref, text: str) -> str:
+    """Return a port's `dns_name`: one label, alone or before the domain of its network."""
+    label, domain = label_of(text), domain_of(network)
+    if not label or text.lower() not in (label, f"{label}.{domain}", f"{label}.{domain}."):
+        raise InvalidInput(f"'{text}' is neither a DNS label nor a name in {domain}")
+    return text.lower()
+
+
+def assignment(network: Ref, port: Ref, fixed_ips: Sequence[Ref]) -> list[Ref]:
+    """Return under which name DNS has each address of a port."""
+    label = label_of(port["dns_name"])
+    names = {"hostname": label, "fqdn": f"{label}.{domain_of(network)}."}
+    return [{"ip_address": one["ip_address"], **names} for one in fixed_ips if label]
+
+
+def merged(old: Sequence[Ref], changes: Sequence[Ref]) -> list[Ref]:
+    """Return a port's options after a change: others stay, and a value of null removes one."""
+    options = [{"ip_version": 4, **one} for one in (*old, *changes)]
+    latest = {(one["opt_name"], one["ip_version"]): one for one in options}
+    kept = [one for one in latest.values() if one["opt_value"] is not None]
+    if len(kept) > OPTIONS_MAX:
+        raise TooMany("port", OPTIONS_MAX, "DHCP options")
+    return kept

@@ -1,0 +1,132 @@
+"""QoS policies and their rules. A policy is applied only where all its rules can be held."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from net import model
+from net.errors import (
+    QosDefaultExists,
+    QosPolicyInUse,
+    QosPolicyNotFound,
+    QosRuleNotFound,
+    QosRuleNotSupported,
+    QosRulesConflict,
+)
+from net.service.kinds import Kind, grouped, picked
+from net.service.work import Ref, Work
+
+POLICIES = Kind("QoS policy", model.qos_policies, lost=QosPolicyNotFound, object_type="qos_policy")
+RULES = Kind("QoS rule", model.qos_rules, lost=QosRuleNotFound)
+TYPES: Mapping[str, tuple[str, ...]] = {
+    "bandwidth_limit": ("max_kbps", "max_burst_kbps", "direction"),
+    "dscp_marking": ("dscp_mark",),
+    "minimum_bandwidth": ("min_kbps", "direction"),
+    "packet_rate_limit": ("max_kpps", "max_burst_kpps", "direction"),
+    "minimum_packet_rate": ("min_kpps", "direction"),
+}
+"""Types of rules → their attributes."""
+NEVER_HELD = "minimum_packet_rate"
+DSCP_MARKS = (0, *range(8, 41, 2), 44, 46, 48, 56)
+
+_USERS = (
+    (model.networks, "network", "id"),
+    (model.ports, "network", "network_id"),
+    (model.routers, "router", "id"),
+    (model.floating_ips, "router", "router_id"),
+)
+"""What can have a policy: its table, the kind of its document, and the column that names that."""
+
+
+def create(work: Work, ref: Ref) -> Ref:
+    """Make a policy."""
+    _check_default(work, ref)
+    return POLICIES.create(work, ref)
+
+
+def change(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change a policy."""
+    _check_default(work, row | changes)
+    return POLICIES.change(work, row, changes)
+
+
+def remove(work: Work, row: Ref) -> None:
+    """Delete a policy that nothing has."""
+    for table, _, _ in _USERS:
+        for user in work.where(table, qos_policy_id=row["id"]):
+            raise QosPolicyInUse(row["id"], table.name, user["id"])
+    POLICIES.delete(work, row["id"])
+
+
+def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    """Return policies as Neutron shows them, with their rules."""
+    found = work.where(RULES.table, RULES.table.c.qos_policy_id.in_([row["id"] for row in rows]))
+    rules = grouped(show_rules(work, found), "qos_policy_id")
+    return [{**shown, "rules": rules[shown["id"]]} for shown in POLICIES.show(work, rows)]
+
+
+def default_of(work: Work, project_id: str) -> str | None:
+    """Return the policy that a project's new networks get."""
+    return next(
+        (row["id"] for row in work.where(POLICIES.table, project_id=project_id, is_default=True)),
+        None,
+    )
+
+
+def check_usable(work: Work, policy_id: str | None, network_id: str | None = None) -> None:
+    """See that the caller can apply a policy in a network, or else on a router."""
+    if not policy_id:
+        return
+    POLICIES.see(work, policy_id)
+    for rule in work.where(RULES.table, qos_policy_id=policy_id):
+        is_held = rule["type"] != NEVER_HELD
+        if rule["type"] == "minimum_bandwidth":  # it is a share of a physical interface
+            is_flat = work.count(model.segments, network_id=network_id, network_type="flat") > 0
+            is_held = is_flat and rule["direction"] == "egress"
+        if not is_held:
+            raise QosRuleNotSupported(rule["type"], policy_id)
+
+
+def create_rule(work: Work, ref: Ref) -> Ref:
+    """Add a rule to a policy."""
+    return _apply(work, RULES.create(work, {"direction": "egress", **ref}))
+
+
+def change_rule(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change a rule."""
+    return _apply(work, RULES.change(work, row, changes))
+
+
+def remove_rule(work: Work, row: Ref) -> None:
+    """Take a rule from its policy."""
+    RULES.delete(work, row["id"])
+    _apply(work, row)
+
+
+def show_rules(_work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    """Return rules as Neutron shows them."""
+    return [picked(row, "id", "type", "qos_policy_id", *TYPES[row["type"]]) for row in rows]
+
+
+def _apply(work: Work, rule: Ref) -> Ref:
+    """Have a changed rule take effect, unless it contradicts another or cannot be held."""
+    id_ = rule["qos_policy_id"]
+    for other in work.where(RULES.table, qos_policy_id=id_, direction=rule["direction"]):
+        is_twin = other["type"] == rule["type"] and other["id"] != rule["id"]
+        if is_twin or _exceeds(rule, other) or _exceeds(other, rule):
+            raise QosRulesConflict(rule["type"], other["id"], id_)
+    work.revise(POLICIES.table, POLICIES.table.c.id == id_)
+    for table, kind, column in _USERS:
+        for user in {row[column] for row in work.where(table, qos_policy_id=id_)}:
+            check_usable(work, id_, user if kind == "network" else None)
+            work.touch(kind, user)
+    return rule
+
+
+def _exceeds(minimum: Ref, limit: Ref) -> bool:
+    return any(0 < limit[f"max_{unit}"] < minimum[f"min_{unit}"] for unit in ("kbps", "kpps"))
+
+
+def _check_default(work: Work, ref: Ref) -> None:
+    if ref.get("is_default") and default_of(work, ref["project_id"]) not in (None, ref.get("id")):
+        raise QosDefaultExists(ref["project_id"])

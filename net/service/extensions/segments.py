@@ -1,0 +1,128 @@
+"""Segments: what carries a network's frames between hosts (provider attributes).
+
+A host uses the first segment of a network that it can reach. Where there are several, the operator
+bridges them outside the cloud.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from sqlalchemy import select
+
+from net import model
+from net.errors import (
+    InvalidInput,
+    NetworkNotFound,
+    NoSegmentLeft,
+    SegmentInUse,
+    SegmentNotFound,
+    SegmentTaken,
+)
+from net.service.kinds import Kind, grouped, standard
+from net.service.owners import DHCP
+from net.service.work import Ref, Work
+
+SEGMENTS = Kind("segment", model.segments, lost=SegmentNotFound)
+ATTRIBUTES = ("network_type", "physical_network", "segmentation_id")
+PHYSICAL = ("flat", "vlan")
+
+_ID_MAX = {"vlan": 4094, "vxlan": 2**24 - 1}
+
+
+def wanted_by(network: Ref) -> list[Ref]:
+    """Return the segments of a new network."""
+    single = {name: network[name] for name in ATTRIBUTES if network.get(name)}
+    if single and network.get("segments"):
+        raise InvalidInput("Segments and provider values cannot both be set")
+    wanted: list[Ref] = network.get("segments") or [single or {"network_type": "vxlan"}]
+    if not all(one.get("network_type") for one in wanted):
+        raise InvalidInput("network_type required")
+    return wanted
+
+
+def create(work: Work, ref: Ref) -> Ref:
+    """Add a segment to a network."""
+    if not work.count(model.networks, id=ref["network_id"]):
+        raise NetworkNotFound(ref["network_id"])
+    others = of_network(work, ref["network_id"])
+    place = {"project_id": "", "ordinal": others[-1]["ordinal"] + 1 if others else 0}
+    work.touch("network", ref["network_id"])
+    return SEGMENTS.create(work, ref | place | _checked(work, ref))
+
+
+def remove(work: Work, row: Ref) -> None:
+    """Take a segment from a network that nobody is in."""
+    ports = model.ports
+    if work.exists(ports.c.network_id == row["network_id"], ports.c.device_owner != DHCP):
+        raise SegmentInUse(row["id"])
+    SEGMENTS.delete(work, row["id"])
+    work.touch("network", row["network_id"])
+
+
+def change_of_network(work: Work, network_id: str, changes: Ref) -> None:
+    """Follow changes of a network's provider attributes, if there are any."""
+    said = {name: changes[name] for name in ATTRIBUTES if changes.get(name)}
+    if not said:
+        return
+    work.check_admin("update_network:provider")
+    found = of_network(work, network_id)
+    if len(found) != 1:
+        raise InvalidInput("only a network with one segment has provider attributes")
+    if found[0] | said != found[0]:
+        SEGMENTS.change(work, found[0], _checked(work, found[0] | said))
+
+
+def of_network(work: Work, network_id: str) -> list[Ref]:
+    """Return the segments of a network, the preferred one first."""
+    return sorted(work.where(model.segments, network_id=network_id), key=lambda one: one["ordinal"])
+
+
+def of_networks(work: Work, ids: Sequence[str]) -> dict[str, Ref]:
+    """Return the provider attributes of networks."""
+    table, found = model.segments, {}
+    rows = work.rows(select(table).where(table.c.network_id.in_(ids)).order_by(table.c.ordinal))
+    for id_, own in grouped(rows, "network_id").items():
+        shown = [{f"provider:{name}": one[name] for name in ATTRIBUTES} for one in own]
+        found[id_] = shown[0] if len(shown) == 1 else {"segments": shown}
+    return found
+
+
+def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    """Return segments as Neutron shows them."""
+    return standard(work, rows, "network_id", *ATTRIBUTES)
+
+
+def _checked(work: Work, ref: Ref) -> Ref:
+    """Return a segment that no other network has."""
+    type_, physical, number = (
+        ref["network_type"],
+        ref.get("physical_network") or None,
+        ref.get("segmentation_id"),
+    )
+    if (type_ in PHYSICAL) != bool(physical):
+        raise InvalidInput(
+            f"physical_network {'prohibited' if physical else 'required'} for {type_} network"
+        )
+    if physical and not any(
+        physical in one["physical_networks"] for one in work.where(model.hosts)
+    ):
+        raise InvalidInput(f"physical_network '{physical}' unknown for {type_} provider network")
+    if number is not None and not 1 <= number <= _ID_MAX.get(type_, 0):
+        raise InvalidInput(f"segmentation_id {number} is out of range for {type_} provider network")
+    medium = {"network_type": type_, "physical_network": physical}
+    if number is None and type_ in _ID_MAX:
+        number = _free_id(work, medium)
+    elif type_ != "local" and work.count(model.segments, **medium, segmentation_id=number):
+        raise SegmentTaken(" ".join(str(one) for one in (type_, physical, number) if one))
+    return {**medium, "segmentation_id": number}
+
+
+def _free_id(work: Work, medium: Ref) -> int:
+    """Return an id from a random place: a host that lags may still use the one freed last."""
+    count, start = _ID_MAX[medium["network_type"]], int.from_bytes(work.random.randbytes(3))
+    for step in range(count):
+        number = (start + step) % count + 1
+        if not work.count(model.segments, **medium, segmentation_id=number):
+            return number
+    raise NoSegmentLeft

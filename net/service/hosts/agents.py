@@ -1,0 +1,214 @@
+"""The agents of hosts: joining, reporting, failing and leaving.
+
+Nothing is made on a host, and nothing of the machine's own is changed, before somebody plugs
+something into a network.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+from sqlalchemy import delete, insert, select, update
+
+from atoll.sql import notify
+from net import model
+from net.errors import AgentNotFound, NotSchedulable
+from net.service.hosts import delivery, scheduling
+from net.service.owners import AWAITED, INTERFACE, OURS, VIP, ZONE
+from net.service.work import Ref, Work
+
+HOSTS = model.hosts
+WATCHED_MAX = 8
+_HEARD_STEP_S = 15  # an idle cloud writes no more often
+_TYPES = {"ovs": "Open vSwitch agent", "openvswitch": "Open vSwitch agent"}
+
+
+def greet(work: Work, name: str, about: Mapping[str, Any]) -> list[str]:
+    """Take note that a host asks; return the addresses of the hosts that it is to watch."""
+    facts = {
+        "address": about.get("address") or "",
+        "zone": about.get("zone") or ZONE,
+        "plugin": about.get("plugin") or "",
+        "physical_networks": sorted(about.get("physical_networks") or ()),
+        "is_failed": False,
+    }
+    row = _heard(work, name)
+    if row | facts != row:
+        change(work, row, facts)
+    if not row["is_used"] and _is_anything_plugged(work):
+        _store(work, row, {"is_used": True})
+    ring = [
+        one["address"]
+        for one in scheduling.all_hosts(work).values()
+        if one["address"] and not one["is_failed"]
+    ]
+    if not facts["address"]:
+        return []
+    at = ring.index(facts["address"])
+    return (ring[at + 1 :] + ring[:at])[:WATCHED_MAX]
+
+
+def hear(work: Work, name: str, report: Mapping[str, Any]) -> None:
+    """Take note of how things stand on a host."""
+    told = {key: report.get(key) or [] for key in ("problems", "unknown")}
+    _store(work, _heard(work, name), {"report": told, "leases": report.get("leases") or {}})
+    if report.get("epoch") == work.epoch:
+        delivery.acknowledge(work, name, report.get("done") or {})
+    for row in work.where(model.balancers, host=name):
+        news = (report.get("balancers") or {}).get(row["id"], {})
+        if news != row["report"]:
+            work.execute(update(model.balancers).filter_by(id=row["id"]).values(report=news))
+
+
+def fail(work: Work, name: str) -> None:
+    """Have other hosts take over from one that is off, until it is heard of again."""
+    for row in work.where(HOSTS, name=name, is_failed=False):
+        change(work, row, {"is_failed": True})
+
+
+def get(work: Work, agent_id: str) -> Ref:
+    """Return the host of an agent."""
+    for row in work.where(HOSTS, id=agent_id):
+        return row
+    raise AgentNotFound(agent_id)
+
+
+def change(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change a host, and place anew what that may concern."""
+    first = scheduling.first_host(work)
+    _store(work, row, changes)
+    _reconsider(work, row["name"], is_first=row["name"] in (first, scheduling.first_host(work)))
+    return row | changes
+
+
+def remove(work: Work, row: Ref) -> None:
+    """Forget a host; should it come back, tombstones tell it what has moved."""
+    _reconsider(work, row["name"], is_first=row["name"] == scheduling.first_host(work))
+    for table in (model.routers, model.balancers):
+        work.execute(update(table).filter_by(host=row["name"]).values(host=""))
+    work.execute(delete(HOSTS).filter_by(id=row["id"]))
+
+
+def hosting(work: Work, id_: str) -> list[Ref]:
+    """Return the hosts that have a network or router."""
+    names = select(model.deliveries.c.host).filter_by(id=id_, is_gone=False)
+    return work.where(HOSTS, HOSTS.c.name.in_(names))
+
+
+def add_router(work: Work, host: Ref, router: Ref) -> None:
+    """Move a router to a host."""
+    if host["name"] not in _candidates(work, router):
+        raise NotSchedulable("router", router["id"], "cannot be hosted by", host["id"])
+    _move(work, router, host["name"])
+
+
+def remove_router(work: Work, host: Ref, router: Ref) -> None:
+    """Move a router from a host to the best of the others."""
+    if router["host"] != host["name"]:
+        raise NotSchedulable("router", router["id"], "is not hosted by", host["id"])
+    others = [one for one in _candidates(work, router).values() if one["id"] != host["id"]]
+    if not others:
+        raise NotSchedulable("router", router["id"], "can only be hosted by", host["id"])
+    _move(work, router, scheduling.least_busy(work, others))
+
+
+def add_network(work: Work, host: Ref, network: Ref) -> None:
+    """Keep a network and its DHCP server on a host, even while it has no port there."""
+    _pin(work, network, {*network["dhcp_hosts"], host["name"]})
+
+
+def remove_network(work: Work, host: Ref, network: Ref) -> None:
+    """Take a network from a host that does not need it."""
+    if host["name"] in scheduling.place_network(work, {**network, "dhcp_hosts": []}):
+        raise NotSchedulable("network", network["id"], "is needed by", host["id"])
+    if host["name"] not in network["dhcp_hosts"]:
+        raise NotSchedulable("network", network["id"], "is not hosted by", host["id"])
+    _pin(work, network, set(network["dhcp_hosts"]) - {host["name"]})
+
+
+def show(work: Work, row: Ref) -> Ref:
+    """Return the agent of a host; it does what several of Neutron's do."""
+    heard = datetime.fromtimestamp(row["heard_s"], UTC)
+    facts = {"tunneling_ip": row["address"], "physical_networks": row["physical_networks"]}
+    return {
+        "id": row["id"],
+        "agent_type": _TYPES.get(row["plugin"], "Linux bridge agent"),
+        "binary": "atoll-net",
+        "host": row["name"],
+        "topic": "N/A",
+        "alive": scheduling.is_alive(work, row),
+        "admin_state_up": row["admin_state_up"],
+        "availability_zone": row["zone"],
+        "created_at": _spaced(row["created_at"]),
+        "started_at": _spaced(row["started_at"]),
+        "heartbeat_timestamp": f"{heard:%Y-%m-%d %H:%M:%S}",
+        "description": row["description"] or None,
+        "resources_synced": None,
+        "configurations": row["report"] | {name: fact for name, fact in facts.items() if fact},
+    }
+
+
+def _heard(work: Work, name: str) -> Ref:
+    """Return a host that was just heard of, maybe for the first time."""
+    if not work.count(HOSTS, name=name):
+        ordinal = max(work.column(select(HOSTS.c.ordinal)), default=0) + 1
+        times = {"created_at": work.now(), "started_at": work.now()}
+        work.execute(
+            insert(HOSTS), [{"id": work.new_id(), "name": name, "ordinal": ordinal, **times}]
+        )
+    (row,) = work.where(HOSTS, name=name)
+    if abs(work.now_s - row["heard_s"]) >= _HEARD_STEP_S:
+        _store(work, row, {"heard_s": int(work.now_s)})
+    return row
+
+
+def _store(work: Work, row: Ref, changes: Ref) -> None:
+    if row | changes != row:
+        work.execute(update(HOSTS).filter_by(id=row["id"]).values(changes))
+
+
+def _reconsider(work: Work, name: str, *, is_first: bool) -> None:
+    """Touch what a host has, what it should have, and what has no working host."""
+    hosts, ports = scheduling.all_hosts(work), model.ports
+    out = [key for key, one in hosts.items() if one["is_failed"] or not one["admin_state_up"]]
+    for kind, table in (("router", model.routers), ("balancer", model.balancers)):
+        work.touch(kind, *work.column(select(table.c.id).where(table.c.host.in_(("", name, *out)))))
+    work.touch(
+        "network", *work.column(select(model.deliveries.c.id).filter_by(host=name, kind="network"))
+    )
+    is_here = (ports.c.host == name) | (ports.c.inactive_host == name)
+    if is_first:
+        is_here |= (ports.c.host == "") & ports.c.device_owner.not_in(OURS)
+        work.touch("network", *work.column(select(model.networks.c.id).filter_by(is_external=True)))
+    work.touch("network", *work.column(select(ports.c.network_id).where(is_here).distinct()))
+    notify(work.connection, delivery.CHANGED, {"hosts": list(hosts)})  # whom they watch changes
+
+
+def _is_anything_plugged(work: Work) -> bool:
+    """Return whether there are ports besides those that a cloud begins with."""
+    ports = model.ports
+    first = work.column(select(ports.c.network_id).filter_by(device_owner=AWAITED))
+    is_routed = (ports.c.device_owner == INTERFACE) & ports.c.network_id.not_in(first)
+    return work.exists(ports.c.device_owner.not_in((*(OURS - {VIP}), AWAITED)) | is_routed)
+
+
+def _candidates(work: Work, router: Ref) -> dict[str, Ref]:
+    ports = scheduling.ports_of_router(work, router["id"])
+    return scheduling.candidates(work, ports, router["availability_zone_hints"])
+
+
+def _move(work: Work, router: Ref, host: str) -> None:
+    work.revise(model.routers, model.routers.c.id == router["id"], host=host)
+    work.touch("router", router["id"])
+
+
+def _pin(work: Work, network: Ref, hosts: set[str]) -> None:
+    work.revise(model.networks, model.networks.c.id == network["id"], dhcp_hosts=sorted(hosts))
+    work.touch("network", network["id"])
+
+
+def _spaced(time: str) -> str:
+    """Return a time as agents have it, other than all resources."""
+    return time.replace("T", " ").removesuffix("Z")

@@ -1,0 +1,134 @@
+"""Gets changes to the hosts that they concern, and to no others.
+
+A transaction only notes which documents of which hosts are stale. They are computed when a host
+asks, so many changes cost one document. A host that no longer needs something gets a tombstone,
+which is kept until it reports that as done.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from pydantic_core import to_json
+from sqlalchemy import delete, func, insert, select, update
+
+from atoll.sql import notify
+from net import model
+from net.service.hosts import scheduling
+from net.service.hosts.documents import thing_of
+from net.service.owners import DHCP
+from net.service.work import Ref, Work
+from net.wanted import Document, dump
+
+CHANGED: Final = "net.changed"
+ANSWER_SIZE_BYTES_MAX = 4 * 2**20
+
+_SENT = model.deliveries
+_PLACING = {
+    "router": (model.routers, scheduling.place_router),
+    "balancer": (model.balancers, scheduling.place_balancer),
+    "network": (model.networks, scheduling.place_network),
+}
+
+
+def commit_changes(work: Work) -> None:
+    """Give what changed for hosts a revision, and wake them; the last thing in a transaction."""
+    if not work.touched:
+        return
+    revision, woken = work.next_revision(), set()
+    for id_, hosts in _place(work).items():
+        woken |= _deliver(work, id_, hosts, revision)
+    for id_, network_id in work.gone_ports.items():
+        if work.count(_SENT, id=network_id, is_gone=False):
+            work.execute(delete(model.gone_ports).filter_by(id=id_))  # an id may have come back
+            work.execute(
+                insert(model.gone_ports),
+                [{"id": id_, "network_id": network_id, "revision": revision}],
+            )
+    if not work.execute(update(model.progress).values(revision=revision)).rowcount:
+        work.execute(insert(model.progress).values(revision=revision))
+    if woken:
+        notify(work.connection, CHANGED, {"hosts": sorted(woken)})
+
+
+def tell(work: Work, cloud: str, host: str, epoch: int, revision: int) -> Ref:
+    """Return the documents that changed since a host asked last, oldest first.
+
+    Args:
+        work: the transaction.
+        cloud: its id.
+        host: who asks.
+        epoch: that it knows.
+        revision: up to which it knows all.
+    """
+    since, size = revision if epoch == work.epoch else 0, 0
+    answer: Ref = {"epoch": work.epoch, "revision": since, "documents": [], "more": False}
+    found = work.where(model.hosts, name=host, is_used=True)
+    if not found:
+        return answer
+    newer = select(_SENT).where(_SENT.c.host == host, _SENT.c.revision > since)
+    for row in work.rows(newer.order_by(_SENT.c.revision)):
+        if size > ANSWER_SIZE_BYTES_MAX and row["revision"] > answer["revision"]:
+            return answer | {"more": True}
+        answer["revision"] = row["revision"]
+        thing = None if row["is_gone"] else thing_of(work, row["kind"], row["id"], found[0])
+        document = Document(
+            cloud=cloud, epoch=work.epoch, revision=row["revision"], id=row["id"], thing=thing
+        )
+        answer["documents"].append(dump(document))
+        size += len(to_json(answer["documents"][-1]))
+    return answer | {"revision": work.next_revision() - 1}
+
+
+def acknowledge(work: Work, host: str, done: Mapping[str, int]) -> None:
+    """Take note of what a host has carried out: ids of documents → revisions."""
+    ports, gone = model.ports, model.gone_ports
+    for id_, revision in done.items():
+        is_it = (_SENT.c.id == id_) & (_SENT.c.host == host)
+        work.execute(delete(_SENT).where(is_it, _SENT.c.is_gone, _SENT.c.revision <= revision))
+        work.execute(update(_SENT).where(is_it).values(done_revision=revision))
+        everywhere = select(func.coalesce(func.min(_SENT.c.done_revision), revision)).where(
+            _SENT.c.id == id_
+        )
+        work.execute(
+            delete(gone).where(
+                gone.c.network_id == id_, gone.c.revision <= everywhere.scalar_subquery()
+            )
+        )
+        is_here = (ports.c.host == host) | (ports.c.device_owner == DHCP)
+        waiting = update(ports).filter_by(network_id=id_, status="DOWN", admin_state_up=True)
+        work.execute(
+            waiting.where(is_here, ports.c.wanted_revision <= revision).values(status="ACTIVE")
+        )
+
+
+def _place(work: Work) -> dict[str, set[str]]:
+    """Return the hosts of all that was touched.
+
+    Routers and load balancers touch each other, hence the two rounds; both touch networks.
+    """
+    placed = {}
+    rounds = ("router", "balancer") * (2 if "balancer" in work.touched.values() else 1)
+    for kind in (*rounds, "network"):
+        table, place = _PLACING[kind]
+        for id_ in [id_ for id_, one in work.touched.items() if one == kind]:
+            found = work.where(table, id=id_)
+            placed[id_] = place(work, found[0]) if found else set()
+    return placed
+
+
+def _deliver(work: Work, id_: str, wanted: set[str], revision: int) -> set[str]:
+    """Have a document be on some hosts, and on no others; return who has to hear of that."""
+    old = {row["host"]: row["is_gone"] for row in work.where(_SENT, id=id_)}
+    woken = {host for host, is_gone in old.items() if host in wanted or not is_gone}
+    stale = update(_SENT).where(_SENT.c.id == id_, _SENT.c.host.in_(woken))
+    work.execute(stale.values(revision=revision, is_gone=_SENT.c.host.not_in(wanted)))
+    for host in wanted - old.keys() - {""}:
+        if work.count(model.hosts, name=host):  # else it gets its documents when it joins
+            work.execute(
+                insert(_SENT),
+                [{"id": id_, "host": host, "kind": work.touched[id_], "revision": revision}],
+            )
+            woken.add(host)
+    return woken

@@ -1,0 +1,92 @@
+"""Who may use what belongs to another project.
+
+RBAC policies decide. The attributes `shared` and `router:external` are short for a policy that
+names all projects.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from sqlalchemy import ColumnElement, Select, delete, insert, select
+
+from net import model
+from net.errors import SharingInUse
+from net.service.owners import FLOATING, GATEWAY
+from net.service.work import Ref, Work
+
+EVERYBODY = "*"
+SHARED, EXTERNAL = "access_as_shared", "access_as_external"
+FLAGS: Mapping[str, str] = {"shared": SHARED, "is_external": EXTERNAL}
+"""Column of a resource → the action that it grants to everybody."""
+
+_POLICIES = model.rbac_policies
+
+
+def granted(project_id: str, object_type: str, *actions: str) -> Select[Any]:
+    """Select the ids of what a project may use: by some actions, or else by any."""
+    return select(_POLICIES.c.object_id).where(
+        _POLICIES.c.target_tenant.in_((project_id, EVERYBODY)),
+        _POLICIES.c.object_type == object_type,
+        _POLICIES.c.action.in_(actions or (SHARED, EXTERNAL)),
+    )
+
+
+def follow_flags(work: Work, object_type: str, old: Ref, new: Ref) -> None:
+    """Have the policies of a resource agree with its changed attributes."""
+    for flag, action in FLAGS.items():
+        if new.get(flag) and not old.get(flag):
+            policy = {"id": work.new_id(), "project_id": new["project_id"], "action": action}
+            about = {"object_type": object_type, "object_id": new["id"], "target_tenant": EVERYBODY}
+            work.execute(insert(_POLICIES), [policy | about])
+        elif old.get(flag) and not new[flag]:
+            ended = (_POLICIES.c.object_id == new["id"]) & (_POLICIES.c.action == action)
+            if action == SHARED:
+                ended &= _POLICIES.c.target_tenant == EVERYBODY
+            withdraw(work, object_type, new, action, ended)
+
+
+def withdraw(
+    work: Work, object_type: str, row: Ref, action: str, which: ColumnElement[bool]
+) -> None:
+    """Delete policies of a resource.
+
+    Raises:
+        SharingInUse: a project depends on them.
+    """
+    targets = select(_POLICIES.c.target_tenant)
+    losers = set(work.column(targets.where(which)))
+    work.execute(delete(_POLICIES).where(which))
+    left = work.column(targets.filter_by(object_id=row["id"], action=action))
+    if EVERYBODY in left:
+        return
+    for statement in _users(object_type, row["id"], action):
+        users = set(work.column(statement.distinct())) - {"", row["project_id"], *left}
+        if users if EVERYBODY in losers else users & losers:
+            raise SharingInUse(row["id"])
+
+
+def _users(object_type: str, id_: str, action: str) -> list[Select[Any]]:
+    """Select the projects that use a resource."""
+    ports, rules = select(model.ports.c.project_id), select(model.rules.c.project_id)
+    if action == EXTERNAL:
+        gateways = select(model.ports.c.device_id).filter_by(network_id=id_, device_owner=GATEWAY)
+        return [
+            select(model.routers.c.project_id).where(model.routers.c.id.in_(gateways)),
+            select(model.floating_ips.c.project_id).filter_by(floating_network_id=id_),
+        ]
+    return {
+        "network": [ports.filter_by(network_id=id_).where(model.ports.c.device_owner != FLOATING)],
+        "security_group": [
+            ports.join(model.port_groups).filter_by(security_group_id=id_),
+            rules.filter_by(remote_group_id=id_),
+        ],
+        "address_group": [rules.filter_by(remote_address_group_id=id_)],
+        "qos_policy": [
+            select(table.c.project_id).filter_by(qos_policy_id=id_)
+            for table in (model.ports, model.networks, model.routers, model.floating_ips)
+        ],
+        "subnetpool": [select(model.subnets.c.project_id).filter_by(subnetpool_id=id_)],
+        "address_scope": [select(model.subnet_pools.c.project_id).filter_by(address_scope_id=id_)],
+    }[object_type]
