@@ -1,9 +1,10 @@
 """Networks and routers to try things on."""
 
+from dataclasses import replace
 from ipaddress import IPv4Interface, IPv4Network
 from typing import Any
 
-from net.wanted import Document, Group, Leg, Network, Port, Rule, Subnet, Thing
+from net.wanted import Document, Floating, Group, Leg, Network, Port, Router, Rule, Subnet, Thing
 
 CLOUD = "c10d" * 8
 LAN_RANGE = IPv4Network("10.0.0.0/24")
@@ -75,3 +76,22 @@ def external(*ports: Port) -> Network:
     uplink = IPv4Interface((OUTSIDE.network_address + 1, OUTSIDE.prefixlen))
     subnet = Subnet(id=id_(809), range=OUTSIDE, gateway=uplink.ip, is_served=False)
     return Network(mtu=1500, subnets=(subnet,), ports=ports, uplinks=(uplink,))
+
+
+def routed(
+    port: Port, *, network: int = 1, router: int = 5, last: int = 10, floating: int = 50
+) -> list[Document]:
+    """Return a network with a guest, behind a router of its own."""
+    inner, outer = inner_leg(router + 15, network=network), outer_leg(router + 30, last)
+    outside = Floating(outside=OUTSIDE[floating], inside=port.addresses[0])
+    thing = Router(legs=(inner,), gateway=outer, next_hop=OUTSIDE[1], floating=(outside,))
+    return [
+        document(network, lan(port, router_port(inner, router))),
+        document(router, thing),
+        document(9, external(router_port(outer, router))),
+    ]
+
+
+def changed(old: Document, **more: Any) -> Document:
+    """Return a document whose thing is different in some fields."""
+    return replace(old, thing=replace(old.thing, **more))

@@ -4,16 +4,23 @@ import socket
 import struct
 import subprocess
 from collections.abc import Iterator
+from contextlib import ExitStack
 from dataclasses import replace
+from ipaddress import IPv4Network
 
 import pytest
 from documents import CLOUD, DEFAULT, OPEN, document, guest_port, id_, lan, mac
 from guest import Guest
-from lab import Lab, lab
+from lab import Lab, ip, lab
+from traffic import DEADLINE_S, SILENCE_S, caller, flood, frames, is_stopped, opened, tag_of
 
+from net.agent.host import Host
 from net.agent.inside import inside
+from net.agent.kernel.programs import run
+from net.agent.removal import remove_networks
 from net.naming import run_folder
-from net.wanted import Pair, Rule
+from net.settings import NetSettings
+from net.wanted import Group, Limit, Option, Pair, Qos, Rule
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
@@ -229,3 +236,109 @@ def test_a_new_agent_changes_nothing_that_is_right(wire: Lab) -> None:
     wire.host.take(document(1, lan(), revision=6))
     assert "older than what is there" in wire.host.settle().problems[id_(1)]
     assert one.reaches("10.0.0.12")
+
+
+def test_a_port_has_its_name_and_its_options(wire: Lab) -> None:
+    options = Option(name="bootfile-name", value="boot/pxe.0"), Option(name="26", value="1400")
+    port = guest_port(11, OPEN, name="ignore", options=options)
+    wire.settle(document(1, lan(port, domain="office.example")))
+    guest = wire.guest(port)
+    with frames(guest.name) as sock, frames(guest.name) as other:
+        assert wire.comes(lambda: "obtained" in guest.lease())
+        assert tag_of(sock, b"boot/pxe.0") == 0
+        assert tag_of(other, b"\x0c\x06ignore") == 0
+    assert "mtu 1400" in guest.ip("link", "show", "eth0")
+    asked = ("busybox", "nslookup", "-type=a", "ignore.office.example", "10.0.0.2")
+    assert "Address: 10.0.0.11" in guest.run(*asked)
+
+
+def test_a_stateless_group_needs_a_rule_for_replies(wire: Lab) -> None:
+    group = Group(id=id_(902), rules=(Rule(direction="in"),), is_stateful=False)
+    ports = guest_port(11, OPEN), guest_port(12, group)
+    wire.settle(document(1, lan(*ports, groups=(OPEN, group))))
+    one, two = (wire.leased(port).name for port in ports)
+    assert is_stopped(one, two, "10.0.0.12")
+    for better in (replace(group, rules=OPEN.rules), replace(group, is_stateful=True)):
+        wire.settle(document(1, lan(*ports, groups=(OPEN, better))))
+        assert caller(one, two, "10.0.0.12")
+
+
+def test_qos_limits_each_direction_and_marks(wire: Lab) -> None:
+    qos = Qos(egress=Limit(kbps=8), ingress=Limit(kbps=8, burst_kbits=1200, kpps=5), dscp=26)
+    ports = guest_port(11, OPEN, qos=qos), guest_port(12, OPEN)
+    wire.settle(document(1, lan(*ports)))
+    one, two = (wire.leased(port).name for port in ports)
+    with frames(two) as sock:
+        assert flood(one, two, "10.0.0.12", 1)[0]
+        assert tag_of(sock, IP + bytes((0x45, 26 << 2))) == 0
+    for sender, receiver, address, burst in ((one, two, "12", 64), (two, one, "11", 145)):
+        arrived, took_s = flood(sender, receiver, f"10.0.0.{address}", 300)
+        assert burst - 5 <= arrived <= burst + 2 + took_s
+
+
+def test_a_port_that_is_down_or_unknown_neither_sends_nor_receives(wire: Lab) -> None:
+    ports = guest_port(11, OPEN), guest_port(12, OPEN)
+    wire.settle(document(1, lan(*ports)))
+    one, two = map(wire.leased, ports)
+    for others, tag in (([ports[1]], 0), ([replace(ports[1], is_up=False)], None), ([], None)):
+        wire.begin_again()
+        wire.settle(document(1, lan(ports[0], *others)))
+        for sender, receiver, last in ((one, two, 11), (two, one, 12)):
+            with frames(receiver.name) as sock:
+                send(sender, frame := claim(mac(last), mac(last), f"10.0.0.{last}"))
+                assert tag_of(sock, frame, DEADLINE_S if tag == 0 else SILENCE_S) == tag
+
+
+def test_the_bridge_serves_each_guest_as_itself_and_routes_for_none(wire: Lab) -> None:
+    wide, narrow = (Pair(mac=mac(13), range=IPv4Network(f"10.0.0.0/{n}")) for n in (8, 24))
+    ports = (
+        guest_port(11, DEFAULT),
+        guest_port(12, is_guarded=False),
+        guest_port(13, OPEN, pairs=(wide, narrow)),
+    )
+    wire.settle(document(1, lan(*ports)))
+    closed, free, paired = (wire.leased(port).name for port in ports)
+    bridge = wire.host.ports[ports[0].id].namespace
+    assert "mcast_snooping 0 no_linklocal_learn 1" in run("ip", "-n", bridge, "-d", "link")
+    assert is_stopped(free, bridge, "10.0.0.2", 8080)
+    ip(free, "route add 10.0.0.11 via 10.0.0.2")
+    assert is_stopped(free, closed, "10.0.0.11")
+    metadata = ("169.254.169.254", 80)  # which the agent has bound in this network's namespace
+    for guest in (free, paired):
+        with opened(guest, socket.SOCK_STREAM) as sock:
+            sock.connect(metadata)
+        ip(guest, "address add 10.0.0.11/32 dev eth0")
+        with opened(guest, socket.SOCK_STREAM, "10.0.0.11") as sock, frames(bridge, "lan") as seen:
+            sock.setblocking(False)
+            sock.connect_ex(metadata)
+            assert tag_of(seen, packed("10.0.0.11") + packed(metadata[0])) is None
+
+
+def test_a_guest_cannot_use_up_what_its_neighbours_need() -> None:
+    """Neither the connections of metadata, nor the kernel's table of connections."""
+    with ExitStack() as stack:
+        wire = Lab(stack, NetSettings(connections_max=50))
+        ports = guest_port(11, OPEN), guest_port(12, OPEN)
+        wire.settle(document(1, lan(*ports)))
+        greedy, other = map(wire.leased, ports)
+        for _ in range(32):
+            stack.enter_context(opened(greedy.name, socket.SOCK_STREAM)).connect(
+                ("169.254.169.254", 80)
+            )
+        assert not greedy.connects("169.254.169.254", 80, SILENCE_S)
+        assert other.connects("169.254.169.254", 80, DEADLINE_S)
+        assert caller(greedy.name, other.name, "10.0.0.12")
+        with opened(greedy.name, socket.SOCK_DGRAM) as sock:
+            for port in range(1000, 1030):
+                sock.sendto(b"", ("10.0.0.12", port))
+        assert is_stopped(greedy.name, other.name, "10.0.0.12")
+        assert caller(other.name, greedy.name, "10.0.0.11")
+
+
+def test_two_clouds_on_a_machine_leave_each_other_alone(wire: Lab) -> None:
+    wire.settle(document(1, lan(port := guest_port(11, OPEN))))
+    other = Host("f" * 32)
+    other.take(replace(document(1, None, revision=9), cloud=other.cloud))
+    assert not other.settle().unknown
+    remove_networks(other.cloud)
+    assert wire.leased(port)

@@ -1,32 +1,33 @@
 """Packets on a real kernel: between networks, to the outside and back by floating addresses."""
 
+import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import replace
-from ipaddress import IPv4Address
+from ipaddress import IPv4Network
 
 import pytest
 from documents import (
     OPEN,
+    OUTSIDE,
+    changed,
     document,
     external,
     guest_port,
     id_,
-    inner_leg,
-    lan,
-    outer_leg,
-    router_port,
+    routed,
 )
-from lab import Lab, lab
+from lab import Lab, ip, lab
+from traffic import SILENCE_S, caller, carries, connection, flood, is_stopped, opened
 
 from net.agent.host import UPLINKS
 from net.agent.inside import make_namespace, remove_namespace
-from net.wanted import Document, Floating, Port, Router
+from net.naming import namespace
+from net.wanted import Forwarding, Limit, Qos, Route
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
-GATEWAY = IPv4Address("172.30.0.1")
 WORLD = "192.0.2.7"
 """Somebody outside, beyond this machine."""
 
@@ -68,20 +69,6 @@ def pings(address: str) -> bool:
     return not subprocess.run(command, capture_output=True).returncode
 
 
-def routed(
-    port: Port, *, network: int = 1, router: int = 5, last: int = 10, floating: int = 50
-) -> list[Document]:
-    """Return a network with a guest, behind a router of its own."""
-    inner, outer = inner_leg(router + 15, network=network), outer_leg(router + 30, last)
-    outside = Floating(outside=IPv4Address(f"172.30.0.{floating}"), inside=port.addresses[0])
-    thing = Router(legs=(inner,), gateway=outer, next_hop=GATEWAY, floating=(outside,))
-    return [
-        document(network, lan(port, router_port(inner, router))),
-        document(router, thing),
-        document(9, external(router_port(outer, router))),
-    ]
-
-
 def test_a_guest_reaches_the_world_and_is_reached_by_its_floating_address(
     wire: Lab, world: None
 ) -> None:
@@ -90,7 +77,8 @@ def test_a_guest_reaches_the_world_and_is_reached_by_its_floating_address(
     guest = wire.guest(port)
     guest.lease()
     assert guest.reaches(WORLD)
-    assert pings("172.30.0.50")
+    assert caller(guest.name, "world", WORLD) == "192.0.2.1"
+    assert caller("", guest.name, "172.30.0.50") == "172.30.0.1"
 
 
 def test_a_guest_reaches_no_more_of_this_machine_than_it_should(wire: Lab, world: None) -> None:
@@ -161,3 +149,74 @@ def test_guests_pass_firewalls_of_others(wire: Lab, world: None, chain: str) -> 
     assert run(f"iptables -S {chain}").splitlines() == [f"-N {chain}"]
     for command in ("-P FORWARD ACCEPT", "-F FORWARD", f"-X {chain}"):
         run(f"iptables {command}")
+
+
+def test_ports_are_forwarded_until_that_is_taken_back(wire: Lab) -> None:
+    port = guest_port(11, OPEN)
+    network, router, outside = routed(port)
+    ends = {"protocol": 6, "outside": OUTSIDE[60], "inside": port.addresses[0]}
+    forwardings = (
+        Forwarding(outside_ports=(2222, 2222), inside_ports=(22, 22), **ends),
+        Forwarding(outside_ports=(80, 89), inside_ports=(8080, 8089), **ends),
+        Forwarding(outside_ports=(500, 509), inside_ports=(500, 509), **ends),
+    )
+    wire.settle(network, changed(router, forwardings=forwardings), outside)
+    guest = wire.leased(port).name
+    assert caller("", guest, "172.30.0.60", 505) == "172.30.0.1"
+    assert caller(guest, guest, "172.30.0.60", 2222, at=22) == "172.30.0.50"
+    assert is_stopped("", guest, "172.30.0.60", 22)
+    with (
+        connection("", guest, "172.30.0.60", 2222, at=22) as ended,
+        connection("", guest, "172.30.0.60", 83, at=8083) as kept,
+    ):
+        wire.settle(changed(router, forwardings=forwardings[1:]))
+        assert carries(*kept)
+        assert not carries(*ended, SILENCE_S)
+
+
+def test_a_floating_address_and_a_gateway_have_their_own_limits(wire: Lab, world: None) -> None:
+    port = guest_port(11, OPEN)
+    network, router, outside = routed(port)
+    slow = Qos(egress=Limit(kbps=8), ingress=Limit(kbps=8), dscp=10)
+    wire.settle(network, changed(router, qos=slow), outside)
+    guest = wire.leased(port).name
+    assert caller(guest, "world", WORLD)
+    assert flood(guest, "world", WORLD, 200)[0] == 200
+    wire.settle(changed(router, floating=(replace(router.thing.floating[0], qos=slow),)))
+    assert 50 < flood("", guest, "172.30.0.50", 200)[0] < 100
+    wire.settle(changed(router, qos=slow, floating=()))
+    assert 50 < flood(guest, "world", WORLD, 200)[0] < 100
+
+
+def test_a_guest_cannot_send_vxlan_under_the_address_of_its_host(wire: Lab, world: None) -> None:
+    port = guest_port(11, OPEN)
+    wire.settle(*routed(port))
+    guest = wire.leased(port).name
+    assert flood(guest, "world", WORLD, 1)[0]
+    with (
+        opened("world", socket.SOCK_DGRAM, port=4789) as far,
+        opened(guest, socket.SOCK_DGRAM) as near,
+    ):
+        near.sendto(b"frame", (WORLD, 4789))
+        far.settimeout(SILENCE_S)
+        with pytest.raises(TimeoutError):
+            far.recv(9)
+
+
+def test_extra_routes_lead_on_and_a_scan_does_not_fill_the_table_of_neighbours(
+    wire: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("net.agent.rules.router.NEW_NEIGHBOURS", "1/minute burst 20 packets")
+    ports = guest_port(11, OPEN), guest_port(12, is_guarded=False)
+    network, router, outside = routed(ports[0])
+    route = Route(to=IPv4Network("10.7.0.0/16"), via=ports[1].addresses[0])
+    both = changed(network, ports=(*network.thing.ports, ports[1]))
+    wire.settle(both, changed(router, routes=(route,)), outside)
+    guest, hop = (wire.leased(port).name for port in ports)
+    ip(hop, "address add 10.7.0.1/32 dev lo")
+    assert caller(guest, hop, "10.7.0.1") == "10.0.0.11"
+    with opened(guest, socket.SOCK_DGRAM) as sock:
+        for last in range(100, 200):
+            sock.sendto(b"", (str(OUTSIDE[last]), 9))
+    assert caller(guest, hop, "10.7.0.1")
+    assert 10 < ip(namespace(wire.cloud, id_(5)), "neighbour show").count("172.30.0.1") < 25

@@ -39,6 +39,7 @@ def connection(
         listener.listen()
         with inside(client, lambda: socket.create_connection((address, port), within_s)) as near:
             with listener.accept()[0] as far:
+                listener.close()
                 yield near, far
 
 

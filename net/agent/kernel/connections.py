@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable
 from ipaddress import ip_address
+from socket import AF_INET, AF_INET6
 from typing import Any
 
 from pyroute2 import Conntrack
@@ -21,9 +22,13 @@ def cut(lets: Callable[[Flow], bool]) -> None:
     Raises:
         OSError: the kernel refuses.
     """
-    if not int((SETTINGS / "netfilter/nf_conntrack_count").read_text()):
-        return
-    with Conntrack() as table:
+    if int((SETTINGS / "netfilter/nf_conntrack_count").read_text()):
+        for family in (AF_INET, AF_INET6):
+            _cut(family, lets)
+
+
+def _cut(family: int, lets: Callable[[Flow], bool]) -> None:
+    with Conntrack(nfgen_family=family) as table:
         for entry in [one for one in table.dump_entries() if not lets(_flow(one))]:
             try:
                 table.entry("del", tuple_orig=entry.tuple_orig, zone=entry.zone)

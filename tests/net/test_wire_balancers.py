@@ -1,0 +1,204 @@
+"""Load balancers on a real kernel: HAProxy in a router's namespace, with guests behind it."""
+
+import http.client
+import socket
+import ssl
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from ipaddress import IPv4Network
+
+import pytest
+import trustme
+from documents import LAN_RANGE, OPEN, OUTSIDE, changed, guest_port, id_, routed
+from lab import Lab, ip, lab
+from traffic import DEADLINE_S, carries, connection, is_stopped, web_server
+
+from net.agent.kernel.programs import run
+from net.agent.observing import Observer
+from net.balancing import Balancer, Condition, Listener, Member, Monitor, Policy, Pool
+from net.naming import run_folder
+from net.wanted import Document, Floating
+
+pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
+
+PORTS = guest_port(11, OPEN), guest_port(12, OPEN)
+ONE, TWO = (f"guest-{port.id[:8]}" for port in PORTS)
+NETWORK, ROUTER, EXTERNAL = routed(PORTS[0])
+MEMBERS = tuple(Member(id=port.id, address=port.addresses[0], port=80) for port in PORTS)
+POOL = Pool(id=id_(71), protocol="HTTP", members=MEMBERS)
+LISTENER = Listener(id=id_(72), protocol="HTTP", port=80, pool=POOL.id)
+BALANCER, FLOATING = id_(70), str(OUTSIDE[70])
+
+
+@pytest.fixture
+def wire() -> Iterator[Lab]:
+    with lab() as made:
+        made.settle(changed(NETWORK, ports=(*NETWORK.thing.ports, PORTS[1])), ROUTER, EXTERNAL)
+        for port in PORTS:
+            made.leased(port)
+        with web_server(ONE, "one"):
+            yield made
+
+
+def balanced(listener: Listener, *pools: Pool) -> Document:
+    """Return the router, with a balancer behind a floating address."""
+    balancer = Balancer(id=BALANCER, address=LAN_RANGE[70], listeners=(listener,), pools=pools)
+    floating = Floating(outside=OUTSIDE[70], inside=balancer.address)
+    return changed(ROUTER, balancers=(balancer,), floating=(floating,))
+
+
+def get(path: str = "/", **headers: str) -> str:
+    """Return who answers; if it is the balancer, its status and where it leads."""
+    with closing(http.client.HTTPConnection(FLOATING, timeout=DEADLINE_S)) as client:
+        client.request("GET", path, headers=headers)
+        answer = client.getresponse()
+        if answer.status == 200:
+            return answer.read().decode().split()[0]
+        return f"{answer.status} {answer.getheader('location', '')}".strip()
+
+
+def settle(wire: Lab, document: Document) -> None:
+    """Have a balancer changed, and wait until its last process has ended."""
+    wire.settle(document)
+    assert wire.comes(lambda: run("busybox", "ps", "-o", "args").count("haproxy -D") == 1)
+
+
+def test_members_share_the_load_while_they_are_healthy(wire: Lab) -> None:
+    monitor = Monitor(kind="HTTP", delay_s=1, rise=1, fall=1, path="/up?a=b #c", domain="a.test")
+    pool = replace(POOL, monitor=monitor, members=(replace(MEMBERS[0], weight=3), MEMBERS[1]))
+
+    def told() -> dict:
+        return Observer(wire.host).look()["balancers"][BALANCER]
+
+    with web_server(TWO, "two"):
+        settle(wire, balanced(LISTENER, pool))
+        assert Counter(get() for _ in range(8)) == {"one": 6, "two": 2}
+    assert wire.comes(lambda: told()["members"] == {id_(11): "ONLINE", id_(12): "ERROR"})
+    assert {get() for _ in range(4)} == {"one"}
+    settle(wire, balanced(LISTENER, POOL))
+    assert told()["listeners"][LISTENER.id]["total_connections"] == 12
+    assert set(told()["members"].values()) == {"NO_MONITOR"}
+
+
+def test_the_first_policy_that_fits_counts_and_text_stays_text(wire: Lab) -> None:
+    odd = "-f \"$HOME\" 'a' #b \\ } || { always_true"
+    second = Pool(id=id_(73), members=MEMBERS[1:])
+
+    def when(kind: str, comparison: str, value: str, **more: object) -> tuple[Condition]:
+        return (Condition(kind=kind, comparison=comparison, value=value, **more),)
+
+    stranger = when("COOKIE", "CONTAINS", "yes", key="in", is_inverted=True)
+    policies = (
+        Policy(
+            action="REDIRECT_TO_POOL", pool=second.id, conditions=when("PATH", "REGEX", r"^/v\d/")
+        ),
+        Policy(action="REJECT", conditions=when("FILE_TYPE", "EQUAL_TO", "exe") + stranger),
+        Policy(action="REJECT"),
+        Policy(
+            action="REDIRECT_TO_URL",
+            url="https://a.test/%20%[env(PATH)]#x",
+            conditions=when("HEADER", "EQUAL_TO", odd, key="Odd"),
+        ),
+        Policy(
+            action="REDIRECT_PREFIX",
+            url="https://b.test",
+            status=308,
+            conditions=when("HOST_NAME", "ENDS_WITH", ".old"),
+        ),
+    )
+    settle(
+        wire,
+        balanced(replace(LISTENER, policies=policies), replace(POOL, members=MEMBERS[:1]), second),
+    )
+    with web_server(TWO, "two"):
+        assert [get(path) for path in ("/exe", "/v1/a.exe", "/a.b.exe")] == ["one", "two", "403"]
+    assert get("/a.exe", Cookie="in=yes") == "one"
+    assert get(Odd=odd) == "302 https://a.test/%20%[env(PATH)]#x"
+    assert get("/x", Host="www.OLD:80") == "308 https://b.test/x"
+    broken = Policy(action="REJECT", conditions=when("PATH", "REGEX", "("))
+    report = wire.attempt(
+        replace(balanced(replace(LISTENER, policies=(broken,)), POOL), revision=2)
+    )
+    assert (list(report.problems), report.done[ROUTER.id]) == ([BALANCER], 2)
+    assert "regex" in report.problems[BALANCER]
+    assert get("/a.exe") == "403", "it goes on as it was"
+
+
+def test_clients_stay_with_their_member(wire: Lab) -> None:
+    with web_server(TWO, "two"):
+        for kind, cookie in (
+            ("HTTP_COOKIE", f"SRV={id_(12)}"),
+            ("APP_COOKIE", "app=two"),
+            ("SOURCE_IP", ""),
+        ):
+            wire.settle(ROUTER)
+            settle(wire, balanced(LISTENER, replace(POOL, persistence=kind, cookie="app")))
+            assert len({get(), get()}) == (2 if cookie else 1)
+            assert len({get(Cookie=cookie) for _ in range(4)}) == 1
+
+
+def test_tls_ends_at_the_balancer_by_name(wire: Lab) -> None:
+    authority, names = trustme.CA(), ("a.test", "b.test")
+    pems = (authority.issue_cert(name).private_key_and_cert_chain_pem for name in names)
+    listener = replace(
+        LISTENER,
+        protocol="TERMINATED_HTTPS",
+        certificates=tuple(pem.bytes().decode() for pem in pems),
+        headers=("X-Forwarded-For", "X-Forwarded-Port", "X-Forwarded-Proto"),
+    )
+    settle(wire, balanced(listener, POOL))
+    authority.configure_trust(context := ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    for name in names:
+        plain = socket.create_connection((FLOATING, 80), DEADLINE_S)
+        with context.wrap_socket(plain, server_hostname=name) as sock, sock.makefile() as file:
+            sock.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            lines = set(file.read().splitlines())
+        assert {"x-forwarded-for: 172.30.0.1", "x-forwarded-proto: https"} <= lines
+    files = [path for path in run_folder(wire.cloud).rglob("*") if path.is_file()]
+    assert {path.stat().st_mode & 0o77 for path in files if "PRIVATE" in path.read_text()} == {0}
+
+
+def test_connections_outlive_a_change_but_not_their_balancer(wire: Lab) -> None:
+    listener, pool = replace(LISTENER, protocol="TCP"), Pool(id=POOL.id, members=MEMBERS[1:])
+    settle(wire, balanced(listener, pool))
+    ip("", "route add 10.0.0.70 via 172.30.0.10")
+    assert is_stopped("", TWO, "10.0.0.70"), "from outside, only by the floating address"
+    with connection(ONE, TWO, "10.0.0.70") as ends:
+        wire.begin_again()
+        narrow = replace(listener, allowed=(IPv4Network("10.0.0.0/8"),), connections_max=9)
+        wire.settle(balanced(narrow, pool))
+        assert carries(*ends)
+        assert is_stopped("", TWO, FLOATING)
+        wire.settle(ROUTER)
+        assert "haproxy -D" not in run("busybox", "ps", "-o", "args")
+
+
+def test_a_member_is_no_way_into_the_host(wire: Lab) -> None:
+    pool = replace(POOL, members=(replace(MEMBERS[0], address=OUTSIDE[1]),))
+    settle(wire, balanced(replace(LISTENER, connect_timeout_ms=50), pool))
+    run("nft", "flush", "ruleset")
+    with web_server("", "host"):
+        assert get() == "503"
+
+
+def test_haproxy_takes_every_kind_of_pool_and_none(wire: Lab) -> None:
+    member = replace(MEMBERS[0], is_backup=True, monitor_address=LAN_RANGE[12], monitor_port=81)
+    for protocol, algorithm, kind in (
+        ("PROXY", "SOURCE_IP", "TCP"),
+        ("PROXYV2", "LEAST_CONNECTIONS", "TLS-HELLO"),
+        ("HTTPS", "ROUND_ROBIN", "HTTPS"),
+    ):
+        monitor = Monitor(kind=kind, codes="200-204", http_version="1.1")
+        pool = Pool(
+            id=POOL.id,
+            protocol=protocol,
+            algorithm=algorithm,
+            members=(member,),
+            monitor=monitor,
+            uses_tls=True,
+        )
+        wire.settle(balanced(replace(LISTENER, protocol="HTTPS", inspect_timeout_ms=5), pool))
+    wire.settle(balanced(LISTENER))
+    wire.settle(changed(ROUTER, balancers=(Balancer(id=BALANCER, address=LAN_RANGE[70]),)))
