@@ -48,7 +48,7 @@ class BusSettings:
     host: str = setting(
         "",
         "This machine's name on the bus; by default its host name. A machine without services is a "
-        "host for servers only if this is set, as `atoll node join --host` does.",
+        "host for servers only if this is set, as `atoll node host` does.",
     )
     address: str = setting(
         "",

@@ -60,9 +60,15 @@ class Host:
     version: int = 1
 
 
-def write_host(disk: Disk, data: Path, host: Host) -> None:
-    """Note that a node is a host for servers."""
+def become_host(disk: Disk, data: Path, host: Host, home: Home) -> None:
+    """Note that a node is a host for servers, and where the services run."""
+    write_home(disk, data, home)
     disk.replace(data / HOST_FILE_NAME, json.dumps(asdict(host)).encode() + b"\n")
+
+
+def read_host(disk: Disk, data: Path) -> Host | None:
+    """Return as which host a node joined, if it did; raises as `read_home` does."""
+    return _read(disk, data / HOST_FILE_NAME, Host)
 
 
 def read_home(disk: Disk, data: Path) -> Home | None:
@@ -94,7 +100,7 @@ def settle(config: Config, disk: Disk, data: Path) -> Config:
     Raises:
         RefusedError: the node's note is damaged.
     """
-    if host := _read(disk, data / HOST_FILE_NAME, Host):
+    if host := read_host(disk, data):
         named = {"bus.host": host.name, "bus.address": host.address}
         config = config.replace(str(data / HOST_FILE_NAME), named)
     home = read_home(disk, data)

@@ -1,0 +1,44 @@
+"""``atoll node host``: a node of the store takes servers, too."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+import click
+
+from atoll.commands import data_option
+
+
+@click.command()
+@click.argument("url")
+@data_option
+@click.option("--bus", default="", metavar="HOST:PORT", help="The bus.listen of that node.")
+@click.option("--name", default="", help="Of this host; by default the machine's.")
+def host(url: str, data: Path, bus: str, name: str) -> None:
+    """Have the node in DIR run servers for the cloud at URL, such as http://10.0.0.1:5000."""
+    from atoll.bus.settings import BusSettings
+    from atoll.config.settings import address_complaint
+    from atoll.control.home import Home, Host, become_host, read_host
+    from atoll.errors import OperatorError
+    from atoll.world import real_world
+    from storage.node.running import read_config
+    from storage.placement.node_file import read_node
+
+    disk, data = real_world().disk, data.absolute()
+    before = read_host(disk, data)
+    name = name or (before.name if before else os.uname().nodename)
+    if not re.fullmatch(r"https?://[^/?#@\s]+/?", url):
+        raise OperatorError(f'{url}: must be "http://host:port", without a path')
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]{0,63}", name):
+        raise OperatorError("--name must be letters, digits, dots and hyphens, 64 at most")
+    if before and before.name != name:
+        raise OperatorError(f"this host is {before.name}; its servers know it by that name")
+    if not read_config(data)[BusSettings].url and (complaint := address_complaint(bus)):
+        raise OperatorError(f"--bus {complaint}")
+    address = read_node(disk, data).address.rpartition(":")[0].strip("[]")
+    if not address:
+        raise OperatorError(f"{data}: is no node of a cluster yet; see atoll node join")
+    become_host(disk, data, Host(name, address), Home(0, url.rstrip("/"), bus))
+    click.echo(f"{name} takes servers from its next start on")

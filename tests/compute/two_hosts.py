@@ -1,0 +1,112 @@
+"""A cloud of two hosts within a sandbox: `one` has services and store, and `two` has joined it.
+
+The second machine has a network and a /run of its own, and a cable to the sandbox's network.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
+
+from real_cloud import FLAGS, end, is_over
+from running_cloud import RunningCloud, wait_for
+
+ONE, TWO = "198.18.0.1", "198.18.0.2"
+SERVICES, BUS = f"http://{ONE}:5000", f"{ONE}:6202"
+_BOOT = "mount -t tmpfs run /run && mkdir /run/netns && ip link set lo up && echo up && exec cat"
+
+
+class TwoHosts:
+    """Both hosts. `two.prefix` runs a command on the second machine."""
+
+    def __init__(self, folder: Path, flags: tuple[str, ...]) -> None:
+        self.one, self.two = RunningCloud(folder / "one"), RunningCloud(folder / "two")
+        self.one.host, self.two.host = ONE, TWO
+        self._flags = (*FLAGS, *flags)
+        self._machine: subprocess.Popen[bytes] | None = None
+
+    def found(self, devices_of_two: int) -> None:
+        """Do what an operator does with two new machines."""
+        _run("ip link add switch type bridge", f"ip address add {ONE}/24 dev switch")
+        _run("ip link set switch address 02:00:00:00:18:01 up")
+        told = _atoll(self.one, "cluster", "init", "--address", f"{ONE}:6201")
+        self.start_one()
+        joining = ("--token", told.split()[-1], "--address", f"{TWO}:6201")
+        _atoll(self.two, "node", "join", f"{ONE}:6201", *joining, "--devices", str(devices_of_two))
+        _atoll(self.two, "node", "host", SERVICES, "--bus", BUS, "--name", "two")
+        self.switch_on()
+
+    def start_one(self) -> None:
+        """Start the cloud's processes on the first machine."""
+        own = (f"control.listen={ONE}:5000", f"bus.listen={BUS}", "bus.host=one")
+        self.one.start(*self._flags, *(word for one in own for word in ("--set", one)))
+
+    def switch_on(self) -> None:
+        """Boot the second machine, which has nothing but its data folder."""
+        command = ["unshare", "--net", "--mount", "sh", "-c", _BOOT]
+        self._machine = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        assert self._machine.stdout.readline() == b"up\n"
+        there = f"nsenter --target {self._machine.pid} --net --mount --wd"
+        _run(
+            f"ip link add cable type veth peer name eth0 netns {self._machine.pid}",
+            "ip link set cable master switch up",
+            f"{there} ip address add {TWO}/24 dev eth0",
+            f"{there} ip link set eth0 address 02:00:00:00:18:02 up",
+        )
+        self.two.prefix = tuple(there.split())
+        self.two.start(*self._flags)
+
+    def plug_cable(self, *, is_in: bool) -> None:
+        """Cut the second machine off, or connect it again."""
+        _run(f"ip link set cable {'master switch' if is_in else 'nomaster'}")
+
+    def switch_off(self) -> None:
+        """Take the second machine's power; it says no goodbye."""
+        if self._machine is None:
+            return
+        _run("ip link delete cable")
+        machine = os.readlink(f"/proc/{self._machine.pid}/ns/mnt")
+
+        def is_dark() -> bool:
+            left = False
+            for path in Path("/proc").glob("[0-9]*"):
+                with suppress(FileNotFoundError, ProcessLookupError, PermissionError):
+                    if os.readlink(path / "ns" / "mnt") == machine and not is_over(int(path.name)):
+                        os.kill(int(path.name), signal.SIGKILL)
+                        left = True
+            return not left
+
+        with open(f"/proc/{self._machine.pid}/ns/mnt", "rb"):  # so that nothing gets its number
+            wait_for(is_dark)
+        self._machine.communicate()
+        self._machine = None
+        self.two.end()
+
+
+@contextmanager
+def two_hosts(folder: Path, *flags: str, devices_of_two: int = 0) -> Iterator[TwoHosts]:
+    """Have both hosts running, with further flags of `atoll up`."""
+    hosts = TwoHosts(folder, flags)
+    try:
+        hosts.found(devices_of_two)
+        yield hosts
+    finally:
+        hosts.switch_off()
+        end(hosts.one)
+        _run("ip link delete switch")
+
+
+def _atoll(cloud: RunningCloud, *words: str) -> str:
+    done = cloud.atoll(*words, patience_s=240)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def _run(*commands: str) -> None:
+    for command in commands:
+        subprocess.run(command.split(), check=True)
