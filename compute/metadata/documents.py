@@ -8,13 +8,18 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from compute.metadata.first_boot import HOOK
+from compute.metadata.network_data import network_data
+from compute.networks import Port
 
 DOMAIN = "novalocal"
-USER_DATA = "user-data"
-"""Stands for the user data, which may be anything, in the texts of a tree."""
-OPENSTACK = ("2012-08-10", "2013-04-04", "2013-10-17", "2015-10-15", "2016-06-30", "latest")
+OPENSTACK = (
+    *("2012-08-10", "2013-04-04", "2013-10-17", "2015-10-15", "2016-06-30", "2016-10-06"),
+    *("2017-02-22", "2018-08-27", "latest"),
+)
 EC2 = ("1.0", "2007-01-19", "2007-12-15", "2008-09-01", "2009-04-04", "latest")
 """Versions. All of them have all that there is: clients read what they know."""
 _EC2_ID_DIGITS = 17
@@ -36,10 +41,13 @@ class Facts:
         metadata: what its user said of it.
         key_name: of the key that opens it, if any.
         public_key: itself.
-        local_ip: its first fixed address, if any.
-        public_ip: its first floating one, if any.
-        groups: names of its security groups.
-        has_user_data: whether there is any.
+        host_name: what it is to call itself.
+        ports: its interfaces, in their order.
+        devices: those of its disks and interfaces that have a tag, as Nova describes them.
+        user_data: what its user wants done.
+        files: that it is to have, by path.
+        password: that it posted, encrypted for its user.
+        admin_password: that it is to set; only a config drive tells it.
     """
 
     id: str
@@ -53,39 +61,51 @@ class Facts:
     metadata: Mapping[str, str]
     key_name: str
     public_key: str
-    local_ip: str
-    public_ip: str
-    groups: Sequence[str]
-    has_user_data: bool
+    host_name: str
+    ports: Sequence[Port] = ()
+    devices: Sequence[Mapping[str, object]] = ()
+    user_data: bytes = b""
+    files: Mapping[str, bytes] = field(default_factory=dict)
+    password: str = ""
+    admin_password: str = ""
 
 
-def texts(facts: Facts) -> dict[str, str]:
+def served(facts: Facts) -> dict[str, bytes]:
     """Return all documents of a server by their paths, which begin without a slash."""
-    found = {}
-    for version in OPENSTACK:
-        for name, text in _openstack(facts):
-            found[f"openstack/{version}/{name}"] = text
-    for version in EC2:
-        for name, text in _ec2(facts):
-            found[f"{version}/{name}"] = text
-    return found
+    openstack = _openstack(replace(facts, admin_password=""))
+    openstack["password"] = facts.password.encode()
+    ec2 = {f"meta-data/{path}": text.encode() for path, text in _ec2(facts).items()}
+    if facts.user_data:
+        ec2["user-data"] = facts.user_data
+    return {
+        "": "\n".join(EC2).encode(),
+        "openstack": "\n".join(OPENSTACK).encode(),
+        **_below([f"openstack/{version}" for version in OPENSTACK], openstack),
+        **_below(EC2, ec2),
+        **_contents(facts),
+    }
 
 
-def look_up(found: Mapping[str, str], path: str) -> str | None:
+def on_drive(facts: Facts) -> dict[str, bytes]:
+    """Return the files of a server's config drive, by their paths."""
+    flat = {name: text for name, text in _ec2(facts).items() if "/" not in name}
+    flat.pop("public-keys", None)
+    return {
+        **_below([f"openstack/{version}" for version in OPENSTACK], _openstack(facts)),
+        "ec2/latest/meta-data.json": json.dumps(flat).encode(),
+        **({"ec2/latest/user-data": facts.user_data} if facts.user_data else {}),
+        **_contents(facts),
+    }
+
+
+def look_up(found: Mapping[str, bytes], path: str) -> bytes | None:
     """Return the document at a path, or the names of what is below it; None for nothing."""
     path = re.sub("/+", "/", path).strip("/")
     if path in found:
         return found[path]
-    below = f"{path}/" if path else ""
-    rest = (one.removeprefix(below) for one in found if one.startswith(below))
+    rest = (one.removeprefix(f"{path}/") for one in found if one.startswith(f"{path}/"))
     names = {name: slash for name, slash, _ in (one.partition("/") for one in rest)}
-    return "\n".join(f"{name}{slash}" for name, slash in names.items()) or None
-
-
-def host_name(facts: Facts) -> str:
-    """Return what a server calls itself: its name, as far as DNS allows it."""
-    name = re.sub(r"[^a-z0-9-]", "", re.sub(r"[ _.]", "-", facts.name.lower()))
-    return name.strip("-")[:63].strip("-") or f"server-{facts.id}"
+    return "\n".join(f"{name}{slash}" for name, slash in names.items()).encode() or None
 
 
 def ec2_id(kind: str, id_: str) -> str:
@@ -93,28 +113,55 @@ def ec2_id(kind: str, id_: str) -> str:
     return f"{kind}-{id_.replace('-', '')[:_EC2_ID_DIGITS]}"
 
 
-def _openstack(facts: Facts) -> Iterator[tuple[str, str]]:
+def _below(folders: Sequence[str], documents: Mapping[str, bytes]) -> dict[str, bytes]:
+    return {f"{folder}/{name}": one for folder in folders for name, one in documents.items()}
+
+
+def _contents(facts: Facts) -> dict[str, bytes]:
+    numbered = enumerate(facts.files.values())
+    return {f"openstack/content/{number:04}": content for number, content in numbered}
+
+
+def _full_name(facts: Facts) -> str:
+    return facts.host_name if "." in facts.host_name else f"{facts.host_name}.{DOMAIN}"
+
+
+def _openstack(facts: Facts) -> dict[str, bytes]:
     told = {
         "uuid": facts.id,
         "name": facts.name,
-        "hostname": f"{host_name(facts)}.{DOMAIN}",
+        "hostname": _full_name(facts),
         "availability_zone": facts.zone,
         "launch_index": facts.launch_index,
         "project_id": facts.project_id,
         "meta": dict(facts.metadata),
-        "devices": [],
+        "devices": list(facts.devices),
     }
     if facts.public_key:
+        kind = "x509" if facts.public_key.startswith("-----BEGIN CERTIFICATE") else "ssh"
         told["public_keys"] = {facts.key_name: facts.public_key}
-        told["keys"] = [{"name": facts.key_name, "type": "ssh", "data": facts.public_key}]
-    yield "meta_data.json", json.dumps(told)
-    yield "vendor_data.json", "{}"
-    if facts.has_user_data:
-        yield "user_data", USER_DATA
+        told["keys"] = [{"name": facts.key_name, "type": kind, "data": facts.public_key}]
+    if facts.files:
+        told["files"] = [
+            {"path": path, "content_path": content.removeprefix("openstack")}
+            for path, content in zip(facts.files, _contents(facts), strict=True)
+        ]
+    if facts.admin_password:
+        told["admin_pass"] = facts.admin_password
+    documents = {
+        "meta_data.json": told,
+        "network_data.json": network_data(facts.ports),
+        "vendor_data.json": {"cloud-init": HOOK},
+        "vendor_data2.json": {},
+    }
+    found = {name: json.dumps(document).encode() for name, document in documents.items()}
+    return found | ({"user_data": facts.user_data} if facts.user_data else {})
 
 
-def _ec2(facts: Facts) -> Iterator[tuple[str, str]]:
-    name = f"{host_name(facts)}.{DOMAIN}"
+def _ec2(facts: Facts) -> dict[str, str]:
+    name = _full_name(facts)
+    addresses = [one for port in facts.ports for one in port.addresses if "." in one.ip]
+    groups = [group for port in facts.ports for group in port.groups.values()]
     told = {
         "ami-id": ec2_id("ami", facts.image_id) if facts.image_id else "",
         "ami-launch-index": str(facts.launch_index),
@@ -125,17 +172,14 @@ def _ec2(facts: Facts) -> Iterator[tuple[str, str]]:
         "instance-id": ec2_id("i", facts.id),
         "instance-type": facts.flavor,
         "local-hostname": name,
-        "local-ipv4": facts.local_ip,
+        "local-ipv4": next((one.ip for one in addresses if not one.is_floating), ""),
         "placement/availability-zone": facts.zone,
         "public-hostname": name,
-        "public-ipv4": facts.public_ip,
+        "public-ipv4": next((one.ip for one in addresses if one.is_floating), ""),
         "reservation-id": facts.reservation_id,
-        "security-groups": "\n".join(dict.fromkeys(facts.groups)),
+        "security-groups": "\n".join(dict.fromkeys(groups)),
     }
-    for path, text in told.items():
-        yield f"meta-data/{path}", text
     if facts.public_key:
-        yield "meta-data/public-keys", f"0={facts.key_name}"
-        yield "meta-data/public-keys/0/openssh-key", facts.public_key
-    if facts.has_user_data:
-        yield "user-data", USER_DATA
+        told["public-keys"] = f"0={facts.key_name}"
+        told["public-keys/0/openssh-key"] = facts.public_key
+    return told

@@ -19,7 +19,7 @@ root=$work/root
 boot_start=2048
 boot_size=36864
 root_start=$((boot_start + boot_size))
-root_size=57344
+root_size=73728
 
 # What the boot disk needs is loaded first; the rest as the guest finds use for it.
 boot_modules="virtio_pci virtio_blk"
@@ -29,6 +29,8 @@ modules="$boot_modules button virtio_net virtio_rng evdev ata_piix sr_mod isofs 
 # A single user's machine under emulation: without these it takes half a second more to start.
 options="loglevel=5 mitigations=off cryptomgr.notests edd=off no_timer_check nokaslr"
 options="$options apparmor=0 audit=0 rcupdate.rcu_expedited=1"
+# It takes memory that is added, and sets none aside for devices that could not reach that.
+options="$options memhp_default_state=online swiotlb=noforce"
 
 unpack() { # PACKAGE...
     mkdir -p "$work/packages" "$work/unpacked"
@@ -95,8 +97,8 @@ build_root() {
     chmod 700 "$root/root" "$root/root/.ssh"
     chmod 1777 "$root/tmp"
     truncate -s $((root_size * 512)) "$work/root.ext4"
-    mke2fs -q -t ext4 -O '^has_journal,^metadata_csum' -E root_owner=0:0 -m 0 -N 2048 -d "$root" \
-        "$work/root.ext4"
+    mke2fs -q -t ext4 -b 4096 -O '^resize_inode,meta_bg' -E root_owner=0:0 -m 0 -N 4096 \
+        -d "$root" "$work/root.ext4"
 }
 
 build_disk() {

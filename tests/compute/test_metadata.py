@@ -3,20 +3,37 @@
 import json
 import sys
 from base64 import b64decode, b64encode
-from dataclasses import replace
+from io import BytesIO
 from pathlib import Path
 from typing import Any
 
 import pytest
+from pycdlib import PyCdlib
 
 sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
 
 from nova import Nova, nova
 
-from compute.metadata.documents import USER_DATA, Facts, host_name, look_up, texts
+from compute.metadata.documents import Facts, look_up, on_drive, served
+from compute.metadata.drive import build_drive
+from compute.networks import Address, Port
 
 BLOB = b"\0\0\0\x0bssh-ed25519\0\0\0\x20" + bytes(32)
 KEY = f"ssh-ed25519 {b64encode(BLOB).decode()} me"
+PORT = Port(
+    id="p",
+    server_id="s",
+    network_id="n",
+    network="private",
+    mac="02:00:00:00:00:01",
+    status="ACTIVE",
+    addresses=[
+        Address(ip="fd00::5", cidr="fd00::/64", gateway="fd00::1", mode="static"),
+        Address(ip="10.0.0.5", cidr="10.0.0.0/24"),
+        Address(ip="203.0.113.7", is_floating=True),
+    ],
+    groups={"g": "default"},
+)
 FACTS = Facts(
     id="0d2b1f3a-1111-4222-8333-444455556666",
     name="Web 1",
@@ -29,28 +46,40 @@ FACTS = Facts(
     metadata={"role": "web"},
     key_name="mine",
     public_key="ssh-ed25519 AAAA me",
-    local_ip="10.0.0.5",
-    public_ip="203.0.113.7",
-    groups=("default", "default"),
-    has_user_data=True,
+    host_name="web-1",
+    ports=[PORT],
+    user_data=b"echo",
+    files={"/etc/motd": b"\xffhello"},
+    admin_password="secret",
 )
 
 
 def test_openstacks_tree() -> None:
-    found = texts(FACTS)
-    assert look_up(found, "/openstack") == "\n".join(
-        f"{version}/"
-        for version in (
-            *("2012-08-10", "2013-04-04", "2013-10-17", "2015-10-15", "2016-06-30"),
-            "latest",
-        )
-    )
-    assert look_up(found, "openstack/latest/") == "meta_data.json\nvendor_data.json\nuser_data"
-    told = json.loads(look_up(found, "/openstack//latest/meta_data.json") or "")
+    found = served(FACTS)
+    assert b"2018-08-27" in look_up(found, "/openstack").split(), "as cloud-init looks for it"
+    told = json.loads(look_up(found, "/openstack//latest/meta_data.json"))
     assert told["uuid"] == FACTS.id
     assert told["hostname"] == "web-1.novalocal"
     assert told["public_keys"] == {"mine": FACTS.public_key}
     assert told["meta"] == {"role": "web"}
+    assert look_up(found, f"/openstack{told['files'][0]['content_path']}") == b"\xffhello"
+    assert "admin_pass" not in told
+
+
+def test_what_no_dhcp_tells_is_in_the_network_data() -> None:
+    told = json.loads(served(FACTS)["openstack/latest/network_data.json"])
+    static, leased = told["networks"]
+    assert (static["type"], leased["type"]) == ("ipv6", "ipv4_dhcp")
+    assert (static["ip_address"], static["netmask"]) == ("fd00::5", "ffff:ffff:ffff:ffff::")
+    assert static["routes"] == [{"network": "::", "netmask": "::", "gateway": "fd00::1"}]
+    assert static["link"] == told["links"][0]["id"]
+
+
+def test_a_config_drive_has_the_password_too() -> None:
+    iso, content = PyCdlib(), BytesIO()
+    iso.open_fp(BytesIO(build_drive(on_drive(FACTS))))
+    iso.get_file_from_iso_fp(content, rr_path="/openstack/latest/meta_data.json")
+    assert json.loads(content.getvalue())["admin_pass"] == "secret"
 
 
 @pytest.mark.parametrize(
@@ -64,27 +93,20 @@ def test_openstacks_tree() -> None:
         ("/latest/meta-data/placement", "availability-zone"),
         ("/latest/meta-data/local-ipv4", "10.0.0.5"),
         ("/latest/meta-data/security-groups", "default"),
-        ("/latest/user-data", USER_DATA),
+        ("/latest/user-data", "echo"),
         ("/latest/meta-data/none", None),
         ("/latest/../openstack", None),
     ],
 )
 def test_ec2s_tree(path: str, text: str | None) -> None:
-    assert look_up(texts(FACTS), path) == text
+    assert look_up(served(FACTS), path) == (text and text.encode())
 
 
 def test_ec2s_folders_are_marked() -> None:
-    names = (look_up(texts(FACTS), "latest/meta-data/") or "").splitlines()
+    names = look_up(served(FACTS), "latest/meta-data/").decode().splitlines()
     assert "placement/" in names
     assert "public-keys/" in names
     assert "hostname" in names
-
-
-@pytest.mark.parametrize(
-    ("name", "host"), [("a_b.c", "a-b-c"), ("--x--", "x"), ("ÄÖ", f"server-{FACTS.id}")]
-)
-def test_names_that_dns_does_not_know(name: str, host: str) -> None:
-    assert host_name(replace(FACTS, name=name)) == host
 
 
 class Guest:
@@ -94,7 +116,9 @@ class Guest:
         self._cloud = cloud
         self._server_id = server_id
 
-    async def ask(self, path: str, method: str = "GET", **headers: str) -> tuple[int, str]:
+    async def ask(
+        self, path: str, method: str = "GET", body: str = "", **headers: str
+    ) -> tuple[int, str]:
         question: dict[str, Any] = {
             "server": self._server_id,
             "port": "p",
@@ -102,7 +126,7 @@ class Guest:
             "method": method,
             "target": path,
             "headers": {f"x-aws-ec2-metadata-{name}": text for name, text in headers.items()},
-            "body": "",
+            "body": b64encode(body.encode()).decode(),
         }
         answer = await self._cloud.bus.call("compute.metadata", question, deadline_s=10)
         return answer["status"], b64decode(answer["body"]).decode()
@@ -134,3 +158,13 @@ async def test_a_guest_is_told_who_it_is(tmp_path: Path) -> None:
         assert (await other.ask("/latest/meta-data/hostname", token=token))[0] == 401
         assert (await guest.ask("/latest/api/token", "PUT"))[0] == 400
         assert (await guest.ask("/latest/meta-data/hostname", "POST"))[0] == 405
+
+        password, first_boot = "/openstack/latest/password", "/openstack/latest/first_boot"
+        posts = ("x" * 1021, "c2VjcmV0", "b3RoZXI=")
+        assert [(await guest.ask(password, "POST", one))[0] for one in posts] == [400, 200, 409]
+        assert await guest.ask(password) == (200, "c2VjcmV0")
+        assert await other.ask(password) == (200, "")
+        assert (await guest.ask(first_boot, "POST", '{"state": "fine"}'))[0] == 400
+        failed = {"state": "failed", "step": "runcmd", "exit_code": 3, "message": ""}
+        for told in ({"state": "running"}, failed, {"state": "done"}):
+            assert (await guest.ask(first_boot, "POST", json.dumps(told)))[0] == 200

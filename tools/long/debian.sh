@@ -1,0 +1,65 @@
+#!/bin/sh
+# Builds build/debian.qcow2: Debian 12 with systemd, OpenSSH, QEMU's guest agent and an unchanged
+# cloud-init, from where this machine has its packages. It needs root, and takes some minutes.
+set -eu
+cd "$(dirname "$0")/../.."
+target=build/debian.qcow2
+[ ! -e $target ] || exit 0
+
+say() { echo "debian: $*" >&2; }
+# shellcheck source=tools/apt.sh
+. tools/apt.sh
+PATH=$PATH:/usr/sbin:/sbin
+missing=$(tools/servers.sh --missing)
+command -v mmdebstrap >/dev/null || missing="$missing mmdebstrap"
+# shellcheck disable=SC2086 # a list of words
+[ -z "$missing" ] || apt_install $missing
+
+work=$(mktemp -d "${TMPDIR:-/tmp}/debian.XXXXXX")
+trap 'rm -rf --one-file-system "$work"' EXIT
+chmod 755 "$work"
+root=$work/root
+boot_mib=64
+root_mib=1400
+
+sources=/etc/apt/sources.list.d/debian.sources
+[ -e $sources ] || sources=/etc/apt/sources.list
+packages=linux-image-amd64,zstd,cloud-init,cloud-guest-utils,openssh-server,sudo,qemu-guest-agent
+mkdir -p "$work/etc/initramfs-tools/conf.d"
+echo MODULES=list >"$work/etc/initramfs-tools/conf.d/few"
+mkdir -p "$work/modules.d"
+printf 'virtio_pci\nvirtio_blk\next4\n' >"$work/modules.d/virtio"
+
+say "installing its packages"
+mmdebstrap --quiet --variant=important --mode=root --include=$packages \
+    --dpkgopt=force-unsafe-io --dpkgopt='path-exclude=/usr/share/doc/*' \
+    --dpkgopt='path-exclude=/usr/share/locale/*' \
+    --dpkgopt='path-exclude=/lib/modules/*/kernel/drivers/gpu/*' \
+    --dpkgopt='path-exclude=/lib/modules/*/kernel/drivers/net/wireless/*' \
+    --essential-hook="cp -R $work/etc \$1; mkdir -p \$1/usr/share/initramfs-tools" \
+    --essential-hook="cp -R $work/modules.d \$1/usr/share/initramfs-tools" \
+    bookworm "$root" $sources
+echo 'LABEL=root / ext4 noatime 0 0' >"$root/etc/fstab"
+rm -f "$root/etc/hostname" "$root"/etc/ssh/ssh_host_*
+: >"$root/etc/machine-id"
+: >"$root/etc/resolv.conf"
+
+say "writing $target"
+mkfs.vfat -C -n BOOT -h 2048 "$work/boot.fat" $((boot_mib * 1024)) >/dev/null
+cat >"$work/syslinux.cfg" <<END
+DEFAULT debian
+LABEL debian
+  KERNEL vmlinuz
+  INITRD initrd.img
+  APPEND root=LABEL=root rw console=tty0 console=ttyS0 mitigations=off no_timer_check quiet
+END
+mcopy -i "$work/boot.fat" "$root/vmlinuz" "$root/initrd.img" "$work/syslinux.cfg" ::
+cp /usr/lib/syslinux/mbr/mbr.bin "$work/disk"
+truncate -s $((1 + boot_mib + root_mib))M "$work/disk"
+printf '2048,%sM,c,*\n,,83\n' $boot_mib | sfdisk -q "$work/disk"
+dd if="$work/boot.fat" of="$work/disk" bs=1M seek=1 conv=notrunc,sparse status=none
+mke2fs -q -F -t ext4 -L root -E offset=$(((1 + boot_mib) << 20)),nodiscard -d "$root" "$work/disk" ${root_mib}M
+syslinux --install --offset $((1 << 20)) "$work/disk"
+qemu-img convert -c -o compression_type=zstd -O qcow2 "$work/disk" "$work/debian.qcow2"
+mkdir -p build
+mv "$work/debian.qcow2" $target
