@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from atoll.config import setting
+from atoll.config.settings import address_complaint
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,6 +34,12 @@ class ComputeSettings:
         "Where a host among several takes live migrations and serves consoles, at `bus.address`.",
         low=1,
         high=65_535,
+    )
+    vnc_listen: str = setting(
+        "",
+        "Where desktop VNC viewers connect, such as `0.0.0.0:5900`, with a console's token as "
+        "their password. Browsers need none of this.",
+        check=lambda address: address_complaint(address) if address else None,
     )
     evacuates: bool = setting(
         True, "Start the servers of a host on other hosts once it has been silent for 45 s."

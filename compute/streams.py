@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import math
-from contextlib import suppress
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing, suppress
 
 import trio
 from typing_extensions import Buffer
 
-from atoll.world import Stream
+from atoll.errors import RefusedError
+from atoll.log import get_logger
+from atoll.world import Stream, World
 
 PIECE_SIZE_BYTES = 256 * 1024
 FRAME_SIZE_BYTES_MAX = 16 * 2**20
+CONNECTIONS_MAX = 512
 _LENGTH_SIZE_BYTES = 4
+_ACCEPT_BACK_OFF_S = 0.1
+
+log = get_logger()
 
 
 class SocketEnd:
@@ -108,3 +115,41 @@ async def splice(one: Stream, other: Stream) -> None:
 
         nursery.start_soon(carry, one, other)
         nursery.start_soon(carry, other, one)
+
+
+async def serve_streams(
+    world: World,
+    address: str,
+    handle: Callable[[Stream], Awaitable[None]],
+    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Have each connection to an address handled and closed, for ever. On cancel: all of them end.
+
+    Raises:
+        RefusedError: the address cannot be used.
+    """
+
+    async def serve(stream: Stream) -> None:
+        async with aclosing(stream):
+            try:
+                await handle(stream)
+            except Exception as error:
+                log.error("a connection failed", error, address=address)
+
+    try:
+        listener = await world.network.listen(address)
+    except OSError as error:
+        raise RefusedError(f"cannot listen on {address}: {error.strerror}") from error
+    async with aclosing(listener), trio.open_nursery() as nursery:
+        task_status.started()
+        while True:
+            try:
+                stream = await listener.accept()
+            except OSError as error:
+                log.warning("no connection can be accepted", address=address, reason=str(error))
+                await trio.sleep(_ACCEPT_BACK_OFF_S)
+                continue
+            if len(nursery.child_tasks) < CONNECTIONS_MAX:
+                nursery.start_soon(serve, stream)
+            else:
+                await stream.aclose()

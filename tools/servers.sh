@@ -3,6 +3,7 @@
 #
 #   tools/servers.sh build/tiny.qcow2
 #   tools/servers.sh --missing          only print the packages that are missing
+#   tools/servers.sh --console          only fetch what consoles in the browser need
 #
 # Programs come from the machine's packages (apt-get, as root or through sudo).
 set -eu
@@ -12,6 +13,8 @@ say() { echo "servers: $*" >&2; }
 # shellcheck source=tools/apt.sh
 . tools/apt.sh
 PATH=$PATH:/usr/sbin:/sbin
+
+[ "$1" != --console ] || exec compute/console/libraries.sh build/console
 
 missing=
 need() { # PACKAGE PROGRAM...
@@ -43,3 +46,4 @@ fi
 
 say "building $1"
 compute/tiny/build.sh "$1"
+compute/console/libraries.sh build/console

@@ -11,21 +11,15 @@ from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 
 import trio
 
-from atoll.errors import RefusedError
-from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.world import Stream, World
 from atoll.world.tls import TlsContext, secure
-from compute.streams import Buffered
+from compute.streams import Buffered, serve_streams
 
 MAGIC = b"atoll-door-1\n"
 TICKET_SIZE_BYTES = 32
 KNOCK_S = 30.0
 """So long either side waits for the other."""
-CONNECTIONS_MAX = 512
-_ACCEPT_BACK_OFF_S = 0.1
-
-log = get_logger()
 
 
 @asynccontextmanager
@@ -72,23 +66,7 @@ class Door:
         Raises:
             RefusedError: the address cannot be used.
         """
-        try:
-            listener = await self.world.network.listen(self.address)
-        except OSError as error:
-            raise RefusedError(f"cannot listen on {self.address}: {error.strerror}") from error
-        async with aclosing(listener), trio.open_nursery() as nursery:
-            task_status.started()
-            while True:
-                try:
-                    stream = await listener.accept()
-                except OSError as error:
-                    log.warning("no stream can be accepted", reason=str(error))
-                    await trio.sleep(_ACCEPT_BACK_OFF_S)
-                    continue
-                if len(nursery.child_tasks) < CONNECTIONS_MAX:
-                    nursery.start_soon(self._hold, stream)
-                else:
-                    await stream.aclose()
+        await serve_streams(self.world, self.address, self._hold, task_status)
 
     @asynccontextmanager
     async def admit(self, ticket: str) -> AsyncIterator[Buffered]:
@@ -113,16 +91,15 @@ class Door:
     async def _hold(self, plain: Stream) -> None:
         """Keep a connection for `admit`: control may tell the other side of a ticket first."""
         tls = self._server_tls
-        async with aclosing(plain):
-            with suppress(OSError), trio.move_on_after(KNOCK_S) as held:
-                stream = Buffered(await secure(plain, tls, server_side=True) if tls else plain)
-                if await stream.exactly(len(MAGIC)) != MAGIC:
-                    return
-                ticket = (await stream.exactly(TICKET_SIZE_BYTES)).hex()
-                self._waiting[ticket] = stream, held
-                self._knocked.set()
-                self._knocked = trio.Event()
-                try:
-                    await trio.sleep_forever()
-                finally:
-                    self._waiting.pop(ticket, None)
+        with suppress(OSError), trio.move_on_after(KNOCK_S) as held:
+            stream = Buffered(await secure(plain, tls, server_side=True) if tls else plain)
+            if await stream.exactly(len(MAGIC)) != MAGIC:
+                return
+            ticket = (await stream.exactly(TICKET_SIZE_BYTES)).hex()
+            self._waiting[ticket] = stream, held
+            self._knocked.set()
+            self._knocked = trio.Event()
+            try:
+                await trio.sleep_forever()
+            finally:
+                self._waiting.pop(ticket, None)
