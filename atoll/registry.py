@@ -54,6 +54,7 @@ SERVICES: Mapping[str, tuple[int, str]] = MappingProxyType(
         "identity": (5000, "identity.api.service:SERVICE"),
         "image": (9292, "image.api:SERVICE"),
         "network": (9696, "net.api.service:SERVICE"),
+        "load-balancer": (9876, "net.api.octavia.service:SERVICE"),
         "volume": (8776, "volume.api.service:SERVICE"),
         "compute": (8774, "compute.api.declaration:SERVICE"),
         "ec2": (8788, "compute.ec2.service:SERVICE"),
