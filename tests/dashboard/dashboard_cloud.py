@@ -2,6 +2,7 @@
 
 import re
 import socket
+import struct
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -38,8 +39,9 @@ from volume.driver.simulated import SimulatedDriver as SimulatedDisks
 
 HOST = "host1"
 PATIENCE_S = 60
-QCOW2 = b"QFI\xfb\0\0\0\3" + bytes(16) + (2**30).to_bytes(8, "big") + bytes(480)
-"""The head of an empty image of 1 GiB."""
+_HEAD = struct.pack(">4sIQIIQIIQQI", b"QFI\xfb", 2, 0, 0, 16, 2**30, 0, 2, 2**16, 2**16, 1)
+QCOW2 = _HEAD.ljust(2**17, b"\0")
+"""An empty image of 1 GiB."""
 
 
 @dataclass
