@@ -15,6 +15,11 @@ def guests(network: Network) -> list[Port]:
     return [port for port in network.ports if port.role == "guest" and port.is_here]
 
 
+def tap(port: Port, mtu: int, master: str) -> Link:
+    """Return a guest's tap. It has a MAC of ours, so that a change by its holder is undone."""
+    return Link(kind="tap", mtu=mtu, mac=naming.own_mac(port.id), bridge=master)
+
+
 def bridge(mtu: int, mac: str, *, learns: bool = True) -> Link:
     """Return a Linux bridge that no guest can mislead by IGMP or by link-local frames."""
     options = ("forward_delay", "0", "mcast_snooping", "0", "no_linklocal_learn", "1")

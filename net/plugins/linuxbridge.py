@@ -5,7 +5,7 @@ from __future__ import annotations
 from net import naming
 from net.agent.shape import End, Link
 from net.plugins.interface import Plugin, Site
-from net.plugins.links import guests, physical_cable, physical_port, tunnel
+from net.plugins.links import guests, physical_cable, physical_port, tap, tunnel
 from net.wanted import Network, Port
 
 
@@ -33,7 +33,7 @@ class LinuxBridge(Plugin):
 
 def _guest(site: Site, port: Port, mtu: int) -> Link:
     if port.parent is None:
-        return Link(kind="tap", mtu=mtu, bridge=naming.LAN)
+        return tap(port, mtu, naming.LAN)
     lower = End(naming.namespace(site.cloud, port.parent.network), naming.tap(port.parent.port))
     return _vlan(lower, port.parent.vlan, mtu)
 

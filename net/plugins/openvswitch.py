@@ -26,7 +26,7 @@ from net.agent.shape import End, Link, Shape, place
 from net.agent.shapes.host import our_part
 from net.plugins import ovsdb
 from net.plugins.interface import Physical, Plugin, Site
-from net.plugins.links import bridge, guests, physical_cable, physical_port, tunnel
+from net.plugins.links import bridge, guests, physical_cable, physical_port, tap, tunnel
 from net.plugins.ovsdb import SwitchPort
 from net.wanted import Network
 
@@ -50,7 +50,7 @@ class OpenVSwitch(Plugin):
         for port in guests(network):
             name = naming.of("flt", port.id)
             links[name] = bridge(mtu, naming.own_mac(name), learns=False)
-            links[naming.tap(port.id)] = Link(kind="tap", mtu=mtu, bridge=name)
+            links[naming.tap(port.id)] = tap(port, mtu, name)
         for name, master, end in _cables(site, id_, network):
             far = End(naming.namespace(site.cloud, naming.SWITCH), end.name)
             links[name] = Link(kind="veth", mtu=mtu, bridge=master, far=far, offloads=False)

@@ -50,6 +50,14 @@ def test_no_text_of_a_user_gets_in_anywhere(one: Any, poison: str) -> None:
                 parse(body)
 
 
+def test_no_text_gets_in_as_the_zone_of_an_address() -> None:
+    for leg, hop in ((f"fd00::1%{SYNTAX}/64", "fd00::2"), ("fd00::1/64", f"fd00::2%{SYNTAX}")):
+        body = dump(ROUTER)
+        body["thing"]["gateway"]["addresses"], body["thing"]["next_hop_v6"] = [leg], hop
+        with pytest.raises(ValueError, match="an address has no zone"):
+            parse(body)
+
+
 def test_the_place_for_more_is_nowhere() -> None:
     for body in ({**dump(NETWORK), "run": "x"}, {**dump(NETWORK), "version": 2}, None, []):
         with pytest.raises(ValueError, match="validation error"):
