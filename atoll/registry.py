@@ -57,6 +57,7 @@ SERVICES: Mapping[str, tuple[int, str]] = MappingProxyType(
         "load-balancer": (9876, "net.api.octavia.service:SERVICE"),
         "volume": (8776, "volume.api.service:SERVICE"),
         "compute": (8774, "compute.api.declaration:SERVICE"),
+        "console": (6080, "compute.console.service:SERVICE"),
         "ec2": (8788, "compute.ec2.service:SERVICE"),
         "metering": (8041, "metering.api.service:SERVICE"),
         "orchestration": (8004, "orchestration.api.service:SERVICE"),

@@ -149,6 +149,8 @@ def test_there_is_something_to_guard() -> None:
     for service in DECLARATIONS.values():
         if service.error_page is not None:
             continue  # it serves pages, which ask the other services
+        if service.kind == "console":
+            continue  # it has tokens of its own: tests/compute/test_consoles.py
         routes = list(guarded_routes(service))
         names_things = any("{" in route.path for route in service.routes)
         assert any(is_owned(service, route) for route in routes) == names_things
