@@ -141,6 +141,13 @@ class RosterUsers:
             known = self._look_up(tokens.roster, access_key)
         return None if known is None else known.key
 
+    async def key_of(self, token: str) -> AccessKey | None:
+        """Return the rights of a project's token in S3: those of an access key of its user."""
+        identity = await self.identify(token)  # no access rule permits a use without a method
+        if identity is None or not identity.account:
+            return None
+        return AccessKey("", "", identity, _policies(identity), id=identity.user.partition(":")[2])
+
     def _open(self) -> Tokens | None:
         """Open the roster. It does not exist before the control process has run once."""
         try:
@@ -183,10 +190,7 @@ class RosterUsers:
             return None
         identity = self._identity(bearer, NEVER_S)
         secret = self._sealer.open(entry.sealed_secret, access_key.encode()).decode()
-        policies = None
-        if identity.account not in identity.groups:
-            policies = (_READ_ONLY,) if identity.is_account_reader else ()
-        key = AccessKey(access_key, secret, identity, policies, id=bearer.user_id)
+        key = AccessKey(access_key, secret, identity, _policies(identity), id=bearer.user_id)
         return self._remember(access_key, _Known(state, identity, key=key))
 
     def _remember(self, name: str, known: _Known) -> _Known:
@@ -233,6 +237,13 @@ class RosterUsers:
             own_groups=roles,
             domain="" if bearer.project is None else bearer.project.domain_id,
         )
+
+
+def _policies(identity: Identity) -> tuple[str, ...] | None:
+    """Return the policies that limit a user in S3; None for an owner of the account."""
+    if identity.account in identity.groups:
+        return None
+    return (_READ_ONLY,) if identity.is_account_reader else ()
 
 
 def _has_rules(bearer: Bearer) -> bool:

@@ -23,6 +23,8 @@ ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgre
 [ -x /usr/sbin/mariadbd ] || missing="$missing mariadb-server-core mariadb-client-core"
 [ -x /usr/sbin/slapd ] || missing="$missing slapd"
 [ -x /usr/sbin/nft ] || missing="$missing nftables"
+[ -x /usr/sbin/nginx ] || missing="$missing nginx"
+[ -x /usr/sbin/apache2 ] || missing="$missing apache2-bin"
 command -v fio >/dev/null || missing="$missing fio"
 command -v nbdcopy >/dev/null || missing="$missing libnbd-bin"
 command -v busybox >/dev/null || missing="$missing busybox-static"
@@ -37,7 +39,7 @@ command -v chromium >/dev/null || missing="$missing chromium fonts-dejavu-core"
 if [ -n "$missing" ]; then
     # shellcheck disable=SC2046,SC2086 # a list of words
     apt_install $(echo $missing | sed 's/fusermount/fuse3/')
-    for server in rabbitmq-server postgresql slapd; do  # tests run their own
+    for server in rabbitmq-server postgresql slapd nginx; do  # tests run their own
         case $missing in *$server*)
             [ ! -d /run/systemd/system ] || $as_root systemctl --quiet disable --now $server ;;
         esac

@@ -193,6 +193,9 @@ class Disk(Protocol):
         After a crash it contains either the old or the new bytes.
         """
 
+    def total_bytes(self, path: Path) -> int:
+        """Return the size of the file system that has the path."""
+
     def free_bytes(self, path: Path) -> int:
         """Return how many bytes can still be written below the path."""
 

@@ -413,6 +413,10 @@ class MemoryDisk:
         content = _Content(bytearray(data), data)
         self.files[path] = self.durable[path] = content
 
+    def total_bytes(self, path: Path) -> int:
+        """Return the size of the disk."""
+        return self.size_bytes
+
     def free_bytes(self, path: Path) -> int:
         """Return how many bytes can still be written."""
         return max(0, self.size_bytes - self._platter.files.size_bytes)

@@ -287,13 +287,22 @@ class RealDisk:
             raise _disk_error("replace", path, error) from error
         self.sync_folder(path.parent)
 
+    def total_bytes(self, path: Path) -> int:
+        """Return the size of the file system that has the path."""
+        facts = _measure(path)
+        return facts.f_blocks * facts.f_frsize
+
     def free_bytes(self, path: Path) -> int:
         """Return how many bytes can still be written below the path."""
-        try:
-            facts = os.statvfs(path)
-        except OSError as error:
-            raise _disk_error("measure", path, error) from error
+        facts = _measure(path)
         return facts.f_bavail * facts.f_frsize
+
+
+def _measure(path: Path) -> os.statvfs_result:
+    try:
+        return os.statvfs(path)
+    except OSError as error:
+        raise _disk_error("measure", path, error) from error
 
 
 class SocketStream:

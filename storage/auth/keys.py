@@ -58,6 +58,13 @@ class Keys(Protocol):
         """Return the key with an id, or None if there is no valid one."""
 
 
+class TokenKeys(Protocol):
+    """Knows tokens that stand in for an access key."""
+
+    async def key_of(self, token: str) -> AccessKey | None:
+        """Return a key without id and secret that has a token's rights; None if it is not valid."""
+
+
 class TokenExpiredError(Exception):
     """The session has expired; the client needs a new one."""
 

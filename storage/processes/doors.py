@@ -136,6 +136,7 @@ def _open(
         world,
         principals,
         keyring=keyring,
+        tokens=others,
         read_only=ReadOnly(swift_settings) if ReadOnly.is_set(swift_settings) else None,
     )
     bucket_of_host = s3.addressing.bucket_of_host

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from atoll.http.asgi import Receive, Scope, Send
 from atoll.log import get_logger, request_id
 from atoll.world import World
-from storage.auth.keys import Keys, NoSessions, Sessions
+from storage.auth.keys import Keys, NoSessions, Sessions, TokenKeys
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.event import Occasion, occasion
@@ -71,6 +72,7 @@ class S3App:
         sessions: finds the keys of sessions, which come with tokens.
         keyring: master keys of encrypted objects.
         read_only: tells which accounts are read-only.
+        tokens: know the tokens that are accepted in the place of a signature.
 
     Attributes:
         routes: all routes.
@@ -88,10 +90,11 @@ class S3App:
         *,
         keyring: Keyring,
         read_only: ReadOnlyAccounts | None = None,
+        tokens: Sequence[TokenKeys] = (),
     ) -> None:
         self._ids = RequestIds(world)
         sessions = sessions or NoSessions()
-        self._authentication = Authentication(keys, sessions, settings, world.clock)
+        self._authentication = Authentication(keys, sessions, settings, world.clock, tokens)
         self._names = BucketNames(engine)
         self._configurations = Configurations(engine)
         self._authorizer = Gate(engine, self._configurations, settings, world, read_only)

@@ -98,6 +98,7 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
         try:
             measured = index.measure()
             owed[number] = float(measured["outbox"])
+            facts["total_bytes"] = world.disk.total_bytes(folder.root)
             return {**facts, "free_bytes": world.disk.free_bytes(folder.root), **measured}
         except (DiskError, IndexFailedError) as error:
             return {**facts, "trouble": str(error)}

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from atoll.world import Clock, wall_s
-from storage.auth.keys import AccessKey, Keys, Sessions, TokenExpiredError
+from storage.auth.keys import AccessKey, Keys, Sessions, TokenExpiredError, TokenKeys
 from storage.s3.body import UNSIGNED, BodyTerms
 from storage.s3.errors import S3Error
 from storage.s3.request import Request
@@ -16,6 +17,7 @@ from storage.s3.signing.scheme import Claim, read_claim
 from storage.s3.signing.v4 import ClaimV4
 
 _CONTENT_SHA256: Final = b"x-amz-content-sha256"
+_TOKEN_SCHEME: Final = b"Keystone "
 _READS: Final = frozenset(("GET", "HEAD"))
 
 
@@ -27,9 +29,18 @@ class Authentication:
         sessions: finds the keys of sessions, whose requests carry tokens.
         settings: the region, and the accepted kinds of signatures.
         clock: provides physical time.
+        tokens: know the tokens that are accepted in the place of a signature.
     """
 
-    def __init__(self, keys: Keys, sessions: Sessions, settings: S3Settings, clock: Clock) -> None:
+    def __init__(
+        self,
+        keys: Keys,
+        sessions: Sessions,
+        settings: S3Settings,
+        clock: Clock,
+        tokens: Sequence[TokenKeys] = (),
+    ) -> None:
+        self._tokens = tokens
         self._keys = keys
         self._sessions = sessions
         self._allow_v2 = settings.signature_v2
@@ -44,6 +55,10 @@ class Authentication:
                 request without a signature is anonymous.
         """
         signed = request.signed
+        authorization = request.headers.get(b"authorization", b"")
+        if authorization.startswith(_TOKEN_SCHEME):
+            await self._by_token(request, authorization[len(_TOKEN_SCHEME) :].decode("latin-1"))
+            return
         claim = read_claim(signed, allow_v2=self._allow_v2)
         if claim is None:
             request.body_terms = body_terms(signed, None)
@@ -58,6 +73,16 @@ class Authentication:
         request.identity = found.identity
         request.scope["atoll"]["user"] = found.identity.user
         request.body_terms = body_terms(signed, claim, found.secret)
+
+    async def _by_token(self, request: Request, token: str) -> None:
+        for source in self._tokens:
+            found = await source.key_of(token)
+            if found is not None:
+                request.access_key, request.identity = found, found.identity
+                request.scope["atoll"]["user"] = found.identity.user
+                request.body_terms = body_terms(request.signed, None)
+                return
+        raise S3Error("InvalidToken")
 
 
 async def find_key(keys: Keys, sessions: Sessions, access_key: str, token: str) -> AccessKey:

@@ -84,7 +84,7 @@ def _quoted(text: str) -> str:
 
 
 def _signature(request: Request) -> str:
-    if request.access_key is None:
+    if request.claim is None:
         return ""
     is_v4 = b"AWS4" in request.headers.get(b"authorization", b"") or "X-Amz-Algorithm" in (
         request.parameters
