@@ -11,7 +11,7 @@ from atoll.cluster import read_cluster
 from atoll.errors import RefusedError
 from atoll.web import Call, CatalogEntry, Json, Problem, Route, Service, ServiceContext
 from identity.service.identity import Identity
-from net.api import agents, bindings, collections, extensions, quotas, tags, topology
+from net.api import agents, bindings, collections, extensions, quotas, reachability, tags, topology
 from net.api.collection import ADMIN, ANY_READER, MEMBER, READER
 from net.lack import lack_of_networks
 from net.model import SCHEMA
@@ -34,6 +34,7 @@ PERMISSIONS = {
     "network:list_availability_zones": READER,
     "network:list_service_providers": READER,
     "network:get_rule_type": ANY_READER,
+    "network:check_reachability": READER,
     "network:get_tags": READER,
     "network:update_tags": MEMBER,
 }
@@ -69,6 +70,7 @@ ROUTES: tuple[Route[Net, Any], ...] = (
     *bindings.ROUTES,
     *topology.ROUTES,
     *tags.ROUTES,
+    reachability.ROUTE,
 )
 
 

@@ -158,6 +158,21 @@ def port_at(work: Work, network_id: str, address: Address) -> Ref | None:
     return None
 
 
+def subnet_with(subnets: Iterable[Ref], address: Address) -> Ref | None:
+    """Return the subnet that an address is in."""
+    return next((one for one in subnets if address in ip_network(one["cidr"])), None)
+
+
+def router_at_gateway(work: Work, subnet: Ref) -> Ref | None:
+    """Return the router that has the gateway's address of a subnet."""
+    port = subnet["gateway_ip"] and port_at(
+        work, subnet["network_id"], ip_address(subnet["gateway_ip"])
+    )
+    if not port or port["device_owner"] != INTERFACE:
+        return None
+    return next(iter(work.where(model.routers, id=port["device_id"])), None)
+
+
 def held(work: Work, port_id: str) -> list[Ref]:
     """Return the addresses of one port, as `fixed_ips` does."""
     return fixed_ips(work, [port_id])[port_id]

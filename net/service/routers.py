@@ -293,7 +293,7 @@ def _check_routes(work: Work, row: Ref, old: Sequence[Ref]) -> None:
         raise TooMany("router", ROUTES_MAX, "routes")
     near = connected(work, row["id"])
     for route in row["routes"]:
-        if _subnet_of(near, route["nexthop"]) is None:
+        if addresses.subnet_with(near, ip_address(route["nexthop"])) is None:
             raise InvalidRoutes(route, "the nexthop is not connected with router")
         if any(one["ip_address"] == route["nexthop"] for one in near):
             raise InvalidRoutes(route, "the nexthop is used by router")
@@ -310,13 +310,9 @@ def _is_cycle(work: Work, router: Ref, destination: str) -> bool:
         via = next(
             (one["nexthop"] for one in router["routes"] if one["destination"] == destination), ""
         )
-        subnet = _subnet_of(near, via) if via else None
+        subnet = addresses.subnet_with(near, ip_address(via)) if via else None
         port = subnet and addresses.port_at(work, subnet["network_id"], ip_address(via))
         if not port or port["device_owner"] not in LEGS:
             return False
         router = ROUTERS.get(work, port["device_id"])
     return True
-
-
-def _subnet_of(subnets: Sequence[Ref], address: str) -> Ref | None:
-    return next((one for one in subnets if ip_address(address) in ip_network(one["cidr"])), None)

@@ -11,7 +11,7 @@ from asgi_client import Answer, ask
 from documents import CLOUD
 from starlette.requests import Request
 
-from atoll.bus import Bus
+from atoll.bus import Body, Bus
 from atoll.config import Config
 from atoll.control.chassis import open_chassis
 from atoll.control.gateway import Gateway
@@ -20,8 +20,10 @@ from atoll.policy import Caller
 from atoll.roles import RoleContext
 from atoll.web import ServiceContext
 from atoll.world import real_world
+from net.api.octavia.service import SERVICE as OCTAVIA
 from net.api.service import SERVICE
 from net.service.net import Net
+from net.wanted import parse
 
 
 class Limits:
@@ -48,7 +50,8 @@ class Project:
         """Return what the API answers; paths are below /v2.0."""
         said = {"user_id": "u", "project_id": self.name, "roles": self.roles}
         own = {"x-auth-token": json.dumps(said), **(headers or {})}
-        return await ask(self.app, method, f"/v2.0/{path}", headers=own, body=body)
+        root = "/load-balancer/v2" if path.startswith("lbaas/") else "/v2.0"
+        return await ask(self.app, method, f"{root}/{path}", headers=own, body=body)
 
     async def get(self, path: str) -> Any:
         """Return the one member of what must be there."""
@@ -56,9 +59,11 @@ class Project:
         assert answer.status == 200, (path, answer)
         return next(iter(answer.json.values()))
 
-    async def make(self, kind: str, **attributes: object) -> Any:
+    async def make(self, kind: str, below: str = "", **attributes: object) -> Any:
         """Make something and return it."""
-        path = f"{kind.replace('_', '-')}s"
+        path = (f"{below}/{kind}s" if below else f"{kind.replace('_', '-')}s").replace(
+            "cys", "cies"
+        )
         answer = await self.ask("POST", path, {kind: attributes})
         assert answer.status == 201, answer
         return answer.json[kind]
@@ -68,6 +73,30 @@ class Project:
         answer = await self.ask("PUT", path, body)
         assert answer.status == 200, (path, answer)
         return answer.json
+
+    async def delete(self, path: str) -> None:
+        """Delete something."""
+        answer = await self.ask("DELETE", path)
+        assert answer.status == 204, (path, answer)
+
+    async def subnet(self, cidr: str, network: Mapping[str, object] = {}, **more: object) -> Any:
+        """Make a network, and return its one subnet."""
+        made = await self.make("network", **network)
+        return await self.make(
+            "subnet", network_id=made["id"], cidr=cidr, ip_version=6 if ":" in cidr else 4, **more
+        )
+
+    async def port(self, subnet: Any, **more: object) -> Any:
+        """Make a port in the network of a subnet."""
+        return await self.make("port", network_id=subnet["network_id"], **more)
+
+    async def router(self, *subnets: Any, outside: Any = None, **more: object) -> Any:
+        """Make a router between subnets, maybe with a gateway in an external one."""
+        gateway = outside and {"network_id": outside["network_id"]}
+        router = await self.make("router", external_gateway_info=gateway, **more)
+        for subnet in subnets:
+            await self.put(f"routers/{router['id']}/add_router_interface", subnet_id=subnet["id"])
+        return router
 
     async def refused(self, status: int, kind: str, method: str, path: str, **body: object) -> str:
         """See that something is refused by Neutron's name for it, and return the sentence."""
@@ -94,6 +123,45 @@ class Neutron:
         self.alice, self.bob = Project(self.app, "alice"), Project(self.app, "bob")
         self.admin = Project(self.app, "admins", ("admin", "member", "reader"))
 
+    async def outside(self) -> Any:
+        """Make the default external network, and return its subnet."""
+        return await self.admin.subnet(
+            "172.30.0.0/24", {"router:external": True, "is_default": True}, enable_dhcp=False
+        )
+
+
+class Listener:
+    """Speaks to control as the agent of a host does, and keeps what it is told."""
+
+    def __init__(self, cloud: Neutron, name: str, **about: object) -> None:
+        self.name, self.about, self._bus = name, about, cloud.bus
+        self.things: dict[str, Any] = {}
+        self._known = {"epoch": -1, "revision": 0}
+
+    async def say(self, **told: object) -> Body:
+        return await self._bus.call("net", {"host": self.name, **told}, deadline_s=60)
+
+    async def follow(self, **report: object) -> set[str]:
+        """Take what has changed and report it as done; return its ids."""
+        answer = await self.say(wanted=self._known, about=self.about)
+        self._known = {name: answer[name] for name in self._known}
+        documents = [parse(one) for one in answer["documents"]]
+        things = self.things | {one.id: one.thing for one in documents}
+        self.things = {id_: thing for id_, thing in things.items() if thing}
+        done = {one.id: one.revision for one in documents}
+        await self.say(report={"epoch": answer["epoch"], "done": done, **report})
+        return set(done)
+
+    async def port(self, port: Any) -> Any:
+        """Return what is wanted of a port now."""
+        await self.follow()
+        return next(one for one in self.things[port["network_id"]].ports if one.id == port["id"])
+
+
+def address(port: Any) -> str:
+    """Return the first address of a port."""
+    return str(port["fixed_ips"][0]["ip_address"])
+
 
 async def _believe(_net: Net, request: Request, _kind: str) -> Caller:
     facts = json.loads(request.headers["x-auth-token"])
@@ -101,7 +169,7 @@ async def _believe(_net: Net, request: Request, _kind: str) -> Caller:
 
 
 @asynccontextmanager
-async def neutron(data: Path, lack: str = "") -> AsyncIterator[Neutron]:
+async def neutron(data: Path, lack: str = "", database_url: str = "") -> AsyncIterator[Neutron]:
     """Have networks without any host."""
     limits, found = Limits(), []
 
@@ -112,9 +180,16 @@ async def neutron(data: Path, lack: str = "") -> AsyncIterator[Neutron]:
         yield net
 
     service = replace(SERVICE, open=opened, authenticate=_believe)
-    context = RoleContext(config=Config(), data=data, world=real_world(), name="control")
+    context = RoleContext(
+        config=Config().replace("the test", {"database.url": database_url}),
+        data=data,
+        world=real_world(),
+        name="control",
+    )
     async with (
         open_chassis(context) as chassis,
-        open_services(context, chassis, {"network": service}, 9696) as apps,
+        open_services(
+            context, chassis, {"network": service, "load-balancer": OCTAVIA}, 9696
+        ) as apps,
     ):
         yield Neutron(Gateway(apps, {5000: "network"}), found[0], limits, chassis.bus)

@@ -7,7 +7,6 @@ it has ports. The first host has what belongs nowhere else: unbound ports, and t
 from __future__ import annotations
 
 from collections.abc import Sequence
-from ipaddress import ip_address
 
 from sqlalchemy import Table, select, update
 
@@ -163,12 +162,5 @@ def _move(work: Work, table: Table, row: Ref, ports: Sequence[Ref], host: str) -
 def _router_of(work: Work, balancer: Ref) -> Ref | None:
     """Return the gateway of a load balancer's subnet, if that is a router of the same project."""
     (subnet,) = work.where(model.subnets, id=balancer["vip_subnet_id"])
-    port = subnet["gateway_ip"] and addresses.port_at(
-        work, subnet["network_id"], ip_address(subnet["gateway_ip"])
-    )
-    if not port or port["device_owner"] != INTERFACE:
-        return None
-    return next(
-        iter(work.where(model.routers, id=port["device_id"], project_id=balancer["project_id"])),
-        None,
-    )
+    router = addresses.router_at_gateway(work, subnet)
+    return router if router and router["project_id"] == balancer["project_id"] else None

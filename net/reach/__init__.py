@@ -1,0 +1,1 @@
+"""The command `atoll reach`, a client of the API like any other."""

@@ -1,0 +1,66 @@
+"""``atoll reach``: can A reach B, and if not, why not."""
+
+from __future__ import annotations
+
+import json
+import os
+from typing import Any
+
+import click
+
+EXIT_UNREACHABLE = 1
+_PORT = click.IntRange(1, 65_535)
+
+
+@click.command()
+@click.argument("source")
+@click.argument("destination")
+@click.option("--tcp", type=_PORT, metavar="PORT", help="Ask about a TCP port instead of ping.")
+@click.option("--udp", type=_PORT, metavar="PORT", help="Ask about a UDP port instead of ping.")
+@click.option("--as", "address", metavar="ADDRESS", help="The address that SOURCE sends from.")
+@click.option("--json", "as_json", is_flag=True, help="Print the answer of the API.")
+def reach(
+    source: str,
+    destination: str,
+    tcp: int | None,
+    udp: int | None,
+    address: str | None,
+    as_json: bool,
+) -> None:
+    """Tell whether one server can reach another, and what stops it.
+
+    SOURCE and DESTINATION are servers or ports, by name or id, or IP addresses. It logs in by the
+    OS_* variables, changes nothing, and exits with 0 only if the answer is yes.
+    """
+    import trio
+
+    from atoll.world import real_world
+    from net.reach.client import Client
+
+    if tcp and udp:
+        raise click.UsageError("give --tcp or --udp, not both")
+
+    async def ask() -> Any:
+        client = Client(os.environ, real_world())
+        await client.log_in()
+        packet = {"protocol": "tcp" if tcp else "udp" if udp else "icmp", "port": tcp or udp}
+        return await client.check(source, destination, packet, address)
+
+    verdict = trio.run(ask)
+    click.echo(json.dumps(verdict, indent=2) if as_json else _text(verdict))
+    if not verdict["reachable"]:
+        raise SystemExit(EXIT_UNREACHABLE)
+
+
+def _text(verdict: Any) -> str:
+    word = {True: "yes", False: "no", None: "maybe"}[verdict["reachable"]]
+    lines = [(str(number), hop["description"]) for number, hop in enumerate(verdict["hops"], 1)]
+    lines.append((word, verdict["summary"]))
+    if remedy := verdict["remedy"]:
+        lines += [("fix", remedy["description"]), ("", remedy["command"])]
+    return "\n".join(f"{label:6}{_printable(text)}" for label, text in lines if text)
+
+
+def _printable(text: str) -> str:
+    """Keep a tenant's names from steering an operator's terminal."""
+    return "".join(one if one.isprintable() else "?" for one in text)

@@ -1,0 +1,1 @@
+"""Can A reach B? `walk` follows a packet and its reply through the tables; `remedies` mend."""

@@ -1,0 +1,101 @@
+"""What a port lets out and in. Security groups are judged by the code that agents use."""
+
+from __future__ import annotations
+
+from ipaddress import ip_network
+
+from net import model
+from net.agent.judging import Flow, Judge
+from net.service import addresses
+from net.service.groups import protocol_number
+from net.service.hosts.documents import security_groups
+from net.service.networks import NETWORKS
+from net.service.ports import groups_of
+from net.service.reachability import remedies
+from net.service.reachability.findings import Obstacle, Packet
+from net.service.work import Ref, Work
+from net.values import Address
+from net.wanted import Network, Port
+
+
+def check_up(work: Work, port: Ref) -> None:
+    """See that frames pass a port at all."""
+    check_enabled("network", NETWORKS.get(work, port["network_id"]))
+    check_enabled("port", port)
+    if work.count(model.hosts, name=port["host"], is_failed=True):
+        raise Obstacle("host_down", "port", port, "is on a host that has failed")
+
+
+def check_enabled(type_: str, row: Ref) -> None:
+    """See that a port, network or router is not switched off."""
+    if not row["admin_state_up"]:
+        raise Obstacle(f"{type_}_down", type_, row, "is disabled", remedies.enable(type_, row))
+
+
+def has_pair(port: Ref, address: Address) -> bool:
+    """Return whether an address is among the allowed address pairs of a port."""
+    return any(
+        address in ip_network(one["ip_address"], strict=False)
+        for one in port["allowed_address_pairs"]
+    )
+
+
+def check_source(work: Work, port: Ref, address: Address) -> None:
+    """See that anti-spoofing lets a port send from an address."""
+    own = [one["ip_address"] for one in addresses.held(work, port["id"])]
+    if port["port_security_enabled"] and str(address) not in own and not has_pair(port, address):
+        raise Obstacle(
+            "address_not_allowed",
+            "port",
+            port,
+            f"may not send from {address}",
+            remedies.allow_address(port, address),
+        )
+
+
+def check_groups(work: Work, port: Ref, direction: str, packet: Packet) -> None:
+    """See that the security groups of a port let a packet pass, as "ingress" or "egress"."""
+    groups = work.by_id(model.groups, groups_of(work, [port["id"]])[port["id"]])
+    is_known = packet.is_reply and all(one["stateful"] for one in groups.values())
+    if is_known or not port["port_security_enabled"]:
+        return
+    address = packet.target if direction == "ingress" else packet.source
+    guest = Port(
+        id=port["id"],
+        role="guest",
+        mac=port["mac_address"],
+        addresses=(address,),
+        groups=tuple(groups),
+    )
+    judge = Judge(Network(mtu=0, ports=(guest,), groups=tuple(security_groups(work, list(groups)))))
+    protocol = (
+        protocol_number({"protocol": packet.protocol, "ethertype": f"IPv{address.version}"}) or 0
+    )
+    if not all(
+        judge.lets(Flow(packet.source, packet.target, protocol, one, 0)) for one in packet.numbers()
+    ):
+        which = "stateless security group" if packet.is_reply else "security group"
+        remedy = remedies.admit(work, port, list(groups.values()), direction, packet)
+        raise Obstacle(
+            "security_group",
+            "port",
+            port,
+            f"has no {which} with an {direction} rule for {packet}",
+            remedy,
+        )
+
+
+def check_listener(work: Work, port: Ref, packet: Packet) -> None:
+    """See that the load balancer with a port takes a packet."""
+    (row,) = work.where(model.balancers, vip_port_id=port["id"])
+    if packet.port is None:
+        return
+    for listener in work.where(
+        model.listeners, loadbalancer_id=row["id"], protocol_port=packet.port, admin_state_up=True
+    ):
+        allowed = [packet.source in ip_network(one) for one in listener["allowed_cidrs"]]
+        if row["admin_state_up"] and packet.protocol == "tcp" and (any(allowed) or not allowed):
+            return
+    raise Obstacle(
+        "no_listener", "loadbalancer", row, f"has no enabled listener that allows {packet}"
+    )

@@ -1,0 +1,200 @@
+"""From the question to the verdict: which packet is meant, its walk, and a probe of the guest."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import asdict, dataclass, replace
+from ipaddress import ip_address
+
+from sqlalchemy import select
+
+from atoll.failures import UnavailableError
+from net import model
+from net.errors import InvalidInput
+from net.service import addresses
+from net.service.hosts.scheduling import first_host, is_alive
+from net.service.ip import parse_address
+from net.service.net import Caller, Net
+from net.service.owners import OURS
+from net.service.ports import PORTS, subnets_of
+from net.service.reachability import remedies
+from net.service.reachability.findings import Obstacle, Packet, Remedy
+from net.service.reachability.walk import NOT_VISIBLE, OUTSIDE, Hop, Walk
+from net.service.work import Ref, Work
+from net.values import Address
+
+PROBE_DEADLINE_S = 10.0
+UNHEARD = "agent_down"
+
+
+@dataclass(frozen=True, slots=True)
+class Trace:
+    """What the tables say: how far a packet comes, and what stops it or who receives it."""
+
+    packet: Packet
+    hops: list[Hop]
+    obstacle: Obstacle | None = None
+    receiver: Ref | None = None
+
+
+async def ask(net: Net, caller: Caller, question: Ref) -> Ref:
+    """Return the verdict as the API shows it. On cancel: nothing happens."""
+    found = await net.read(caller, trace, question)
+    obstacle, port = found.obstacle, found.receiver
+    if port and port is not OUTSIDE and port["device_owner"] not in OURS:
+        obstacle = await _probe(net, caller, port, found.packet.target.version)
+    verdict = {"hops": [_show(caller, hop) for hop in found.hops], "obstacle": None, "remedy": None}
+    if obstacle is None:
+        return {
+            **verdict,
+            "reachable": True,
+            "summary": f"Nothing in the cloud stops {found.packet}.",
+        }
+    shown = _show(caller, obstacle)
+    return {
+        **verdict,
+        "reachable": None if obstacle.kind in (NOT_VISIBLE, UNHEARD) else False,
+        "summary": shown["description"],
+        "obstacle": {"kind": obstacle.kind, **shown},
+        "remedy": asdict(obstacle.remedy) if obstacle.remedy and shown["id"] else None,
+    }
+
+
+def trace(work: Work, question: Ref) -> Trace:
+    """Walk the packet that a question means: to a port's own address, or else its floating IP."""
+    (source, sources), (goal, targets) = (
+        _end(work, question[name]) for name in ("source", "destination")
+    )
+    pairs = [(one, other) for one in sources for other in targets if one.version == other.version]
+    if not pairs:
+        raise InvalidInput("source and destination have no addresses of the same IP version")
+    packet = Packet(*pairs[0], question["protocol"], question["port"])
+    if (packet.port is None) != (packet.protocol == "icmp"):
+        raise InvalidInput("tcp and udp need a port, and icmp has none")
+    if source["device_owner"] in OURS or (source is not OUTSIDE and source == goal):
+        raise InvalidInput("the source must be the port of another guest, or an address outside")
+    direct = _walk(work, source, goal, packet)
+    is_lost = direct.obstacle is not None and direct.obstacle.kind == "no_route"
+    if goal is OUTSIDE:  # a packet for one's own port must not count as having reached the outside
+        meant = (
+            _own_port_at(work, source, packet.target)
+            if is_lost or direct.receiver is OUTSIDE
+            else None
+        )
+        return _walk(work, source, meant, packet) if meant else direct
+    if not is_lost:
+        return direct
+    if outer := _from_outside(work, goal, packet):
+        around = _walk(work, source, goal, outer)
+        return around if source is OUTSIDE or not around.obstacle else direct
+    subnet = addresses.subnet_with(subnets_of(work, goal["network_id"]), packet.target)
+    if source is OUTSIDE and subnet and packet.target.version == 4:
+        remedy = remedies.way_in(work, goal, subnet, packet.target)
+        return replace(
+            direct, obstacle=Obstacle("no_floating_ip", "port", goal, "has no floating IP", remedy)
+        )
+    return direct
+
+
+def _walk(work: Work, source: Ref, goal: Ref, packet: Packet) -> Trace:
+    walk = Walk(work)
+    try:
+        return Trace(packet, walk.hops, receiver=walk.connect(source, goal, packet))
+    except Obstacle as obstacle:
+        return Trace(packet, walk.hops, obstacle)
+
+
+def _end(work: Work, end: Ref) -> tuple[Ref, list[Address]]:
+    """Return the port at one end, and the addresses that may be meant."""
+    port = PORTS.own(work, end["port_id"]) if end["port_id"] else OUTSIDE
+    if not end["ip_address"]:
+        if port is OUTSIDE:
+            raise InvalidInput("source and destination each need a port_id or an ip_address")
+        return port, [ip_address(one["ip_address"]) for one in addresses.held(work, port["id"])]
+    address = parse_address(end["ip_address"])
+    if (
+        address.is_multicast
+        or address.is_loopback
+        or address.is_link_local
+        or address.is_reserved
+        or address.is_unspecified
+    ):
+        raise InvalidInput(f"{address} is no address that routers forward")
+    return port, [address]
+
+
+def _own_port_at(work: Work, source: Ref, address: Address) -> Ref | None:
+    """Return the port of the sender's project that has an address, if it is the only one."""
+    holders = select(model.fixed_ips.c.port_id).filter_by(ip_address=str(address))
+    found = work.where(model.ports, model.ports.c.id.in_(holders), project_id=source["project_id"])
+    return found[0] if len(found) == 1 and source is not OUTSIDE else None
+
+
+def _from_outside(work: Work, port: Ref, packet: Packet) -> Packet | None:
+    """Return the packet that a floating IP or a port forwarding turns into this one."""
+    if packet.target.version != 4:
+        return None
+    for one in work.where(model.floating_ips, port_id=port["id"]):
+        return replace(packet, target=ip_address(one["floating_ip_address"]))
+    for one in work.where(model.forwardings, internal_port_id=port["id"], protocol=packet.protocol):
+        if one["internal_first"] <= packet.port <= one["internal_last"]:
+            (floating,) = work.where(model.floating_ips, id=one["floatingip_id"])
+            number = one["external_first"] - one["internal_first"] + packet.port
+            return replace(packet, target=ip_address(floating["floating_ip_address"]), port=number)
+    return None
+
+
+async def _probe(net: Net, caller: Caller, port: Ref, version: int) -> Obstacle | None:
+    """Have the host of a port ask its guest by ARP or ND; return what is wrong."""
+
+    def find(work: Work) -> tuple[list[Ref], list[Ref]]:
+        hosts = work.where(model.hosts, name=port["host"] or first_host(work))
+        return [one for one in hosts if is_alive(work, one)], addresses.held(work, port["id"])
+
+    hosts, held = await net.read(caller, find)
+    own = [one["ip_address"] for one in held if ip_address(one["ip_address"]).version == version]
+    unheard = Obstacle(
+        UNHEARD, "port", port, "may receive it, but no network agent answers for its host"
+    )
+    if not hosts or not own:
+        return unheard if own else None
+    asked = {"probe": {"network": port["network_id"], "port": port["id"], "address": own[0]}}
+    try:
+        told = await net.bus.call(f"net.{hosts[0]['name']}", asked, deadline_s=PROBE_DEADLINE_S)
+    except UnavailableError:
+        return unheard
+    if told["answers"]:
+        return None
+    if not told["is_attached"]:
+        is_server = port["device_owner"].startswith("compute:") and port["device_id"]
+        start = Remedy(
+            "Start the server.", f"openstack server start {shlex.quote(port['device_id'])}"
+        )
+        return Obstacle(
+            "no_answer",
+            "port",
+            port,
+            "has no running guest",
+            start if is_server else Remedy("Attach the port to a server."),
+        )
+    lease = "" if port["id"] in hosts[0]["leases"] else ", and has no DHCP lease"
+    remedy = Remedy(f"In the guest, bring up the interface {port['mac_address']} with {own[0]}.")
+    return Obstacle(
+        "no_answer", "port", port, f"has a guest that does not answer at {own[0]}{lease}", remedy
+    )
+
+
+def _show(caller: Caller, place: Hop | Obstacle) -> Ref:
+    row = place.row
+    if row is OUTSIDE:
+        subject = "The outside"
+    elif caller.is_admin or row["project_id"] == caller.project_id:
+        subject = f"{place.type.capitalize()} {row['name'] or row['id']}"
+    else:
+        row, subject = OUTSIDE, f"A {place.type} of another project"
+    return {
+        "type": place.type,
+        "id": row["id"],
+        "name": row["name"],
+        "description": f"{subject} {place.predicate}.",
+    }

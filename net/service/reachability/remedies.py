@@ -1,0 +1,219 @@
+"""The narrowest change that lets a packet pass an obstacle."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from ipaddress import ip_address, ip_network
+
+from atoll.listing import ALL
+from net import model
+from net.service import addresses, routers
+from net.service.networks import NETWORKS
+from net.service.owners import GATEWAY, INTERFACE
+from net.service.reachability.findings import Packet, Remedy
+from net.service.work import Ref, Work
+from net.values import Address
+
+
+def enable(type_: str, row: Ref) -> Remedy:
+    """Switch on a port, network or router."""
+    return _set(f"Enable the {type_}.", type_, row, "--enable", admin_state_up=True)
+
+
+def allow_address(port: Ref, address: Address) -> Remedy:
+    """Let a port send from one more address."""
+    pairs = [*port["allowed_address_pairs"], {"ip_address": str(address)}]
+    return _set(
+        f"Add {address} to the port's allowed address pairs.",
+        "port",
+        port,
+        f"--allowed-address ip-address={address}",
+        allowed_address_pairs=pairs,
+    )
+
+
+def admit(
+    work: Work, port: Ref, groups: Sequence[Ref], direction: str, packet: Packet
+) -> Remedy | None:
+    """Add a rule for this packet alone, to the group of a port that has the fewest others."""
+    own = [group for group in groups if work.owns(group)]
+    if not own:
+        for usual in work.where(model.groups, project_id=port["project_id"], name="default"):
+            ids = [one["id"] for one in (*groups, usual)]
+            return _set(
+                "Put the port into the default security group.",
+                "port",
+                port,
+                f"--security-group {usual['id']}",
+                security_groups=ids,
+            )
+        return None
+    group = min(own, key=lambda one: work.count(model.port_groups, security_group_id=one["id"]))
+    other, numbers = (
+        ip_network(packet.source if direction == "ingress" else packet.target),
+        packet.numbers(),
+    )
+    rule = {
+        "security_group_id": group["id"],
+        "direction": direction,
+        "ethertype": f"IPv{other.version}",
+        "protocol": packet.protocol,
+        "port_range_min": numbers[0],
+        "port_range_max": packet.port and numbers[-1],
+        "remote_ip_prefix": str(other),
+    }
+    match = f"--dst-port {numbers[0]}:{numbers[-1]}" if packet.port else f"--icmp-type {numbers[0]}"
+    return Remedy(
+        f"Add an {direction} rule for {packet} to security group {group['name'] or group['id']}.",
+        f"openstack security group rule create --{direction} --ethertype {rule['ethertype']} "
+        f"--protocol {packet.protocol} {match} --remote-ip {other} {group['id']}",
+        _request("POST", "security-group-rules", security_group_rule=rule),
+    )
+
+
+def way_out(work: Work, router: Ref) -> Remedy | None:
+    """Give a router a gateway with SNAT."""
+    outer = [port["network_id"] for port in routers.legs(work, router["id"], GATEWAY)]
+    external = sorted(
+        NETWORKS.list(work, ALL, model.networks.c.is_external),
+        key=lambda one: not one["is_default"],
+    )
+    for id_ in (*outer, *(one["id"] for one in external)):
+        info = {"network_id": id_, "enable_snat": True, "qos_policy_id": router["qos_policy_id"]}
+        return _set(
+            "Give the router an external gateway with SNAT.",
+            "router",
+            router,
+            f"--external-gateway {id_} --enable-snat",
+            external_gateway_info=info,
+        )
+    return None
+
+
+def way_in(work: Work, port: Ref, subnet: Ref, address: Address) -> Remedy | None:
+    """Give a port a floating IP, or first the router that this needs."""
+    router = addresses.router_at_gateway(work, subnet)
+    if router is None:
+        return attach(work, subnet, None)
+    for outer in routers.legs(work, router["id"], GATEWAY):
+        body = {
+            "floating_network_id": outer["network_id"],
+            "port_id": port["id"],
+            "fixed_ip_address": str(address),
+            "project_id": port["project_id"],
+        }
+        return Remedy(
+            "Give the port a floating IP.",
+            f"openstack floating ip create --port {port['id']} --fixed-ip-address {address} "
+            + outer["network_id"],
+            _request("POST", "floatingips", floatingip=body),
+        )
+    return way_out(work, router)
+
+
+def attach(work: Work, subnet: Ref, goal: Ref | None) -> Remedy | None:
+    """Give a subnet the router of the one that it is to reach, or else one that leads outside."""
+    own = work.where(model.routers, project_id=subnet["project_id"])
+    own.sort(key=lambda one: not routers.legs(work, one["id"], GATEWAY))
+    router = (goal and addresses.router_at_gateway(work, goal)) or next(iter(own), None)
+    if router:
+        return _add_interface(work, router, subnet)
+    body = {"name": "router", "project_id": subnet["project_id"]}
+    return Remedy(
+        "Create a router, and ask again.",
+        "openstack router create router",
+        _request("POST", "routers", router=body),
+    )
+
+
+def reroute(
+    work: Work, path: Sequence[tuple[Ref, Address | None]], goal: Ref, target: Address
+) -> Remedy | None:
+    """Correct the last router on a packet's path that did not send it towards a subnet.
+
+    Args:
+        work: the transaction.
+        path: the routers, each with the next hop that it chose.
+        goal: the subnet.
+        target: the packet's address there.
+    """
+    hops = _hops_towards(work, goal)
+    for router, via in reversed(path):
+        if router["id"] in hops and via != (hops[router["id"]] or target):
+            return _set_route(router, goal, target, hops[router["id"]])
+    return _add_interface(work, path[-1][0], goal)
+
+
+def _hops_towards(work: Work, goal: Ref) -> dict[str, Address | None]:
+    """Return the next hop of each router on its shortest way to a subnet; None for those in it."""
+    hops: dict[str, Address | None] = {}
+    queue: deque[tuple[Ref, Address | None]] = deque([(goal, None)])
+    while queue:
+        subnet, via = queue.popleft()
+        for leg in work.where(model.ports, network_id=subnet["network_id"], device_owner=INTERFACE):
+            near = (
+                []
+                if leg["device_id"] in hops or not work.owns(leg)
+                else routers.connected(work, leg["device_id"])
+            )
+            if any(one["id"] == subnet["id"] for one in near):
+                hops[leg["device_id"]] = via
+                queue += [
+                    (one, ip_address(one["ip_address"]))
+                    for one in near
+                    if one["ip_version"] == goal["ip_version"]
+                ]
+    return hops
+
+
+def _set_route(router: Ref, goal: Ref, target: Address, via: Address | None) -> Remedy:
+    length = ip_network(goal["cidr"]).prefixlen
+    wrong = [
+        one
+        for one in router["routes"]
+        if target in (to := ip_network(one["destination"])) and to.prefixlen >= length
+    ]
+    right = [{"destination": goal["cidr"], "nexthop": str(via)}] if via else []
+    commands = [
+        f"openstack router {verb} route "
+        f"--route destination={one['destination']},gateway={one['nexthop']} {router['id']}"
+        for verb, some in (("remove", wrong), ("add", right))
+        for one in some
+    ]
+    routes = [one for one in router["routes"] if one not in wrong] + right
+    way = f"via {via}" if via else "directly"
+    return Remedy(
+        f"Have router {router['name'] or router['id']} reach {goal['cidr']} {way}.",
+        " && ".join(commands),
+        _request("PUT", f"routers/{router['id']}", router={"routes": routes}),
+    )
+
+
+def _add_interface(work: Work, router: Ref, subnet: Ref) -> Remedy | None:
+    range_ = ip_network(subnet["cidr"])
+    is_free = subnet["gateway_ip"] and not addresses.holder(
+        work, subnet["id"], ip_address(subnet["gateway_ip"])
+    )
+    is_apart = not any(
+        range_.overlaps(ip_network(one["cidr"])) for one in routers.connected(work, router["id"])
+    )
+    if not (is_free and is_apart and work.owns(router) and work.owns(subnet)):
+        return None
+    return Remedy(
+        f"Add subnet {range_} to router {router['name'] or router['id']}.",
+        f"openstack router add subnet {router['id']} {subnet['id']}",
+        _request("PUT", f"routers/{router['id']}/add_router_interface", subnet_id=subnet["id"]),
+    )
+
+
+def _set(description: str, type_: str, row: Ref, flags: str, **changes: object) -> Remedy:
+    return Remedy(
+        description,
+        f"openstack {type_} set {flags} {row['id']}",
+        _request("PUT", f"{type_}s/{row['id']}", **{type_: changes}),
+    )
+
+
+def _request(method: str, path: str, **body: object) -> Ref:
+    return {"method": method, "path": f"/v2.0/{path}", "body": body}

@@ -1,0 +1,62 @@
+"""What a router does with a packet, by its document: next hop and NAT. No tables, no kernel."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from net.service.groups import PROTOCOLS
+from net.service.reachability.findings import Packet
+from net.values import Address, Range
+from net.wanted import Leg, Router
+
+
+def next_hop(
+    target: Address,
+    near: Iterable[Range],
+    routes: Iterable[tuple[Range, Address]],
+    gateway: Address | None,
+) -> Address | None:
+    """Return whom a packet is handed to: the longest prefix wins, and of equal ones the nearest."""
+    ways = [way for way in (*((range_, target) for range_ in near), *routes) if target in way[0]]
+    return max(ways, key=lambda way: way[0].prefixlen)[1] if ways else gateway
+
+
+def legs(router: Router) -> tuple[Leg, ...]:
+    """Return all interfaces of a router."""
+    return (*router.legs, router.gateway) if router.gateway else router.legs
+
+
+def route(router: Router, target: Address) -> tuple[Leg, Address] | None:
+    """Return by which interface a router sends a packet, and to whom."""
+    near = {one.network: leg for leg in legs(router) for one in leg.addresses}
+    gateway = router.next_hop if target.version == 4 else router.next_hop_v6
+    via = next_hop(target, near, ((one.to, one.via) for one in router.routes), gateway)
+    return next(((leg, via) for range_, leg in near.items() if via and via in range_), None)
+
+
+def is_own(router: Router, address: Address) -> bool:
+    """Return whether a packet for an address, after DNAT, is for the router itself."""
+    own = [one.ip for leg in legs(router) for one in leg.addresses]
+    return address in (*own, *(one.outside for one in router.forwardings))
+
+
+def dnat(router: Router, packet: Packet) -> Packet:
+    """Return a packet with the target that a floating IP or a port forwarding stands for."""
+    for floating in router.floating:
+        if floating.outside == packet.target:
+            return replace(packet, target=floating.inside)
+    for one in router.forwardings:
+        (first, last), (low, high) = one.outside_ports, one.inside_ports
+        is_meant = (one.outside, one.protocol) == (packet.target, PROTOCOLS[packet.protocol])
+        if is_meant and packet.port and first <= packet.port <= last:
+            return replace(packet, target=one.inside, port=min(low + packet.port - first, high))
+    return packet
+
+
+def snat(router: Router, packet: Packet, *, is_hairpin: bool) -> Packet:
+    """Return a packet with the source that it has outside, or after a turn at a floating IP."""
+    sources: list[Address] = [one.outside for one in router.floating if one.inside == packet.source]
+    if router.gateway and packet.source.version == 4 and (router.hides or is_hairpin):
+        sources += [one.ip for one in router.gateway.addresses if one.version == 4]
+    return replace(packet, source=sources[0]) if sources else packet

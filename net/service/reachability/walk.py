@@ -1,0 +1,289 @@
+"""Follows a packet from port to port, and then its reply, until something stops one of them.
+
+Guests are taken to be configured as DHCP tells them. Nobody learns the rules of another project:
+the walk ends at its guests, and at the outside of its routers.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from ipaddress import ip_address, ip_network
+
+from atoll.listing import ALL
+from net import model
+from net.service import addresses, routers
+from net.service.hosts.documents import router_of
+from net.service.networks import NETWORKS
+from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS, VIP
+from net.service.ports import PORTS, subnets_of
+from net.service.reachability import guards, remedies, routing
+from net.service.reachability.findings import Obstacle, Packet
+from net.service.routers import ROUTERS
+from net.service.work import Ref, Work
+from net.values import Address
+
+OUTSIDE: Ref = {"id": None, "name": "", "project_id": "", "device_owner": ""}
+"""Stands for a port where a packet is beyond the cloud."""
+NOT_VISIBLE = "not_visible"
+
+
+@dataclass(frozen=True, slots=True)
+class Hop:
+    """A place that a packet passes, and what happens there."""
+
+    type: str
+    row: Ref
+    predicate: str
+
+
+class Walk:
+    """The way of one connection.
+
+    Attributes:
+        hops: that the first packet has passed.
+    """
+
+    def __init__(self, work: Work) -> None:
+        self.hops: list[Hop] = []
+        self._work = work
+        self._goal = OUTSIDE
+        self._path: list[tuple[Ref, Address | None]] = []  # routers, with the next hop of each
+        self._tracked: dict[tuple[str, Packet], Packet] = {}  # how routers translate replies
+
+    def connect(self, source: Ref, goal: Ref, packet: Packet) -> Ref:
+        """Return the port at which a packet arrives.
+
+        Args:
+            source: the port that sends it, or `OUTSIDE`.
+            goal: the port that it is meant for; `OUTSIDE` where only its address is known.
+            packet: as it is sent.
+
+        Raises:
+            Obstacle: it does not arrive, or the reply does not.
+        """
+        receiver, arrived = self._travel(source, goal, packet)
+        if receiver["device_owner"] != DHCP:
+            _, reply = self._travel(receiver, source, arrived.reply())
+            if reply != packet.reply():
+                raise Obstacle(
+                    "no_route",
+                    "port",
+                    receiver,
+                    f"answers by another router than it is asked by: {reply}",
+                )
+        return receiver
+
+    def _travel(self, sender: Ref, goal: Ref, packet: Packet) -> tuple[Ref, Packet]:
+        self._goal, self._path = goal, []
+        if sender is OUTSIDE:
+            port = self._enter(packet)
+        else:
+            port = sender if sender["device_owner"] in LEGS else self._send(sender, packet)
+        while port["device_owner"] in LEGS:
+            following, packet = self._forward(port, packet)
+            if following is None:
+                return port, packet
+            port = following
+        if goal is not OUTSIDE and port["id"] != goal["id"]:
+            raise self._lost(
+                sender,
+                packet,
+                f"sends {packet} {'outside' if port is OUTSIDE else 'to another port'}",
+            )
+        self._receive(port, packet)
+        return port, packet
+
+    def _enter(self, packet: Packet) -> Ref:
+        """Return the port at which a packet from outside arrives."""
+        self._note("outside", OUTSIDE, packet, f"sends {packet}")
+        for network in NETWORKS.list(self._work, ALL):
+            if self._is_open(network) and self._subnet(network["id"], packet.target):
+                return self._neighbour(OUTSIDE, network["id"], packet.target, packet)
+        passed = [hop.row for hop in self.hops if hop.type == "router"]
+        if passed and packet.target.version == 4:
+            raise Obstacle(
+                "no_snat",
+                "router",
+                passed[-1],
+                f"does not translate {packet.target}, to which the outside has no route",
+                remedies.way_out(self._work, passed[-1]),
+            )
+        raise Obstacle("no_route", "outside", OUTSIDE, f"has no known route to {packet.target}")
+
+    def _send(self, port: Ref, packet: Packet) -> Ref:
+        """Return the port that a guest hands a packet to."""
+        work, network_id = self._work, port["network_id"]
+        self._note("port", port, packet, f"sends {packet}")
+        guards.check_up(work, port)
+        guards.check_source(work, port, packet.source)
+        own = work.by_id(
+            model.subnets, (one["subnet_id"] for one in addresses.held(work, port["id"]))
+        )
+        near = [one for one in own.values() if one["ip_version"] == packet.target.version]
+        subnet = self._subnet(network_id, packet.source) or next(iter(near), None)
+        if subnet is None:
+            raise Obstacle("no_route", "port", port, f"has no IPv{packet.target.version} address")
+        routes = [
+            (ip_network(one["destination"]), ip_address(one["nexthop"]))
+            for one in subnet["host_routes"]
+        ]
+        gateway = ip_address(subnet["gateway_ip"]) if subnet["gateway_ip"] else None
+        via = routing.next_hop(
+            packet.target, (ip_network(one["cidr"]) for one in near), routes, gateway
+        )
+        if via is None:
+            raise Obstacle("no_route", "subnet", subnet, f"has no gateway for {packet}")
+        neighbour = self._neighbour(port, network_id, via, packet)
+        if neighbour["device_owner"] != DHCP:
+            guards.check_groups(work, port, "egress", packet)
+        return neighbour
+
+    def _forward(self, leg: Ref, packet: Packet) -> tuple[Ref | None, Packet]:
+        """Return whom a router hands a packet to, and as what; nobody if it is for the router."""
+        work, row = self._work, ROUTERS.get(self._work, leg["device_id"])
+        is_inbound = leg["device_owner"] == GATEWAY
+        if is_inbound and self._goal is OUTSIDE:
+            self._check_visible("router", row)
+        guards.check_enabled("router", row)
+        guards.check_up(work, leg)
+        if any(one["id"] == row["id"] for one, _ in self._path):
+            raise self._lost(leg, packet, f"sends {packet} around in a loop")
+        router, tracked = router_of(work, row), self._tracked.get((row["id"], packet))
+        sent = tracked or routing.dnat(router, packet)
+        if routing.is_own(router, sent.target):
+            if packet.port or packet.is_reply:
+                raise Obstacle("no_listener", "router", row, f"neither takes nor forwards {packet}")
+            self._note("router", row, packet, "answers")
+            self._tracked[row["id"], packet.reply()] = packet.reply()
+            return None, packet
+        if (
+            is_inbound
+            and router.hides
+            and not tracked
+            and sent == packet
+            and sent.target.version == 4
+        ):
+            raise Obstacle("no_floating_ip", "router", row, "admits packets to floating IPs only")
+        way = routing.route(router, sent.target)
+        self._path.append((row, way[1] if way else None))
+        if way is None:
+            raise self._lost(leg, sent, f"has no route for {sent}")
+        out, via = way
+        is_hairpin = sent != packet and not is_inbound
+        if not packet.is_reply:
+            if out == router.gateway or is_hairpin:
+                sent = routing.snat(router, sent, is_hairpin=is_hairpin)
+            self._tracked[row["id"], sent.reply()] = packet.reply()
+        self._note(
+            "router",
+            row,
+            packet,
+            f"forwards it to {via}" + ("" if sent == packet else f", as {sent}"),
+        )
+        guards.check_up(work, PORTS.get(work, out.id))
+        return self._neighbour(leg, out.network, via, sent), sent
+
+    def _neighbour(self, sender: Ref, network_id: str, address: Address, packet: Packet) -> Ref:
+        """Return the port that answers for an address in a network."""
+        work, port = self._work, addresses.port_at(self._work, network_id, address)
+        if port and port["device_owner"] == FLOATING:
+            (floating,) = work.where(model.floating_ips, id=port["device_id"])
+            if not floating["router_id"]:
+                self._check_visible("floatingip", floating)
+                raise Obstacle("no_floating_ip", "floatingip", floating, "leads to no port")
+            return routers.legs(work, floating["router_id"], GATEWAY)[0]
+        if port and (port["device_id"] or port["id"] == self._goal["id"]):
+            return port
+        subnet = self._subnet(network_id, address)
+        is_gateway = subnet is not None and subnet["gateway_ip"] == str(address)
+        if not is_gateway:  # a virtual IP has no port, or one that only reserves it
+            if not port and address == packet.target and self._goal.get("network_id") == network_id:
+                return self._goal
+            sharing = (
+                one
+                for one in work.where(model.ports, network_id=network_id)
+                if guards.has_pair(one, address) and one["id"] != sender["id"]
+            )
+            port = next(sharing, port)
+        if port:
+            return port
+        if sender is not OUTSIDE and self._leads_out(
+            network_id, packet, address, is_gateway=is_gateway
+        ):
+            return OUTSIDE
+        if subnet and is_gateway and not self._path:
+            remedy = remedies.attach(work, subnet, self._goal_subnet(packet))
+            raise Obstacle(
+                "no_route", "subnet", subnet, f"has no router at its gateway {address}", remedy
+            )
+        raise self._lost(sender, packet, f"finds nobody at {address}")
+
+    def _leads_out(
+        self, network_id: str, packet: Packet, via: Address, *, is_gateway: bool
+    ) -> bool:
+        """Return whether something beyond the cloud takes a packet that no port does."""
+        network = NETWORKS.get(self._work, network_id)
+        if self._is_physical(network):
+            return True
+        if not (network["is_external"] and is_gateway):
+            return False
+        is_host = packet.target == via or self._work.count(model.hosts, address=str(packet.target))
+        if is_host and packet.port and not packet.is_reply:
+            raise Obstacle(
+                "host_protected",
+                "outside",
+                OUTSIDE,
+                f"is a host of the cloud at {packet.target}, which guests may only ping",
+            )
+        return True
+
+    def _receive(self, port: Ref, packet: Packet) -> None:
+        if port is OUTSIDE:
+            self._note("outside", port, packet, f"gets {packet}; what it does with that is unknown")
+            return
+        if port["device_owner"] != DHCP:
+            self._check_visible("port", port)
+        elif self._path or packet.port not in (None, 53):
+            raise Obstacle("no_listener", "port", port, "serves DHCP and DNS to its network only")
+        guards.check_up(self._work, port)
+        guards.check_groups(self._work, port, "ingress", packet)
+        if port["device_owner"] == VIP:
+            guards.check_listener(self._work, port, packet)
+        self._note("port", port, packet, f"receives {packet}")
+
+    def _lost(self, sender: Ref, packet: Packet, predicate: str) -> Obstacle:
+        """Return the obstacle of a packet that has gone astray, at the last who had it."""
+        if not self._path:
+            return Obstacle(
+                "no_route", "outside" if sender is OUTSIDE else "port", sender, predicate
+            )
+        (router, via), goal = self._path[-1], self._goal_subnet(packet)
+        remedy = None
+        if goal:
+            remedy = remedies.reroute(self._work, self._path, goal, packet.target)
+        elif via is None and not routers.legs(self._work, router["id"], GATEWAY):
+            remedy = remedies.way_out(self._work, router)
+        return Obstacle("no_route", "router", router, predicate, remedy)
+
+    def _goal_subnet(self, packet: Packet) -> Ref | None:
+        return self._subnet(self._goal.get("network_id", ""), packet.target)
+
+    def _subnet(self, network_id: str, address: Address) -> Ref | None:
+        return addresses.subnet_with(subnets_of(self._work, network_id), address)
+
+    def _is_open(self, network: Ref) -> bool:
+        return network["is_external"] or self._is_physical(network)
+
+    def _is_physical(self, network: Ref) -> bool:
+        return any(
+            one["physical_network"]
+            for one in self._work.where(model.segments, network_id=network["id"])
+        )
+
+    def _check_visible(self, type_: str, row: Ref) -> None:
+        if not self._work.owns(row):
+            raise Obstacle(NOT_VISIBLE, type_, row, "decides; that project or an operator can ask")
+
+    def _note(self, type_: str, row: Ref, packet: Packet, predicate: str) -> None:
+        if not packet.is_reply:
+            self.hops.append(Hop(type_, row, predicate))
