@@ -1,38 +1,108 @@
-"""Who asks for images, and the service that answers: what handlers share."""
+"""The service while it runs, as its handlers and other services ask it."""
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
+from uuid import UUID
 
-from atoll.sql import Database
-from atoll.web import Call
-from atoll.world import World, wall_s
+from sqlalchemy import Connection
+
+from atoll.failures import InvalidError, NotFoundError
+from atoll.sql import Database, Ref
+from atoll.world import World
+from image.attributes import check_names
+from image.caching import Cache
 from image.data import Data
-from image.service import Asker
-from image.times import iso
+from image.importing import Importer
+from image.parts import Parts
+from image.service import images, locations, quotas
+from image.service.images import IMAGES, Asker
+from image.service.quotas import Limits
+from image.settings import OWN_STORE, ImageSettings
+from image.stores.own import CONTAINER
 
 
 @dataclass(frozen=True, slots=True)
 class Images:
-    """The service while it runs.
+    """The images of the cloud. Methods with a project do what its members may.
 
     Attributes:
-        database: its tables.
-        data: the bytes of images.
-        world: its clock.
+        database: their tables.
+        world: clock and random numbers.
+        settings: the operator's.
+        data: their bytes.
+        parts: uploads in parts.
+        importer: runs imports.
+        cache: of this host.
     """
 
     database: Database
-    data: Data
     world: World
+    settings: ImageSettings
+    data: Data
+    parts: Parts
+    importer: Importer
+    cache: Cache
 
     def now(self) -> str:
         """Return the time as the API shows it."""
-        return iso(wall_s(self.world.clock))
+        return self.data.now()
 
+    def new_id(self) -> str:
+        """Return an id for an image or a task."""
+        return str(UUID(bytes=self.world.random.randbytes(16), version=4))
 
-def asker_of(call: Call[Any]) -> Asker:
-    """Return who asks; what they may do to an image, `image.service` judges by its owner."""
-    call.allow(project=call.caller.project_id)
-    return Asker(call.caller.project_id, "admin" in call.caller.roles)
+    def add(
+        self, connection: Connection, asker: Asker, told: Mapping[str, Any], limits: Limits
+    ) -> Ref:
+        """Make an image without bytes, within a transaction and within its owner's quota."""
+        check_names(told)
+        made = images.create(connection, asker, {"id": self.new_id(), **told}, self.now())
+        quotas.check(connection, limits, made["owner"], quotas.COUNT)
+        return made
+
+    async def create(self, project_id: str, attributes: Mapping[str, Any]) -> Ref:
+        """Make an image without bytes. On cancel: it may be there."""
+        limits = await self.data.limits(project_id)
+        return await self.database.write(self.add, Asker(project_id, False), attributes, limits)
+
+    async def get(self, project_id: str, image_id: str) -> Ref:
+        """Return an image; raises NotFoundError."""
+        return await self.database.read(images.get, Asker(project_id, False), image_id)
+
+    async def upload(self, project_id: str, image_id: str, chunks: AsyncIterable[bytes]) -> None:
+        """Bring the bytes of an image; see `Data.upload`."""
+        await self.data.upload(Asker(project_id, False), image_id, chunks)
+
+    async def remove(self, project_id: str, image_id: str) -> None:
+        """Have no such image. On cancel: it is there, or its bytes go later."""
+        with suppress(NotFoundError):
+            await self.database.write(images.remove, Asker(project_id, False), image_id)
+        await self.data.remove(image_id)
+
+    async def place(self, image_id: str) -> tuple[str, str] | None:
+        """Return container and name of an image in the service's account, if it lies there."""
+        found = await self.database.read(locations.ready, [image_id])
+        return next(((CONTAINER, one["id"]) for one in found if one["store"] == OWN_STORE), None)
+
+    async def read(self, image_id: str, start: int, stop: int) -> bytes:
+        """Return some bytes of an image, from the cache or from any store.
+
+        Raises:
+            NotFoundError: there is no such image.
+            InvalidError: it has no such bytes.
+            UnavailableError: no store delivers them.
+        """
+        image, data = await self.database.read(IMAGES.get, image_id), bytearray()
+        if image["size"] is None or not 0 <= start <= stop <= image["size"]:
+            raise InvalidError(f"Image {image_id} has no bytes {start} to {stop}.")
+
+        async def keep(piece: bytes | memoryview) -> None:
+            data.extend(piece)
+
+        await self.cache.send(image, start, stop, partial(self.data.jobs.drain, sink=keep))
+        return bytes(data)

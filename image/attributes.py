@@ -56,7 +56,7 @@ class Attributes(BaseModel):
 
     id: Annotated[str, StringConstraints(pattern=_UUID)] = ""
     name: Text | None = None
-    owner: Text | None = None
+    owner: Annotated[str, StringConstraints(max_length=64)] | None = None
     visibility: Visibility = "shared"
     protected: bool = False
     os_hidden: bool = False
@@ -64,7 +64,7 @@ class Attributes(BaseModel):
     container_format: ContainerFormat | None = None
     min_disk: int = Field(default=0, ge=0, le=_NUMBER_MAX)
     min_ram: int = Field(default=0, ge=0, le=_NUMBER_MAX)
-    tags: list[Text] = Field(default=[], max_length=TAGS_MAX)
+    tags: list[Text] = []
 
 
 def check(values: Mapping[str, Any]) -> dict[str, Any]:
@@ -72,7 +72,7 @@ def check(values: Mapping[str, Any]) -> dict[str, Any]:
 
     Raises:
         InvalidError: one cannot have that value.
-        TooLargeError: there are too many properties.
+        TooLargeError: there are too many properties or tags.
     """
     try:
         image = Attributes.model_validate(values)
@@ -80,8 +80,28 @@ def check(values: Mapping[str, Any]) -> dict[str, Any]:
         raise InvalidError(explain(error)) from error
     if len(image.__pydantic_extra__) > PROPERTIES_MAX:
         raise TooLargeError(f"An image has at most {PROPERTIES_MAX} properties.")
+    if len(set(image.tags)) > TAGS_MAX:
+        raise TooLargeError(f"An image has at most {TAGS_MAX} tags.")
     told = image.model_dump()
     return {**told, "tags": sorted(set(told["tags"]))}
+
+
+def properties_of(image: Mapping[str, Any]) -> dict[str, Any]:
+    """Return what users have added to an image."""
+    return {
+        name: value
+        for name, value in image.items()
+        if name not in Attributes.model_fields and not _is_the_services(name)
+    }
+
+
+def settable_of(image: Mapping[str, Any]) -> dict[str, Any]:
+    """Return all that a client may say of an image."""
+    return {name: value for name, value in image.items() if not _is_the_services(name)}
+
+
+def _is_the_services(name: str) -> bool:
+    return name in READ_ONLY or name in RESERVED or name.startswith("os_glance")
 
 
 def check_names(names: Iterable[str]) -> None:
@@ -94,25 +114,7 @@ def check_names(names: Iterable[str]) -> None:
     for name in names:
         if name in READ_ONLY:
             raise ForbiddenError(f"Attribute '{name}' is read-only.")
-        if name in RESERVED:
+        if _is_the_services(name):
             raise ForbiddenError(f"Attribute '{name}' is reserved.")
         if not 0 < len(name) <= 255:
             raise InvalidError("A property's name has 1 to 255 characters.")
-
-
-def schema_of_image() -> dict[str, Any]:
-    """Return the JSON schema by which clients know what an image has."""
-    text: dict[str, Any] = {"type": ["null", "string"], "readOnly": True}
-    number = {"type": ["null", "integer"], "readOnly": True}
-    own = {name: text for name in READ_ONLY if name not in ("locations", "stores")}
-    settable = Attributes.model_json_schema()["properties"]
-    return {
-        "name": "image",
-        "properties": {**settable, **own, "size": number, "virtual_size": number},
-        "additionalProperties": {"type": "string"},
-        "links": [
-            {"rel": "self", "href": "{self}"},
-            {"rel": "enclosure", "href": "{file}"},
-            {"rel": "describedby", "href": "{schema}"},
-        ],
-    }

@@ -1,152 +1,228 @@
-"""The bytes of images, on their way in and out; the store keeps them for the service."""
+"""The bytes of images, on their way in and out. Workers move them; this orders it and keeps book.
+
+An upload is durable in these steps:
+
+1. A location is noted as being written, and its writer renews that every few seconds.
+2. A worker writes the bytes under the location's id, and hashes and inspects them meanwhile.
+3. One transaction makes the location ready and the image active.
+
+After a crash before the third, `clean` finds the silent location and removes it.
+"""
 
 from __future__ import annotations
 
-import hashlib
-from collections.abc import AsyncIterator, Mapping
-from contextlib import suppress
-from typing import Any, Final
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, TypeAlias
 
 import trio
+from sqlalchemy import Connection
 
-from atoll.failures import Failure, InvalidError
+from atoll.failures import Failure, UnavailableError
+from atoll.jobs.asking import Jobs
+from atoll.jobs.job import Order
+from atoll.log import get_logger
 from atoll.object_store import Account
-from atoll.sql import Database
+from atoll.reconciler import Report
+from atoll.sql import Database, DatabaseError, Ref
+from atoll.together import together
 from atoll.world import World, wall_s
-from image import service
-from image.content import HEAD_SIZE_BYTES, Content, look_into
-from image.service import ACTIVE, QUEUED, Asker
+from image.service import images, locations, quotas, uploads
+from image.service.images import IMAGES, SAVING, UPLOADING, Asker
+from image.service.locations import State
+from image.service.quotas import Limits
+from image.settings import CACHE, OWN_STORE, ImageSettings
+from image.stores.own import CONTAINER as CONTAINER
 from image.times import iso
 
-CONTAINER: Final = "data"
-HASH: Final = "sha512"
 CLEANUP_DEADLINE_S: Final = 30.0
-RENEWAL_INTERVAL_S: Final = 60.0
-SILENCE_S_MAX: Final = 300.0
-"""After which an upload counts as dead: its process was killed."""
+RENEWAL_INTERVAL_S: Final = 5.0
+
+Carry: TypeAlias = Callable[[str, Order], Awaitable[Order]]
+"""Runs a job on the bytes of a client, and returns its result."""
+
+log = get_logger(part="image")
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Data:
     """What images consist of.
 
-    Args:
+    Attributes:
         database: of images.
-        account: of the service, in the store.
-        world: clock, random numbers and threads.
+        account: of the service, in the object store.
+        jobs: of the store's workers.
+        world: clock and random numbers.
+        settings: the operator's.
+        host: this machine's name.
+        limits: returns the quotas of a project.
     """
 
-    def __init__(self, database: Database, account: Account, world: World) -> None:
-        self._database = database
-        self._world = world
-        self.account = account
+    database: Database
+    account: Account
+    jobs: Jobs
+    world: World
+    settings: ImageSettings
+    host: str
+    limits: Callable[[str], Awaitable[Limits]]
 
-    async def upload(self, asker: Asker, image_id: str, chunks: AsyncIterator[bytes]) -> None:
+    def now(self) -> str:
+        """Return the time as the API shows it."""
+        return iso(wall_s(self.world.clock))
+
+    def new_location(self, image_id: str, store: str) -> Ref:
+        """Return a location that is in no table yet."""
+        return {"id": self.world.random.randbytes(16).hex(), "image_id": image_id, "store": store}
+
+    def inspection(self, image: Ref, algorithm: str) -> Order:
+        """Return the part of an order that has all found out which `uploads.judge` needs."""
+        unpacked_max = self.settings.unpacked_bytes_max if uploads.is_disk(image) else 0
+        return {"algorithms": ["md5", algorithm], "unpacked_max": unpacked_max}
+
+    def preferred(self, found: Sequence[Ref]) -> list[Ref]:
+        """Return locations in the order in which they are read."""
+        ranks = {name: rank for rank, name in enumerate((CACHE, *self.settings.all_stores))}
+        return sorted(found, key=lambda one: ranks.get(one["store"], len(ranks)))
+
+    def stored(self, image: Ref, found: Sequence[Ref]) -> Order:
+        """Return what a worker needs to read an image from some locations."""
+        names = [(one["store"], one.get("url") or one["id"]) for one in self.preferred(found)]
+        hashed = {"algorithm": image["os_hash_algo"], "hash": image["os_hash_value"]}
+        return {"locations": names, "size": image["size"], **hashed}
+
+    async def upload(self, asker: Asker, image_id: str, chunks: AsyncIterable[bytes]) -> None:
+        """Take in a disk from another service; see `receive`.
+
+        It is never taken for an archive, whatever a guest has written to its first sector.
+        """
+        image = await self.database.read(images.get_own, asker, image_id)
+        carry = partial(self.jobs.feed, chunks=chunks)
+        await self.receive(image, carry, {"unpacked_max": 0}, self.settings.default_store)
+
+    async def receive(self, image: Ref, carry: Carry, told: Order, store: str) -> None:
         """Take in the bytes of an image. On cancel: it is queued again, and its bytes are removed.
 
+        Args:
+            image: a queued one.
+            carry: brings the bytes.
+            told: more for the order, such as the size that was announced.
+            store: that they go to.
+
         Raises:
-            ConflictError: it has bytes, or somebody else brings them.
-            InvalidError: they are no such image as it is said to be, or refer to other files.
+            ConflictError: it has bytes, somebody else brings them, or it was deleted meanwhile.
+            InvalidError: they broke off, are not what they are said to be, or are unsafe.
+            TooLargeError: they are over a limit or a quota.
         """
-        name = self._world.random.randbytes(16).hex()
-        image = await self._database.write(service.claim, asker, image_id, name, self._now())
-        taken = _Intake(self._renewing(image_id, name, chunks), image["disk_format"], self._world)
-        ended: dict[str, Any] = {"status": QUEUED, "data": None}
+        location, algorithm = self.new_location(image["id"], store), self.settings.hash_algorithm
+        limits = await self.limits(image["owner"])
+
+        def settle(connection: Connection, taken: Order, now: str) -> None:
+            uploads.written(connection, location["id"], State.READY, taken["size"], now)
+            quotas.check(connection, limits, image["owner"], quotas.SIZE)
+            present = IMAGES.get(connection, image["id"])
+            columns = uploads.judge(present, taken, algorithm, self.settings.size_bytes_max)
+            uploads.activate(connection, image["id"], columns, now)
+
+        room = await self.database.write(uploads.claim, location, SAVING, limits, self.now())
+        order = {**self.inspection(image, algorithm), **told}
+        await self.write(location, carry, order, room, settle)
+
+    async def stage(self, image: Ref, carry: Carry, told: Order) -> None:
+        """Keep the bytes of an image for an import, which inspects them; see `receive`."""
+        location = self.new_location(image["id"], OWN_STORE)
+        limits = await self.limits(image["owner"])
+
+        def settle(connection: Connection, taken: Order, now: str) -> None:
+            uploads.written(connection, location["id"], State.STAGED, taken["size"], now)
+            quotas.check(connection, limits, image["owner"], quotas.STAGE)
+
+        room = await self.database.write(uploads.claim, location, UPLOADING, limits, self.now())
+        await self.write(location, carry, told, room, settle)
+
+    async def write(
+        self,
+        location: Ref,
+        carry: Carry,
+        order: Order,
+        room_bytes: int,
+        settle: Callable[[Connection, Order, str], None],
+    ) -> Order:
+        """Fill a location that is noted as being written, and commit what `settle` makes of that.
+
+        On cancel, and after an error: the location is removed.
+        """
+
+        def renew(connection: Connection, now: str) -> bool:
+            return locations.move(connection, location["id"], State.WRITING, State.WRITING, now)
+
+        target = (location["store"], location["id"])
+        size_max = min(room_bytes, self.settings.size_bytes_max)
+        async with self.undoing(location):
+            async with self.holding(renew):
+                taken = await carry("image.take", {**order, "target": target, "size_max": size_max})
+            await self.database.write(settle, taken, self.now())
+        return taken
+
+    @asynccontextmanager
+    async def undoing(self, location: Ref) -> AsyncIterator[None]:
+        """Remove a location, unless the block ends well."""
         try:
-            stored = await self.account.write(CONTAINER, name, taken)
-            ended = taken.facts() | {"size": stored.size_bytes}
-        finally:
-            with trio.CancelScope(shield=True, deadline=trio.current_time() + CLEANUP_DEADLINE_S):
-                await self._settle(image_id, name, ended)
+            yield
+        except BaseException:
+            with trio.move_on_after(CLEANUP_DEADLINE_S, shield=True), suppress(DatabaseError):
+                await self.database.write(uploads.abandon, location, self.now())
+                await self.remove(location["image_id"])
+            raise
 
-    async def _renewing(
-        self, image_id: str, name: str, chunks: AsyncIterator[bytes]
-    ) -> AsyncIterator[bytes]:
-        """Yield chunks, and say now and then that they come, so that nobody gives them up."""
-        renewed_s = self._world.clock.monotonic_s()
-        async for chunk in chunks:
-            yield chunk
-            if self._world.clock.monotonic_s() > renewed_s + RENEWAL_INTERVAL_S:
-                await self._database.write(service.renew, image_id, name, self._now())
-                renewed_s = self._world.clock.monotonic_s()
+    @asynccontextmanager
+    async def holding(self, renew: Callable[[Connection, str], bool]) -> AsyncIterator[None]:
+        """Renew a claim while the block runs.
 
-    def _now(self, ago_s: float = 0) -> str:
-        return iso(wall_s(self._world.clock) - ago_s)
+        Raises:
+            GoneError: the claim is lost; the block is cancelled.
+        """
 
-    async def _settle(self, image_id: str, name: str, ended: Mapping[str, Any]) -> None:
-        """Note how an upload ended. What nobody needs is removed, now or by `clean`."""
-        facts = {**ended, "updated_at": self._now()}
-        counts = await self._database.write(service.settle, image_id, name, facts)
-        if not counts or ended["status"] != ACTIVE:
-            with suppress(Failure):
-                await self.account.delete(CONTAINER, name)
+        async def keep() -> None:
+            while True:
+                await trio.sleep(RENEWAL_INTERVAL_S)
+                with suppress(DatabaseError):  # the claim outlasts a short outage
+                    if not await self.database.write(renew, self.now()):
+                        raise uploads.GoneError
 
-    async def remove(self, name: str) -> None:
-        """Remove the bytes of an image that is gone; `clean` does it where the store is silent."""
-        if name:
-            with suppress(Failure):
-                await self.account.delete(CONTAINER, name)
+        async with together() as nursery:
+            nursery.start_soon(keep)
+            yield
+            nursery.cancel_scope.cancel()
 
-    async def clean(self) -> Mapping[str, int]:
-        """Queue images again whose upload died with its process, and remove what no image needs."""
-        lost = await self._database.read(service.abandoned, self._now(ago_s=SILENCE_S_MAX))
-        for image_id, name in lost:
-            await self._settle(image_id, name, {"status": QUEUED, "data": None})
-        removed, after = 0, ""
-        while page := await self.account.list(CONTAINER, after=after):
-            after = page[-1].name
-            needed = await self._database.read(service.used, [one.name for one in page])
-            for name in (one.name for one in page if one.name not in needed):
-                await self.account.delete(CONTAINER, name)
-                removed += 1
-        return {"uploads_given_up": len(lost), "objects_removed": removed}
+    async def remove(self, image_id: str = "") -> int:
+        """Remove discarded bytes, of one image or of all; return how many locations are left.
 
-
-class _Intake:
-    """The bytes of an upload: summed up, and looked into, while they pass."""
-
-    def __init__(self, chunks: AsyncIterator[bytes], disk_format: str, world: World) -> None:
-        self._chunks = chunks
-        self._disk_format = disk_format
-        self._threads = world.threads
-        self._md5 = hashlib.md5(usedforsecurity=False)
-        self._hash = hashlib.new(HASH)
-        self._content: Content | None = None
-
-    async def __aiter__(self) -> AsyncIterator[bytes]:
-        head = bytearray()
-        async for chunk in self._chunks:
-            await self._threads.run(self._sum, chunk)
-            if self._content is not None:
-                yield chunk
+        What a store does not remove now is left to `clean`. On cancel: so is the rest.
+        """
+        found = await self.database.read(locations.garbage, self.host, image_id)
+        left, silent = len(found), set()
+        for one in found:
+            if one["store"] in silent:
                 continue
-            head += chunk
-            if len(head) >= HEAD_SIZE_BYTES:
-                self._look(bytes(head))
-                yield bytes(head)
-        if self._content is None:
-            self._look(bytes(head))
-            yield bytes(head)
+            try:
+                await self._remove(one)
+                left -= 1
+            except Failure as failure:
+                silent.add(one["store"])
+                log.warning("bytes wait for removal", store=one["store"], reason=str(failure))
+        return left
 
-    def facts(self) -> dict[str, Any]:
-        """Return what the image has now that all its bytes are there."""
-        return {
-            "status": ACTIVE,
-            "checksum": self._md5.hexdigest(),
-            "os_hash_algo": HASH,
-            "os_hash_value": self._hash.hexdigest(),
-            "virtual_size": self._content.virtual_size if self._content else None,
-        }
+    async def _remove(self, location: Ref) -> None:
+        with trio.move_on_after(CLEANUP_DEADLINE_S) as patience:
+            order = {"store": location["store"], "name": location["id"]}
+            await self.jobs.run("image.remove", order)
+        if patience.cancelled_caught:
+            raise UnavailableError("It does not answer.")
+        await self.database.write(locations.forget, location["id"])
 
-    def _sum(self, chunk: bytes) -> None:
-        self._md5.update(chunk)
-        self._hash.update(chunk)
-
-    def _look(self, head: bytes) -> None:
-        """Refuse what is another format than it is said to be: it would be opened as that."""
-        found = look_into(head)
-        wanted = "iso" if self._disk_format == "raw" and found.disk_format == "iso" else ""
-        if found.disk_format not in ("", wanted or self._disk_format):
-            raise InvalidError(
-                f"The image is {found.disk_format}, and its disk_format says {self._disk_format}."
-            )
-        self._content = found
+    async def clean(self) -> Report:
+        """Give up uploads that died with their process or were forgotten, and remove garbage."""
+        lost = await self.database.write(uploads.expire, self.settings.staged_keep_s, self.now())
+        return {"uploads_given_up": lost, "removals_waiting": await self.remove()}

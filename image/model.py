@@ -12,6 +12,7 @@ from sqlalchemy import (
     MetaData,
     String,
     Table,
+    Text,
 )
 
 from atoll.sql import Schema
@@ -43,8 +44,10 @@ images = Table(
     Column("updated_at", String(_TIME), nullable=False),
     Column("data", String(_ID)),
     Column("extra", JSON, nullable=False),
+    Column("os_glance_importing_to_stores", Text),
+    Column("os_glance_failed_import", Text),
 )
-"""`data` names the object with the bytes; `extra` has the properties that users add."""
+"""`data` is the location that a client's bytes came to; `extra` has the properties of users."""
 
 tags = Table(
     "tags",
@@ -63,5 +66,63 @@ members = Table(
     Column("updated_at", String(_TIME), nullable=False),
 )
 """Projects with which a shared image is shared."""
+
+locations = Table(
+    "locations",
+    METADATA,
+    Column("id", String(_ID), primary_key=True),
+    Column("image_id", String(_ID), nullable=False, index=True),
+    Column("store", String(32), nullable=False),
+    Column("state", String(16), nullable=False, index=True),
+    Column("size", BigInteger, nullable=False),
+    Column("created_at", String(_TIME), nullable=False),
+    Column("touched_at", String(_TIME), nullable=False),
+    Column("url", Text),
+    Column("upload_id", String(128)),
+    Column("part_size", BigInteger),
+    Column("host", String(255)),
+    Column("hits", BigInteger),
+)
+"""Copies of an image's bytes. A row is there before the first byte, and until the last is gone."""
+
+deleted_images = Table(
+    "deleted_images",
+    METADATA,
+    Column("id", String(_ID), primary_key=True),
+)
+"""An id is never used again: servers, bases and other clouds take it to mean the same bytes."""
+
+tasks = Table(
+    "tasks",
+    METADATA,
+    Column("id", String(_ID), primary_key=True),
+    Column("image_id", String(_ID), nullable=False, index=True),
+    Column("number", Integer, nullable=False),
+    Column("type", String(32), nullable=False),
+    Column("status", String(16), nullable=False, index=True),
+    Column("owner", String(64), nullable=False),
+    Column("user_id", String(64), nullable=False),
+    Column("request_id", String(64), nullable=False),
+    Column("input", JSON, nullable=False),
+    Column("plan", JSON, nullable=False),
+    Column("attempts", Integer, nullable=False),
+    Column("message", Text, nullable=False),
+    Column("created_at", String(_TIME), nullable=False),
+    Column("updated_at", String(_TIME), nullable=False),
+)
+"""Imports. `input` is what the client said, `plan` what is done; `number` orders an image's."""
+
+namespaces = Table(
+    "namespaces",
+    METADATA,
+    Column("id", String(80), primary_key=True),
+    Column("owner", String(64), nullable=False),
+    Column("visibility", String(16), nullable=False),
+    Column("protected", Boolean, nullable=False),
+    Column("created_at", String(_TIME), nullable=False),
+    Column("updated_at", String(_TIME), nullable=False),
+    Column("extra", JSON, nullable=False),
+)
+"""Of metadata definitions. The id is the name; `extra` has the definitions."""
 
 SCHEMA = Schema("image", METADATA, "image.migrations")

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterable
-from contextlib import ExitStack, suppress
+from collections.abc import AsyncGenerator, AsyncIterable
+from contextlib import ExitStack, aclosing, nullcontext, suppress
 from pathlib import Path
 from typing import Final
 
@@ -54,14 +54,15 @@ class Jobs:
         return read_answer(answer)
 
     async def feed(self, name: str, order: Order, chunks: AsyncIterable[bytes]) -> Order:
-        """Return the result of a job that reads bytes from this process."""
+        """Return the result of a job that reads bytes from this process; a generator is closed."""
         ours, theirs = trio.socket.socketpair()
 
         async def send() -> None:
             stream = trio.SocketStream(ours)
-            async for chunk in chunks:
-                if chunk:
-                    await stream.send_all(b"%x\r\n%b\r\n" % (len(chunk), chunk))
+            async with aclosing(chunks) if isinstance(chunks, AsyncGenerator) else nullcontext():
+                async for chunk in chunks:
+                    if chunk:
+                        await stream.send_all(b"%x\r\n%b\r\n" % (len(chunk), chunk))
             await stream.send_all(b"0\r\n\r\n")
 
         with ours, theirs:

@@ -22,6 +22,7 @@ from atoll.registry import JOBS, load
 from atoll.world import World
 
 RECEIVE_SIZE_BYTES: Final = 2**20
+BROKE_OFF: Final = "The transfer broke off"
 
 Order: TypeAlias = Mapping[str, Any]
 """The arguments of a job, or its result: anything that JSON can express."""
@@ -83,9 +84,9 @@ class Peer:
             with trio.fail_after(self._limits.stall_timeout_s):
                 yield
         except trio.TooSlowError as error:
-            raise InvalidError("The transfer broke off: the client was too slow.") from error
+            raise InvalidError(f"{BROKE_OFF}: the client was too slow.") from error
         except (OSError, ProtocolError) as error:
-            raise InvalidError(f"The transfer broke off: {error}.") from error
+            raise InvalidError(f"{BROKE_OFF}: {error}.") from error
 
 
 async def perform(site: Site, name: str, order: Order, loan: Loan | None) -> Order:

@@ -1,23 +1,49 @@
 """Identity, images and a store in memory, in the test's own process."""
 
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
 
 sys.path.append(str(Path(__file__).parents[1] / "identity"))  # for identity_cloud
 sys.path.append(str(Path(__file__).parents[1] / "storage"))  # for memory_store
+sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 
 from identity_cloud import IdentityCloud, Person, open_cloud
+from web_server import WebServer
 
 from image.api import SERVICE
 
 
 @pytest.fixture
-async def cloud(tmp_path: Path) -> AsyncIterator[IdentityCloud]:
-    """A cloud with images."""
-    async with open_cloud(tmp_path, image=SERVICE) as cloud:
+def web() -> Iterator[WebServer]:
+    """A web server on loopback."""
+    with WebServer() as server:
+        yield server
+
+
+@pytest.fixture
+async def cloud(tmp_path: Path, web: WebServer) -> AsyncIterator[IdentityCloud]:
+    """A cloud with images, which fetches from that server alone."""
+    only_admins = dict.fromkeys(("create", "update", "delete"), ("admin",))
+    settings = {
+        **web.rules,
+        "stores": {
+            "folder": {"kind": "file", "folder": tmp_path / "folder", "weight": 1},
+            "web": {"kind": "http"},
+        },
+        "property_rules": [
+            {"names": "x_secret", "read": ["admin"]},
+            {"names": "x_*", **only_admins},
+        ],
+        "size_bytes_max": 2**24,
+        "unpacked_bytes_max": 2**23,
+        "cache_bytes_max": 600_000,
+        "catalog_file": tmp_path / "catalog.toml",
+    }
+    named = {f"image.{name}": value for name, value in settings.items()}
+    async with open_cloud(tmp_path, named, image=SERVICE) as cloud:
         yield cloud
 
 

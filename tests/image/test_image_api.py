@@ -1,36 +1,11 @@
 """Glance's API: images come, are shown to whom they are for, change, and go."""
 
 import hashlib
-from typing import Any
 
-import pytest
-from asgi_client import Answer, ask
 from identity_cloud import IdentityCloud, Person
+from image_calls import DATA, PATCH, RAW, change, create, names, upload
 
 from image.data import CONTAINER
-
-PATCH = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
-RAW = {"disk_format": "raw", "container_format": "bare"}
-DATA = bytes(range(256)) * 1000
-
-
-async def create(person: Person, **attributes: object) -> Any:
-    answer = await person.ask("POST", "/v2/images", RAW | attributes)
-    assert answer.status == 201, answer
-    return answer.json
-
-
-async def upload(person: Person, image: Any, data: bytes = DATA) -> Answer:
-    headers = {"X-Auth-Token": person.token, "Content-Type": "application/octet-stream"}
-    return await ask(person.app, "PUT", image["file"], body=data, headers=headers)
-
-
-async def change(person: Person, image: Any, *changes: object) -> Answer:
-    return await person.ask("PATCH", image["self"], list(changes), PATCH)
-
-
-async def names(person: Person, query: str = "") -> list[str]:
-    return [one["name"] for one in (await person.get(f"/v2/images{query}"))["images"]]
 
 
 async def test_an_image_comes_and_goes(cloud: IdentityCloud, guest: Person) -> None:
@@ -49,6 +24,7 @@ async def test_an_image_comes_and_goes(cloud: IdentityCloud, guest: Person) -> N
     assert (await upload(guest, made)).status == 409
     await guest.do("DELETE", image["self"])
     assert (await guest.ask("GET", image["self"])).status == 404
+    await guest.do("POST", "/v2/images", {"id": image["id"]}, 409)
     account = cloud.apps["image"].state.data.account
     assert await account.list(CONTAINER) == []
 
@@ -66,7 +42,13 @@ async def test_a_listing_is_narrowed(guest: Person) -> None:
     page = await guest.get("/v2/images?limit=1&sort_key=name&sort_dir=asc")
     assert page["images"][0]["name"] == "a"
     assert (await guest.get(page["next"]))["images"][0]["name"] == "b"
-    assert (await guest.ask("GET", "/v2/images?visibility=secret")).status == 400
+    assert await names(guest, "?sort_key=name") == ["b", "a"]
+    assert await names(guest, '?name=in:"a,b",b') == ["b"]
+    assert await names(guest, "?name=gt:a") == []
+    assert await names(guest, "?created_at=lt:2001-01-01T00:00%2B02:00") == []
+    assert len(await names(guest, "?updated_at=gte:2001-01-01")) == 2
+    for wrong in ("visibility=x", "created_at=x", "size_min=x", "sort=data", "marker=x", 'id=in:"'):
+        await guest.do("GET", f"/v2/images?{wrong}", status=400)
 
 
 async def test_who_sees_what(cloud: IdentityCloud, admin: Person, guest: Person) -> None:
@@ -103,9 +85,8 @@ async def test_changes(guest: Person) -> None:
     assert "flavour" not in image
 
 
-@pytest.mark.parametrize(
-    ("changes", "status"),
-    [
+async def test_a_change_that_makes_no_sense_changes_nothing(guest: Person) -> None:
+    for changes, status in [
         ([{"op": "replace", "path": "/status", "value": "active"}], 403),
         ([{"op": "replace", "path": "/id", "value": "x"}], 403),
         ([{"op": "remove", "path": "/name"}], 403),
@@ -118,62 +99,26 @@ async def test_changes(guest: Person) -> None:
         ([{"op": "add", "path": "/a"}], 400),
         ([{"op": "move", "path": "/a", "value": "x"}], 400),
         ({"name": "x"}, 400),
-    ],
-)
-async def test_a_change_that_makes_no_sense_changes_nothing(
-    guest: Person, changes: object, status: int
-) -> None:
-    image = await create(guest, name="old")
-    answer = await guest.ask("PATCH", image["self"], changes, PATCH)
-    assert answer.status == status, answer
-    assert await guest.get(image["self"]) == image
+    ]:
+        image = await create(guest, name="old")
+        answer = await guest.ask("PATCH", image["self"], changes, PATCH)
+        assert answer.status == status, answer
+        assert await guest.get(image["self"]) == image
 
 
-@pytest.mark.parametrize(
-    ("attributes", "status"),
-    [
+async def test_an_image_that_cannot_be(guest: Person) -> None:
+    for attributes, status in [
         ({"disk_format": "floppy"}, 400),
         ({"name": "x" * 256}, 400),
         ({"size": 7}, 403),
+        ({"os_glance_x": "y"}, 403),
+        ({"tags": list(map(str, range(129)))}, 413),
         ({"id": "not an id"}, 400),
         ({"owner": "somebody"}, 403),
         ({f"p{number}": "x" for number in range(129)}, 413),
-    ],
-)
-async def test_an_image_that_cannot_be(guest: Person, attributes: Any, status: int) -> None:
-    assert (await guest.ask("POST", "/v2/images", RAW | attributes)).status == status
-    assert await names(guest) == []
-
-
-async def test_a_refused_upload_leaves_nothing(cloud: IdentityCloud, guest: Person) -> None:
-    image = await create(guest, disk_format="qcow2")
-    backed = b"QFI\xfb" + (3).to_bytes(4) + (512).to_bytes(8) + bytes(600)
-    answer = await upload(guest, image, backed)
-    assert answer.status == 400
-    assert "backing file" in answer.json["message"]
-    whole = b"QFI\xfb" + (3).to_bytes(4) + bytes(16) + (2**30).to_bytes(8) + bytes(600)
-    other = await create(guest)
-    assert "qcow2" in (await upload(guest, other, whole)).json["message"]
-    account = cloud.apps["image"].state.data.account
-    assert await account.list(CONTAINER) == []
-    assert (await upload(guest, image, whole)).status == 204
-    assert (await guest.get(image["self"]))["virtual_size"] == 2**30
-
-
-async def test_an_upload_whose_process_died_can_be_done_again(
-    cloud: IdentityCloud, guest: Person
-) -> None:
-    image = await create(guest)
-    state = cloud.apps["image"].state
-    from image.service import Asker, claim
-
-    await state.database.write(claim, Asker("demo", False), image["id"], "lost", state.now())
-    assert (await upload(guest, image)).status == 409
-    assert (await state.data.clean())["uploads_given_up"] == 0
-    cloud.clock.ahead_s = 400
-    assert (await state.data.clean())["uploads_given_up"] == 1
-    assert (await guest.get(image["self"]))["status"] == "queued"
-    assert (await upload(guest, image)).status == 204
+    ]:
+        assert (await guest.ask("POST", "/v2/images", RAW | attributes)).status == status
+        assert await names(guest) == []
 
 
 async def test_protected_and_deactivated_images(admin: Person, guest: Person) -> None:
@@ -200,5 +145,43 @@ async def test_what_clients_ask_first(guest: Person) -> None:
     schema = await guest.get("/v2/schemas/image")
     assert schema["properties"]["status"]["readOnly"]
     assert (await guest.get("/v2/schemas/images"))["name"] == "images"
-    assert (await guest.get("/v2/info/import"))["import-methods"]["value"] == []
+    assert (await guest.get("/v2/info/import"))["import-methods"]["value"][0] == "glance-direct"
     assert (await guest.ask("GET", "/v2/schemas/shoes")).status == 404
+
+
+async def test_properties_with_rules(admin: Person, guest: Person) -> None:
+    image = await create(admin, owner="demo", x_secret="s", x_price="7")
+    await guest.do("POST", "/v2/images", {"x_price": "0"}, 403)
+    await guest.do("GET", "/v2/images?x_secret=s", status=403)
+    for forbidden in (
+        {"op": "replace", "path": "/x_price", "value": "0"},
+        {"op": "remove", "path": "/x_price"},
+        {"op": "add", "path": "/x_secret", "value": "s"},
+    ):
+        assert (await change(guest, image, forbidden)).status == 403
+    seen = (await change(guest, image, {"op": "add", "path": "/free", "value": "x"})).json
+    assert (seen["x_price"], seen.get("x_secret")) == ("7", None)
+    assert await admin.get(image["self"]) == seen | {"x_secret": "s"}
+
+
+async def test_metadata_definitions(admin: Person, guest: Person) -> None:
+    every = "/v2/metadefs/namespaces"
+    known = await guest.get(f"{every}/OS::Compute::Watchdog?resource_type=OS::Nova::Flavor")
+    assert "reset" in known["properties"]["hw:watchdog_action"]["enum"]
+    await admin.do("DELETE", f"{known['self']}/properties/watchdog_action", status=403)
+    for shipped in (await guest.get(every))["namespaces"]:
+        await admin.do("PUT", shipped["self"], await guest.get(shipped["self"]), 200)
+    types = [{"name": "My::Type", "prefix": "my_"}]
+    await admin.do("POST", every, {"namespace": "a", "resource_type_associations": types}, 201)
+    await guest.do("GET", f"{every}/a", status=404)
+    key = {"name": "size", "title": "Size", "type": "string", "maxLength": 3}
+    await admin.do("POST", f"{every}/a/properties", key, 201)
+    await admin.do("POST", f"{every}/a/properties", key, 409)
+    await admin.do("POST", f"{every}/a/tags", {"tags": [{"name": "x"}, {"name": "y"}]}, 201)
+    await admin.do("PUT", f"{every}/a/tags/x", {"name": "y"}, 409)
+    await admin.do("PUT", f"{every}/a", {"namespace": known["namespace"]}, 409)
+    await admin.do("PUT", f"{every}/a", {"namespace": "b", "visibility": "public"}, 200)
+    assert await guest.get(f"{every}/b/properties/my_size?resource_type=My::Type") == key
+    (tag,) = (await guest.get(f"{every}/b/tags?sort_key=name&marker=y"))["tags"]
+    (found,) = (await guest.get(f"{every}?resource_types=My::Type"))["namespaces"]
+    assert (tag["name"], found["namespace"]) == ("x", "b")

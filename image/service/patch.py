@@ -7,28 +7,14 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from atoll.failures import ConflictError, ForbiddenError, InvalidError
-from image.attributes import check_names
+from image.attributes import Attributes, check_names
 
 MEDIA_TYPES: Final = (
     "application/openstack-images-v2.1-json-patch",
     "application/openstack-images-v2.0-json-patch",
 )
 CHANGES_MAX: Final = 1000
-_OWN: Final = frozenset(
-    (
-        "id",
-        "name",
-        "owner",
-        "visibility",
-        "protected",
-        "os_hidden",
-        "disk_format",
-        "container_format",
-        "min_disk",
-        "min_ram",
-        "tags",
-    )
-)
+_OWN: Final = frozenset(Attributes.model_fields)
 _WRONG_TILDE: Final = re.compile(r"~(?![01])")
 
 
@@ -83,6 +69,8 @@ def _change_tags(
     """Add a tag, the only thing that a path of two parts can mean."""
     if name != "tags" or len(rest) != 1 or operation != "add" or rest[0] != "-":
         raise InvalidError(f"Invalid JSON pointer for this resource: '/{name}/{'/'.join(rest)}'.")
+    if not isinstance(image["tags"], list):
+        raise InvalidError("The tags must be a list.")
     image["tags"] = [*image["tags"], change.get("value")]
 
 

@@ -1,28 +1,26 @@
-"""What images do, as functions of one transaction; they know no HTTP.
-
-An image is queued, then saving while its bytes come, then active. Whoever uploads holds a claim:
-the id of the object that the bytes go to. A claim that was given up, or that another one replaced,
-changes nothing any more.
-"""
+"""The records of images: who sees them, and who changes what."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final
 
 from sqlalchemy import ColumnElement, Connection, delete, insert, or_, select, update
 
-from atoll.failures import ConflictError, ForbiddenError, NotFoundError
-from atoll.listing import Page
+from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError
+from atoll.listing import Page, where
 from atoll.sql import Ref, TableResource, notify
 from atoll.usage import Usage, tell_usage
 from image.attributes import check
-from image.model import images, members, tags
+from image.model import deleted_images, images, members, tags, tasks
+from image.service import locations
 
 QUEUED: Final = "queued"
 SAVING: Final = "saving"
+UPLOADING: Final = "uploading"
+IMPORTING: Final = "importing"
 ACTIVE: Final = "active"
 DEACTIVATED: Final = "deactivated"
 PUBLIC: Final = ("public", "community")
@@ -47,6 +45,9 @@ class Asker:
         return self.is_admin or (bool(self.project_id) and image["owner"] == self.project_id)
 
 
+WHOLE_CLOUD: Final = Asker("", is_admin=True)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Query:
     """What a listing asks for besides its page.
@@ -61,7 +62,7 @@ class Query:
     visibility: str = ""
     member_status: str = "accepted"
     tags: Sequence[str] = ()
-    properties: Mapping[str, str] = ()  # type: ignore[assignment]
+    properties: Mapping[str, str] = field(default_factory=dict)
 
 
 def create(connection: Connection, asker: Asker, told: Mapping[str, Any], now: str) -> Ref:
@@ -74,6 +75,8 @@ def create(connection: Connection, asker: Asker, told: Mapping[str, Any], now: s
     image = check(told)
     image["owner"] = image["owner"] or asker.project_id
     _check_owner(asker, image, {})
+    if connection.scalar(select(deleted_images).where(deleted_images.c.id == image["id"])):
+        raise ConflictError(f"Image {image['id']} was deleted, and its id is not used again.")
     times = {"created_at": now, "updated_at": now}
     labels = image.pop("tags")
     made = IMAGES.create(connection, {**image, **times, "status": QUEUED})
@@ -109,11 +112,14 @@ def get_own(connection: Connection, asker: Asker, image_id: str) -> Ref:
 
 def find(connection: Connection, asker: Asker, page: Page, query: Query) -> list[Ref]:
     """Return a page of the images that the asker sees."""
+    marked = IMAGES.find(connection, page.marker) if page.marker else None
+    if marked and not _is_visible(connection, asker, marked):
+        raise InvalidError(f"Invalid marker: there is no {page.marker!r}.")
     conditions = [_seen_by(asker, query)]
     for tag in query.tags:
         has = select(tags.c.image_id).where(tags.c.tag == tag)
         conditions.append(images.c.id.in_(has))
-    for name, value in dict(query.properties).items():
+    for name, value in query.properties.items():
         conditions.append(images.c.extra[name].as_string() == value)
     return _with_tags(connection, IMAGES.list(connection, page, *conditions))
 
@@ -134,6 +140,7 @@ def change(
         ForbiddenError: the asker may not, or it has its bytes already.
     """
     new = check(wanted)
+    new["owner"] = new["owner"] or image["owner"]
     _check_owner(asker, new, image)
     if image["status"] != QUEUED:
         for name in ("disk_format", "container_format"):
@@ -149,11 +156,19 @@ def change(
     _label(connection, image["id"], labels)
     notify(connection, "image.update", {"id": image["id"], "owner": new["owner"]})
     kept = {name: value for name, value in image.items() if name in own}
-    return {**kept, **new, "updated_at": now, "tags": labels}
+    changed = {**kept, **new, "updated_at": now, "tags": labels}
+    if image["size"] is not None and new["owner"] != image["owner"]:
+        tell_usage(connection, usage_of(changed))
+    return changed
+
+
+def put(connection: Connection, image_id: str, **columns: object) -> None:
+    """Set columns of an image, in the service's own name."""
+    connection.execute(update(images).where(images.c.id == image_id).values(columns))
 
 
 def remove(connection: Connection, asker: Asker, image_id: str) -> str:
-    """Forget an image and return the name of the object that has its bytes, if any.
+    """Forget an image; return its id, by which `image.data.Data.remove` removes its bytes.
 
     Raises:
         ForbiddenError: it is protected, or another project's.
@@ -161,51 +176,34 @@ def remove(connection: Connection, asker: Asker, image_id: str) -> str:
     image = get_own(connection, asker, image_id)
     if image["protected"]:
         raise ForbiddenError(f"Image {image_id} is protected and cannot be deleted.")
-    IMAGES.delete(connection, image_id)
-    notify(connection, "image.delete", {"id": image_id, "owner": image["owner"]})
+    _forget(connection, image)
+    return image_id
+
+
+def purge(connection: Connection, project_id: str) -> list[str]:
+    """Forget the images and memberships of a project; return the images' ids."""
+    connection.execute(delete(members).where(members.c.member_id == project_id))
+    found = IMAGES.list(connection, where(owner=project_id))
+    for image in found:
+        _forget(connection, image)
+    return [image["id"] for image in found]
+
+
+def _forget(connection: Connection, image: Ref) -> None:
+    IMAGES.delete(connection, image["id"])
+    connection.execute(insert(deleted_images).values(id=image["id"]))
+    connection.execute(delete(tasks).where(tasks.c.image_id == image["id"]))
+    locations.discard(connection, locations.of_image(connection, image["id"]))
+    notify(connection, "image.delete", {"id": image["id"], "owner": image["owner"]})
     tell_usage(connection, usage_of(image, is_gone=True))
-    return image["data"] or ""
-
-
-def claim(connection: Connection, asker: Asker, image_id: str, data: str, now: str) -> Ref:
-    """Have the bytes of an image come, to an object of a new name.
-
-    Raises:
-        ConflictError: it has bytes, or somebody else brings them.
-    """
-    image = get_own(connection, asker, image_id)
-    if image["status"] != QUEUED:
-        raise ConflictError(f"An image that is {image['status']} takes no data.")
-    if not image["disk_format"] or not image["container_format"]:
-        raise ConflictError("Properties disk_format, container_format must be set before its data.")
-    claimed = {"status": SAVING, "data": data, "updated_at": now}
-    connection.execute(update(images).where(images.c.id == image_id).values(claimed))
-    return image
-
-
-def settle(connection: Connection, image_id: str, data: str, facts: Mapping[str, Any]) -> bool:
-    """Note how an upload ended; tell whether it still was the one that counts.
-
-    Args:
-        connection: of the transaction.
-        image_id: whose bytes came.
-        data: the object that they went to.
-        facts: columns of the image: its new status, sums and sizes.
-    """
-    is_ours = (images.c.id == image_id) & (images.c.data == data) & (images.c.status == SAVING)
-    done = connection.execute(update(images).where(is_ours).values(facts)).rowcount == 1
-    if done and facts["status"] == ACTIVE:
-        notify(connection, "image.upload", {"id": image_id})
-        tell_usage(connection, usage_of(IMAGES.get(connection, image_id)))
-    return done
 
 
 def unhide(connection: Connection, image_id: str) -> None:
     """Show an image in listings."""
-    connection.execute(update(images).where(images.c.id == image_id).values(os_hidden=False))
+    put(connection, image_id, os_hidden=False)
 
 
-def set_status(connection: Connection, asker: Asker, image_id: str, status: str) -> None:
+def set_status(connection: Connection, asker: Asker, image_id: str, status: str, now: str) -> None:
     """Deactivate an image, or activate it again.
 
     Raises:
@@ -214,7 +212,7 @@ def set_status(connection: Connection, asker: Asker, image_id: str, status: str)
     image = get_own(connection, asker, image_id)
     if image["status"] not in (ACTIVE, DEACTIVATED):
         raise ForbiddenError(f"An image that is {image['status']} cannot become {status}.")
-    connection.execute(update(images).where(images.c.id == image_id).values(status=status))
+    put(connection, image_id, status=status, updated_at=now)
 
 
 def tag(connection: Connection, asker: Asker, image_id: str, name: str) -> None:
@@ -236,22 +234,6 @@ def untag(connection: Connection, asker: Asker, image_id: str, name: str) -> Non
     _label(connection, image_id, [one for one in image["tags"] if one != name])
 
 
-def data_of_project(connection: Connection, project_id: str) -> list[tuple[str, str]]:
-    """Return the images that a project has, each with its object."""
-    rows = connection.execute(
-        select(images.c.id, images.c.data).where(images.c.owner == project_id)
-    )
-    return [(row.id, row.data or "") for row in rows]
-
-
-def forget(connection: Connection, image_ids: Iterable[str]) -> None:
-    """Delete images whose bytes are gone."""
-    are_they = images.c.id.in_(list(image_ids))
-    for row in connection.execute(select(images).where(are_they)).mappings().all():
-        tell_usage(connection, usage_of(dict(row), is_gone=True))
-    connection.execute(delete(images).where(are_they))
-
-
 def list_usage(connection: Connection) -> list[Usage]:
     """Return what images use, for metering."""
     stored = select(images).where(images.c.status.in_((ACTIVE, DEACTIVATED)))
@@ -268,25 +250,6 @@ def usage_of(image: Ref, *, is_gone: bool = False) -> Usage:
         since_ms=int(datetime.fromisoformat(image["updated_at"]).timestamp() * 1000),
         about={"display_name": image["name"] or ""},
     )
-
-
-def renew(connection: Connection, image_id: str, data: str, now: str) -> None:
-    """Say that the bytes of an image still come."""
-    is_ours = (images.c.id == image_id) & (images.c.data == data)
-    connection.execute(update(images).where(is_ours).values(updated_at=now))
-
-
-def abandoned(connection: Connection, before: str) -> list[tuple[str, str]]:
-    """Return images, with their objects, whose uploads have not been heard of since some time."""
-    silent = (images.c.status == SAVING) & (images.c.updated_at < before)
-    rows = connection.execute(select(images.c.id, images.c.data).where(silent))
-    return [(row.id, row.data) for row in rows]
-
-
-def used(connection: Connection, data: Iterable[str]) -> set[str]:
-    """Return which of some objects an image needs."""
-    names = list(data)
-    return set(connection.scalars(select(images.c.data).where(images.c.data.in_(names))))
 
 
 def _seen_by(asker: Asker, query: Query) -> ColumnElement[bool]:
@@ -339,8 +302,3 @@ def _with_tags(connection: Connection, found: list[Ref]) -> list[Ref]:
     for row in connection.execute(select(tags).where(wanted).order_by(tags.c.tag)):
         by_image.setdefault(row.image_id, []).append(row.tag)
     return [{**one, "tags": by_image.get(one["id"], [])} for one in found]
-
-
-def page_by_age(page: Page) -> Page:
-    """Return a page in Glance's order, the newest first, unless another one is asked for."""
-    return page if page.sort else replace(page, sort=(("created_at", True), ("id", True)))

@@ -1,0 +1,83 @@
+"""Operations on the cache of the host that answers."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final
+
+from atoll.failures import InvalidError
+from atoll.web import Call, Json, Route
+from image.api.calls import own_image
+from image.asking import Images
+from image.service import ACTIVE, cache, locations
+from image.service.locations import State
+
+_QUEUED: Final = (State.WANTED, State.WRITING)
+_TARGETS: Final = {"": (*_QUEUED, State.READY), "queue": _QUEUED, "cache": (State.READY,)}
+
+
+async def list_cache(images: Images, _call: Call[None]) -> Json:
+    """List what is cached, and what is to be."""
+    held = await images.database.read(locations.of_cache, images.data.host)
+    cached = [
+        {
+            **{name: one[name] for name in ("image_id", "size", "hits")},
+            "last_accessed": datetime.fromisoformat(one["touched_at"]).timestamp(),
+            "last_modified": datetime.fromisoformat(one["created_at"]).timestamp(),
+        }
+        for one in held
+        if one["state"] == State.READY
+    ]
+    return {
+        "cached_images": cached,
+        "queued_images": [one["image_id"] for one in held if one["state"] in _QUEUED],
+        "host": images.data.host,
+        "size_max": images.settings.cache_bytes_max,
+    }
+
+
+async def queue_image(images: Images, call: Call[None]) -> None:
+    """Fetch an image into the cache."""
+    image = await own_image(images, call)
+    if image["status"] != ACTIVE:
+        raise InvalidError("Only an active image can be cached.")
+    if not await images.cache.want(image):
+        raise InvalidError("The image is larger than the cache; see image.cache_bytes_max.")
+
+
+async def evict_image(images: Images, call: Call[None]) -> None:
+    """Remove an image from the cache, or from its queue."""
+    await images.cache.evict((await own_image(images, call))["id"])
+
+
+async def clear_cache(images: Images, call: Call[None]) -> None:
+    """Empty the cache, its queue, or both."""
+    states = _TARGETS.get(call.request.headers.get("x-image-cache-clear-target", ""))
+    if states is None:
+        raise InvalidError("X-Image-Cache-Clear-Target must be cache, queue, or empty for both.")
+    await images.database.write(cache.clear, images.data.host, *states)
+    await images.data.remove()
+
+
+async def clean_cache(images: Images, _call: Call[None]) -> Json:
+    """Remove what transfers that died have left."""
+    return await images.data.clean()
+
+
+async def prune_cache(images: Images, _call: Call[None]) -> Json:
+    """Remove the least recently used images until the cache is within its limit."""
+    limit = images.settings.cache_bytes_max
+    gone = await images.database.write(cache.prune, images.data.host, limit)
+    await images.data.remove()
+    return {"total_files_pruned": len(gone), "total_bytes_pruned": sum(e["size"] for e in gone)}
+
+
+_MANAGE: Final = "image:manage_cache"
+ROUTES = (
+    Route("GET", "/v2/cache", list_cache, _MANAGE),
+    Route("DELETE", "/v2/cache", clear_cache, _MANAGE, status=204),
+    Route("POST", "/v2/cache/clean", clean_cache, _MANAGE),
+    Route("POST", "/v2/cache/prune", prune_cache, _MANAGE),
+    Route("PUT", "/v2/cache/{image_id}", queue_image, _MANAGE, status=202),
+    Route("DELETE", "/v2/cache/{image_id}", evict_image, _MANAGE, status=204),
+)

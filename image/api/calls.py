@@ -1,0 +1,59 @@
+"""What handlers read from any request."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from atoll.failures import InvalidError
+from atoll.listing import next_query
+from atoll.policy.caller import ADMIN
+from atoll.sql import Ref
+from atoll.web import Call, HttpError
+from image.asking import Images
+from image.service import Asker, get_own
+from image.service.protections import Protections
+
+IMAGE: Final = "/v2/images/{image_id}"
+
+
+def asker_of(call: Call[Any]) -> Asker:
+    """Return who asks; what they may do to an image, `image.service` judges by its owner."""
+    call.allow(project=call.caller.project_id)
+    return Asker(call.caller.project_id, ADMIN in call.caller.roles)
+
+
+def protections_of(images: Images, call: Call[Any]) -> Protections:
+    """Return what the caller may do with properties."""
+    return Protections(images.settings.property_rules, call.caller.roles)
+
+
+async def own_image(images: Images, call: Call[Any]) -> Ref:
+    """Return the image in the path, if the caller may change it."""
+    return await images.database.read(get_own, asker_of(call), call.path["image_id"])
+
+
+def check_media_type(call: Call[Any], *known: str) -> None:
+    """Refuse a body of another type."""
+    if call.request.headers.get("content-type", "").partition(";")[0].strip().lower() not in known:
+        raise HttpError(415, f"The Content-Type must be {known[0]}.")
+
+
+def stores_of(images: Images, call: Call[Any], named: Sequence[str] = ()) -> list[str]:
+    """Return the stores that a request names in its body or its header, or else the default one."""
+    header, known = call.request.headers.get("x-image-meta-store"), images.settings.writable_stores
+    stores = list(dict.fromkeys(named or [header or images.settings.default_store]))
+    for store in stores:
+        if store not in known:
+            raise InvalidError(f"No store {store[:64]!r} takes images; use {', '.join(known)}.")
+    return stores
+
+
+def page_links(call: Call[Any], path: str, found: Sequence[Ref], limit: int) -> dict[str, str]:
+    """Return the links to the first page of a listing, and to the next if this one is full."""
+    query = [one for one in call.request.query_params.multi_items() if one[0] != "marker"]
+    links = {"first": f"{path}?{urlencode(query)}" if query else path}
+    if len(found) == limit:
+        links["next"] = f"{path}?{next_query(query, found[-1]['id'])}"
+    return links

@@ -1,0 +1,82 @@
+"""Operations on the catalogue of distributions."""
+
+from __future__ import annotations
+
+from pydantic import BaseModel, ConfigDict
+from sqlalchemy import Connection
+
+from atoll.failures import InvalidError, NotFoundError, UnavailableError
+from atoll.sql import Ref
+from atoll.web import Call, Json, Route
+from image.api.calls import asker_of, protections_of, stores_of
+from image.api.imports import IMPORT, new_task
+from image.asking import Images
+from image.attributes import Visibility
+from image.catalog import Entry, read_catalog
+from image.checksums import read_checksum
+from image.service import ACTIVE, IMPORTING, QUEUED, builds, remove, tasks
+from image.web import check_url
+
+
+class Refresh(BaseModel):
+    """The visibility of a new build, by default that of the last; and an entry of the caller's."""
+
+    model_config = ConfigDict(extra="forbid")
+    visibility: Visibility | None = None
+    entry: Entry | None = None
+
+
+async def list_entries(images: Images, _call: Call[None]) -> Json:
+    """List the distributions that can be imported by name."""
+    entries = await _entries(images)
+    return {"entries": [{"name": name, **one.model_dump()} for name, one in entries.items()]}
+
+
+async def refresh_entry(images: Images, call: Call[Refresh]) -> Json:
+    """Import the newest build of a distribution, unless the project has it; hide older ones."""
+    asker, name = asker_of(call), call.path["name"]
+    entry = call.body.entry or (await _entries(images)).get(name)
+    if entry is None:
+        raise NotFoundError("entry of the catalogue", name[:64])
+    if call.body.entry:
+        protections_of(images, call).check_change({}, entry.properties)
+    check_url(entry.url, images.settings)
+    published = await images.data.jobs.run("image.fetch_text", {"url": entry.checksums})
+    url, checksum = entry.newest(published["text"])
+    expected, stores = read_checksum(checksum), stores_of(images, call)
+    plan = tasks.Plan(method=tasks.WEB, stores=stores, url=url, expected=expected, is_build=True)
+    limits = await images.data.limits(asker.project_id)
+
+    def work(connection: Connection) -> Ref:
+        told: Ref = {**entry.properties, "name": name, builds.ENTRY: name}
+        for build in builds.of_entry(connection, asker.project_id, name):
+            if build["status"] == QUEUED:  # it failed
+                remove(connection, asker, build["id"])
+            elif build.get(builds.CHECKSUM) == checksum:
+                if build["status"] == ACTIVE:
+                    builds.promote(connection, build, images.now())
+                return {"image_id": build["id"], "is_current": build["status"] != IMPORTING}
+            elif not build["os_hidden"]:  # it keeps the name to itself until the new one is there
+                told |= {"os_hidden": True, "visibility": build["visibility"]}
+        told |= call.body.model_dump(include={"visibility"}, exclude_none=True)
+        image = images.add(connection, asker, told | {builds.CHECKSUM: checksum}, limits)
+        task = new_task(images, call, image["id"], IMPORT, {"import_from": url})
+        tasks.begin(connection, asker, task, plan, limits)
+        return {"image_id": image["id"], "is_current": False}
+
+    answer = await images.database.write(work)
+    images.importer.wake()
+    return answer
+
+
+async def _entries(images: Images) -> dict[str, Entry]:
+    try:
+        return await images.world.threads.run(read_catalog, images.settings.catalog_file)
+    except InvalidError as error:
+        raise UnavailableError(f"The cloud's catalogue cannot be used: {error}.") from error
+
+
+ROUTES = (
+    Route("GET", "/v2/catalog", list_entries, "image:get_info"),
+    Route("POST", "/v2/catalog/{name}", refresh_entry, "image:import_image", body=Refresh),
+)

@@ -1,0 +1,104 @@
+"""The bodies of metadata definitions."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal, TypeAlias
+
+from pydantic import BaseModel, ConfigDict, Field, StringConstraints, model_validator
+
+from atoll.sql import Ref
+
+Name: TypeAlias = Annotated[str, StringConstraints(min_length=1, max_length=80)]
+_ECHOED = ("created_at", "updated_at", "self", "schema", "id", "namespace_name")
+
+
+class Body(BaseModel):
+    """Part of a request."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _without_echoes(cls, told: object) -> object:
+        """Drop what clients only send back, and what they leave empty."""
+        if not isinstance(told, dict):
+            return told
+        return {name: one for name, one in told.items() if name not in _ECHOED and one is not None}
+
+    def kept(self) -> Ref:
+        """Return it as it is stored."""
+        return self.model_dump(exclude_none=True, by_alias=True)
+
+
+class Tag(Body):
+    """A tag that users may choose."""
+
+    name: Name
+
+
+class Tags(Body):
+    """Several tags."""
+
+    tags: list[Tag]
+
+
+class Association(Body):
+    """A type of resource that a namespace is for, and the prefix that its keys have there."""
+
+    name: Name
+    prefix: Name | None = None
+    properties_target: Name | None = None
+
+
+class Values(Body):
+    """What a key may be, in the words of JSON Schema."""
+
+    name: Name | None = None
+    title: str
+    type: Literal["string", "integer", "number", "boolean", "array", "object"]
+    description: str | None = None
+    default: Any = None
+    enum: list[Any] | None = None
+    operators: list[str] | None = None
+    required: list[str] | None = None
+    readonly: bool | None = None
+    pattern: str | None = None
+    minimum: int | float | None = None
+    maximum: int | float | None = None
+    items: dict[str, Any] | None = None
+    min_length: int | None = Field(default=None, alias="minLength", ge=0)
+    max_length: int | None = Field(default=None, alias="maxLength", ge=0)
+    min_items: int | None = Field(default=None, alias="minItems", ge=0)
+    max_items: int | None = Field(default=None, alias="maxItems", ge=0)
+    unique_items: bool | None = Field(default=None, alias="uniqueItems")
+    additional_items: bool | None = Field(default=None, alias="additionalItems")
+
+
+class Property(Values):
+    """A key."""
+
+    name: Name
+
+
+class Object(Body):
+    """Keys that belong together."""
+
+    name: Name
+    description: str | None = None
+    required: list[str] = Field(default=[])
+    properties: dict[Name, Values] = Field(default={})
+
+
+class Namespace(Body):
+    """Definitions on one subject."""
+
+    namespace: Name
+    display_name: str | None = Field(default=None, max_length=80)
+    description: str | None = Field(default=None, max_length=500)
+    visibility: Literal["public", "private"] = "private"
+    protected: bool = False
+    owner: str | None = Field(default=None, max_length=64)
+    resource_type_associations: list[Association] = Field(default=[])
+    properties: dict[Name, Values] = Field(default={})
+    objects: list[Object] = Field(default=[])
+    tags: list[Tag] = Field(default=[])

@@ -1,0 +1,71 @@
+"""What clients ask first: versions, ways to import, stores and quotas."""
+
+from __future__ import annotations
+
+from typing import Final
+from urllib.parse import urlsplit
+
+from atoll.sql import Ref
+from atoll.web import Call, Json, Route
+from image.asking import Images
+from image.service import quotas, tasks
+
+MINOR_VERSION: Final = 17
+
+
+async def list_versions(_images: Images, call: Call[None]) -> Json:
+    """List the versions of the API."""
+    links = [{"rel": "self", "href": call.url("/v2/")}]
+    older = reversed(range(MINOR_VERSION))
+    statuses = {MINOR_VERSION: "CURRENT"} | dict.fromkeys(older, "SUPPORTED")
+    versions = [{"id": f"v2.{n}", "status": one, "links": links} for n, one in statuses.items()]
+    return {"versions": versions}
+
+
+async def list_import_methods(_images: Images, _call: Call[None]) -> Json:
+    """List the ways to import an image."""
+    methods = {"description": "Import methods available.", "type": "array", "value": tasks.METHODS}
+    return {"import-methods": methods}
+
+
+async def list_stores(images: Images, _call: Call[None]) -> Json:
+    """List where images can be kept, the preferred store first."""
+    return {"stores": [_show(images, name) for name in images.settings.all_stores]}
+
+
+async def list_stores_in_full(images: Images, _call: Call[None]) -> Json:
+    """List the stores with their kinds and places."""
+    shown = []
+    for name, store in images.settings.all_stores.items():
+        url = urlsplit(store.url)
+        place = {"data_dir": store.folder, "pool": store.pool, "host": url.hostname}
+        place["bucket"] = url.path.strip("/")
+        properties = {key: value for key, value in place.items() if value}
+        shown.append(_show(images, name) | {"type": store.kind, "properties": properties})
+    return {"stores": shown}
+
+
+def _show(images: Images, name: str) -> Ref:
+    store = images.settings.all_stores[name]
+    flags = {"default": name == images.settings.default_store, "read-only": store.kind == "http"}
+    shown = {"id": name, "description": store.description, "weight": store.weight}
+    return shown | {flag: "true" for flag, is_set in flags.items() if is_set}
+
+
+async def get_usage(images: Images, call: Call[None]) -> Json:
+    """Show the project's quotas, and what it uses of them."""
+    limits = await images.data.limits(call.own_project())
+    used = await images.database.read(quotas.usage, call.own_project())
+    return {"usage": {name: {"limit": limits.get(name, -1), "usage": used[name]} for name in used}}
+
+
+ROUTES = (
+    Route("GET", "/", list_versions, "image:look", status=300),
+    Route("GET", "/versions", list_versions, "image:look"),
+    Route("GET", "/v2", list_versions, "image:look"),
+    Route("GET", "/v2/versions", list_versions, "image:look"),
+    Route("GET", "/v2/info/import", list_import_methods, "image:get_info"),
+    Route("GET", "/v2/info/stores", list_stores, "image:get_info"),
+    Route("GET", "/v2/info/stores/detail", list_stores_in_full, "image:list_locations"),
+    Route("GET", "/v2/info/usage", get_usage, "image:get_info"),
+)

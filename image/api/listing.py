@@ -1,0 +1,94 @@
+"""Reads the query of a listing as Glance does: newest first, and any unknown name is a property."""
+
+from __future__ import annotations
+
+import csv
+import re
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Final
+
+from starlette.datastructures import QueryParams
+
+from atoll.failures import InvalidError
+from atoll.listing import VALUES_MAX, Filter, Listing, Page
+from image.service import Query
+from image.service.members import STATUSES
+
+_WITH_IN: Final = ("id", "name", "status", "disk_format", "container_format")
+_TIMES: Final = ("created_at", "updated_at")
+_NUMBERS: Final = ("size", "virtual_size", "min_disk", "min_ram")
+_PLAIN: Final = ("owner", "protected", "os_hidden", "checksum", "os_hash_algo", "os_hash_value")
+_BOUNDS: Final = {"size_min": "gte", "size_max": "lte"}
+_PAGING: Final = ("limit", "marker", "sort", "sort_key", "sort_dir")
+_VISIBILITIES: Final = ("", "all", "public", "community", "shared", "private")
+
+
+def read_page(query: QueryParams, *keys: str) -> Page:
+    """Return order, limit and marker, given the keys to sort by besides the times."""
+    names, ways = query.getlist("sort_key") or ["created_at"], query.getlist("sort_dir") or ["desc"]
+    if "sort" in query:
+        if "sort_key" in query or "sort_dir" in query:
+            raise InvalidError("Use either sort, or sort_key and sort_dir.")
+        parts = [one.partition(":") for one in query["sort"].replace(" ", "").split(",")]
+        names, ways = [one[0] for one in parts], [one[2] or "asc" for one in parts]
+    if len(ways) not in (1, len(names)):
+        raise InvalidError("Give one sort_dir, or one for each sort_key.")
+    sort = ",".join(f"{name}:{ways[at % len(ways)]}" for at, name in enumerate(names))
+    plain = [(name, query.get(name, "")) for name in ("limit", "marker")]
+    return Listing(sort=(*_TIMES, *keys)).read([*plain, ("sort", sort)])
+
+
+def read_query(query: QueryParams) -> tuple[Page, Query]:
+    """Return what a listing of images asks for; raises InvalidError."""
+    filters = [] if "os_hidden" in query else [Filter("os_hidden", "eq", ("false",))]
+    properties = {}
+    for name, value in query.multi_items():
+        if found := _filter(name, value):
+            filters.append(found)
+        elif name not in (*_PAGING, "tag"):
+            properties[name] = value
+    visibility = properties.pop("visibility", "")
+    if visibility not in _VISIBILITIES:
+        raise InvalidError(f"Invalid visibility value: {visibility[:64]!r}.")
+    status = properties.pop("member_status", "accepted")
+    if status not in ("all", *STATUSES):
+        raise InvalidError(f"Invalid member_status value: {status[:64]!r}.")
+    if any(re.search(r'^$|["\\]', name) for name in properties):
+        raise InvalidError("The name of a filter is empty, or has a quote or a backslash.")
+    page = read_page(query, *_WITH_IN, *_NUMBERS, "owner", "visibility")
+    tags = query.getlist("tag")
+    asked = Query(visibility=visibility, member_status=status, tags=tags, properties=properties)
+    return replace(page, filters=tuple(filters)), asked
+
+
+def _filter(name: str, value: str) -> Filter | None:
+    if name in _BOUNDS or name in _NUMBERS:
+        if not re.fullmatch(r"-?[0-9]{1,18}", value):
+            raise InvalidError(f"Invalid value {value[:50]!r} for {name}: it must be a number.")
+        return Filter("size" if name in _BOUNDS else name, _BOUNDS.get(name, "eq"), (value,))
+    if name in _TIMES:
+        return _time_filter(name, value)
+    if name in _WITH_IN and value.startswith("in:"):
+        try:
+            (values,) = csv.reader([value[3:]], strict=True, escapechar="\\")
+        except csv.Error as error:
+            raise InvalidError(f"Invalid list for {name}: {error}.") from error
+        if len(values) > VALUES_MAX:
+            raise InvalidError(f"A filter has at most {VALUES_MAX} values.")
+        return Filter(name, "in", tuple(values))
+    if name in _WITH_IN:
+        return Filter(name, "eq", (value.removeprefix("eq:"),))
+    return Filter(name, "eq", (value,)) if name in _PLAIN else None
+
+
+def _time_filter(name: str, value: str) -> Filter:
+    operator, _, text = value.partition(":")
+    if operator not in ("eq", "neq", "gt", "gte", "lt", "lte"):
+        operator, text = "eq", value
+    try:
+        time = datetime.fromisoformat(text)
+        time = time.replace(tzinfo=time.tzinfo or UTC).astimezone(UTC)
+    except (ValueError, OverflowError) as error:
+        raise InvalidError(f"Invalid {name}: write it like gte:2026-12-24T05:00:00Z.") from error
+    return Filter(name, operator, (f"{time.isoformat()[:19]}Z",))

@@ -1,0 +1,120 @@
+"""``atoll image``: what the `openstack` command cannot do with images. All may be repeated."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from pathlib import Path
+from urllib.parse import quote
+
+import click
+import trio
+
+from atoll.errors import OperatorError
+from atoll.failures import InvalidError
+from atoll.world import real_world
+from image.catalog import read_catalog
+from image.client.glance import CloudError, Glance, read_credentials
+from image.client.replication import replicate
+from image.client.uploading import upload_file
+
+EXIT_SOME_FAILED = 1
+_FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
+_visibility_option = click.option(
+    "--visibility",
+    type=click.Choice(["public", "community", "shared", "private"]),
+    help="Who sees a new image.",
+)
+
+
+@click.group("image")
+def image_group() -> None:
+    """Upload and replicate images, and keep distributions current.
+
+    The cloud and the user are those of the OS_* variables: `. atoll-data/credentials.env`.
+    """
+
+
+@image_group.command()
+@click.argument("file", type=_FILE)
+@click.option("--name", help="Of the image; by default that of the file.")
+@_visibility_option
+def upload(file: Path, name: str | None, visibility: str | None) -> None:
+    """Upload FILE in parts, and print the image's id. Run it again to go on after a break."""
+    attributes = {"name": name or file.name} | ({"visibility": visibility} if visibility else {})
+    try:
+        click.echo(trio.run(upload_file, _logged_in(), file, attributes))
+    except OSError as error:
+        raise OperatorError(f"{file}: {error.strerror or error}") from error
+
+
+@image_group.command()
+@click.argument("names", nargs=-1)
+@click.option("--file", type=_FILE, help="A catalogue of your own, instead of the cloud's.")
+@click.option("--all", "wants_all", is_flag=True, help="Keep all entries current.")
+@_visibility_option
+def catalog(
+    names: tuple[str, ...], file: Path | None, wants_all: bool, visibility: str | None
+) -> None:
+    """Import the newest builds of NAMES, and hide older ones. Without names, list what there is."""
+    try:
+        own = {name: one.model_dump() for name, one in read_catalog(file).items()} if file else {}
+    except InvalidError as error:
+        raise OperatorError(str(error)) from error
+    listed = [] if file else trio.run(_logged_in().ask, "GET", "/v2/catalog")["entries"]
+    entries = own or {one["name"]: one for one in listed}
+    if unknown := [name for name in names if name not in entries]:
+        raise OperatorError(f"the catalogue has no {unknown[0]}; there are {', '.join(entries)}")
+    if not names and not wants_all:
+        for name, entry in entries.items():
+            click.echo(f"{name:<16} {entry['title']:<20} {entry['url']}")
+        return
+    glance = _logged_in()
+
+    async def refresh(name: str) -> str:
+        body = {"visibility": visibility, "entry": own.get(name)}
+        answer = await glance.ask("POST", f"/v2/catalog/{quote(name, safe='')}", body)
+        if not answer["is_current"]:
+            await glance.wait_for_import(answer["image_id"])
+        return f"{'current' if answer['is_current'] else 'imported'} {answer['image_id']}"
+
+    _do_each((name, partial(refresh, name)) for name in (entries if wants_all else names))
+
+
+@image_group.command("replicate")
+@click.argument("names", nargs=-1)
+@click.option("--to", type=_FILE, required=True, help="The other cloud's credentials.env.")
+def replicate_command(names: tuple[str, ...], to: Path) -> None:
+    """Bring the project's images, or those with NAMES or ids, to another cloud."""
+    source, target = _logged_in(), _logged_in(to)
+    images = [one for one in trio.run(source.own_images) if one["checksum"]]
+    if unknown := set(names).difference(*((one["name"], one["id"]) for one in images)):
+        raise OperatorError(f"the project has no active image {min(unknown)}")
+    copies = {one["id"]: one for one in trio.run(target.own_images)}
+    _do_each(
+        (one["name"] or one["id"], partial(replicate, source, target, one, copies.get(one["id"])))
+        for one in images
+        if not names or one["name"] in names or one["id"] in names
+    )
+
+
+def _logged_in(credentials: Path | None = None) -> Glance:
+    if credentials is None and "OS_AUTH_URL" not in os.environ:
+        raise OperatorError("no cloud is named; first run: . atoll-data/credentials.env")
+    glance = Glance(real_world(), read_credentials(credentials) if credentials else os.environ)
+    trio.run(glance.log_in)
+    return glance
+
+
+def _do_each(works: Iterable[tuple[str, Callable[[], Awaitable[str]]]]) -> None:
+    """Print what comes of each. One that fails does not keep the others from being done."""
+    has_failed = False
+    for name, work in works:
+        try:
+            click.echo(f"{name}: {trio.run(work)}")
+        except CloudError as error:
+            click.echo(f"{name}: failed: {error}", err=True)
+            has_failed = True
+    if has_failed:
+        raise SystemExit(EXIT_SOME_FAILED)

@@ -1,0 +1,58 @@
+"""Makes an image in one cloud like one in another, under the same id. Only what differs is sent."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, TypeAlias
+
+from image.attributes import settable_of
+from image.client.glance import CloudError, Glance
+from image.client.uploading import send_parts
+
+Image: TypeAlias = Mapping[str, Any]
+
+
+async def replicate(source: Glance, target: Glance, image: Image, copy: Image | None) -> str:
+    """Bring the target's copy of an image up to date; return "copied", "changed" or "current".
+
+    On cancel, and after a CloudError: it goes on from there the next time.
+    """
+    path, outcome = image["self"], "current"
+
+    async def read(start: int, stop: int) -> bytes:
+        headers = {"Range": f"bytes={start}-{stop - 1}"}
+        return (await source.send("GET", image["file"], headers)).body
+
+    copy = copy or await target.ask("POST", "/v2/images", _attributes(image))
+    if copy["checksum"] is None:
+        if image["size"]:
+            checksum = f"{image['os_hash_algo']}:{image['os_hash_value']}"
+            await send_parts(target, copy, image["size"], checksum, read)
+        else:
+            await target.send("PUT", copy["file"], {"Content-Type": "application/octet-stream"})
+        copy, outcome = await target.ask("GET", path), "copied"
+    hashed = "os_hash_value" if copy["os_hash_algo"] == image["os_hash_algo"] else "checksum"
+    if copy[hashed] != image[hashed]:
+        raise CloudError("the target has other bytes under its id", 409)
+    if changes := _difference(_attributes(copy), _attributes(image)):
+        await target.ask("PATCH", path, changes)
+    if is_switched := copy["status"] != image["status"]:
+        action = "reactivate" if image["status"] == "active" else "deactivate"
+        await target.ask("POST", f"{path}/actions/{action}")
+    return "changed" if outcome == "current" and (changes or is_switched) else outcome
+
+
+def _attributes(image: Image) -> Image:
+    return {name: value for name, value in settable_of(image).items() if name != "owner"}
+
+
+def _difference(old: Image, new: Image) -> list[dict[str, Any]]:
+    """Return a JSON patch. Formats are left as the target found them in the bytes."""
+    changes = []
+    for name in sorted((old.keys() | new.keys()) - {"disk_format", "container_format"}):
+        path = "/" + name.replace("~", "~0").replace("/", "~1")
+        if name not in new:
+            changes.append({"op": "remove", "path": path})
+        elif old.get(name) != new[name]:
+            changes.append({"op": "add", "path": path, "value": new[name]})
+    return changes

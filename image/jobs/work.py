@@ -1,0 +1,103 @@
+"""The jobs. On cancel, and after an error, `remove` takes away what one has left."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import asdict
+from functools import partial
+from typing import Final
+
+from atoll.edited import decode_text
+from atoll.failures import InvalidError
+from atoll.jobs.job import Order, Peer, Sink, Site
+from image.jobs.intake import Consumer, Intake, check_sums
+from image.jobs.reading import read_stored
+from image.stores.interface import Chunks
+from image.stores.opening import open_store, open_web
+from image.stores.own import CONTAINER, SERVICE, OwnStore
+
+TEXT_SIZE_BYTES_MAX: Final = 2**20
+
+
+async def take(site: Site, order: Order, peer: Peer | None = None) -> Order:
+    """Take in an image; return its `size`, `sums` and `content`.
+
+    The bytes come from the peer, from `url`, or from `stored` (see `read_stored`). The order has
+    `size_max`, and may have: `target`, a store and a name to write to; `size`, as announced;
+    `algorithms` to hash with; `expected` hashes; and `unpacked_max`, to have them inspected.
+    """
+    size_bytes, expected = order.get("size"), order.get("expected", {})
+    intake = Intake(site.world.threads, order["size_max"], size_bytes)
+    algorithms = {*order.get("algorithms", ()), *expected}
+    consumers: list[Consumer] = []
+
+    async def source(sink: Sink) -> None:
+        if peer is not None:
+            await peer.receive(sink)
+        elif "url" in order:
+            await open_web(site).fetch(order["url"], sink)
+        else:
+            await read_stored(site, order["stored"], 0, order["stored"]["size"], sink)
+
+    async def write(chunks: Chunks) -> None:
+        if md5 := await store.write(order["target"][1], chunks, size_bytes):
+            intake.sums["md5"] = md5
+
+    if "target" in order:
+        store = open_store(site, order["target"][0])
+        consumers.append(write)
+        if isinstance(store, OwnStore) and store.tells_md5(size_bytes):
+            algorithms.discard("md5")
+    if "unpacked_max" in order:
+        consumers.append(partial(intake.inspect, order["unpacked_max"]))
+    await intake.run(source, [*consumers, *(partial(intake.digest, one) for one in algorithms)])
+    check_sums(intake.sums, expected)
+    content = None if intake.content is None else asdict(intake.content)
+    return {"size": intake.size_bytes, "sums": intake.sums, "content": content}
+
+
+async def take_part(site: Site, order: Order, peer: Peer) -> Order:
+    """Store part `number` of the upload `upload_id` of `name`, if it has `size` and `expected`."""
+    multipart = site.store.service(SERVICE).multipart(CONTAINER, order["name"])
+    digests = {name: hashlib.new(name, usedforsecurity=False) for name in order["expected"]}
+
+    async def checked(chunks: Chunks) -> Chunks:
+        async for chunk in chunks:
+            for digest in digests.values():
+                await site.world.threads.run_apart(digest.update, chunk)
+            yield chunk
+        check_sums({name: one.hexdigest() for name, one in digests.items()}, order["expected"])
+
+    async def write(chunks: Chunks) -> None:
+        await multipart.write(order["upload_id"], order["number"], checked(chunks))
+
+    await Intake(site.world.threads, order["size"], order["size"]).run(peer.receive, [write])
+    return {}
+
+
+async def send(site: Site, order: Order, peer: Peer) -> Order:
+    """Send `stored` from `start` up to `stop`; return the stores that `failed`."""
+    failed = await read_stored(site, order["stored"], order["start"], order["stop"], peer.send)
+    return {"failed": failed}
+
+
+async def remove(site: Site, order: Order) -> Order:
+    """Remove `name` from `store`."""
+    await open_store(site, order["store"]).delete(order["name"])
+    return {}
+
+
+async def fetch_text(site: Site, order: Order) -> Order:
+    """Return the short `text` at `url`."""
+    data = bytearray()
+
+    async def keep(piece: bytes | memoryview) -> None:
+        data.extend(piece)
+        if len(data) > TEXT_SIZE_BYTES_MAX:
+            raise InvalidError(f"{order['url']} has more than {TEXT_SIZE_BYTES_MAX} bytes.")
+
+    await open_web(site).fetch(order["url"], keep)
+    try:
+        return {"text": decode_text(bytes(data)).encode(errors="replace").decode()}
+    except ValueError as error:
+        raise InvalidError(f"{order['url']} is no text: {error}.") from error

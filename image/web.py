@@ -1,0 +1,251 @@
+"""Fetches what users name by URL, and reaches only what the operator's rules allow.
+
+A name is resolved once, all its addresses are judged, and the connection goes to one of these. So a
+name that changes its answer gains nothing. Every redirect is judged like the first URL.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from typing import Final, TypeAlias
+from urllib.parse import quote, urljoin, urlsplit
+
+import trio
+
+from atoll.failures import InvalidError, UnavailableError
+from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError
+from atoll.jobs.job import Sink
+from atoll.world import Listener, Network, Stream, World
+from image.settings import ImageSettings
+
+Address: TypeAlias = IPv4Address | IPv6Address
+
+TIMEOUT_S: Final = 30.0
+CONNECT_TIMEOUT_S: Final = 10.0
+REDIRECTS_MAX: Final = 8
+RESUMPTIONS_MAX: Final = 8
+_PORTS: Final = {"http": 80, "https": 443}
+_REDIRECTS: Final = (301, 302, 303, 307, 308)
+_GLOBAL_UNICAST, _NAT64 = ip_network("2000::/3"), ip_network("64:ff9b::/96")
+_PROTOCOL_ASSIGNMENTS: Final = ip_network("192.0.0.0/24")
+
+
+class RefusedAddressError(InvalidError):
+    """No rule allows it."""
+
+    def __init__(self, what: object, reason: str) -> None:
+        super().__init__(f"{str(what)[:200]} does not pass filtering: {reason}.")
+
+
+def check_url(url: str, rules: ImageSettings) -> None:
+    """Judge what can be judged of a URL without asking anybody.
+
+    Raises:
+        RefusedAddressError: it is not to be fetched.
+    """
+    try:
+        parts = urlsplit(url)
+        host, port = parts.hostname or "", parts.port
+        host.encode("idna")
+    except ValueError as error:
+        raise RefusedAddressError("The URL", "it is malformed") from error
+    if parts.scheme not in _PORTS or not host or not host.isascii() or not url.isprintable():
+        raise RefusedAddressError("The URL", "it must be http or https, with a host in ASCII")
+    if parts.username is not None:
+        raise RefusedAddressError("The URL", "it must have no user and password")
+    if not any(fnmatchcase(host, pattern.lower()) for pattern in rules.web_hosts_allowed):
+        raise RefusedAddressError(host, "it is not in image.web_hosts_allowed")
+    if (port := port or _PORTS[parts.scheme]) not in rules.web_ports_allowed:
+        raise RefusedAddressError(f"Port {port}", "it is not in image.web_ports_allowed")
+    with suppress(ValueError):  # a name
+        check_address(ip_address(host), rules)
+
+
+def check_address(address: Address, rules: ImageSettings, *, is_own: bool = False) -> None:
+    """Judge an address, which may be one of the cloud's own.
+
+    Raises:
+        RefusedAddressError: it is not to be reached.
+    """
+    address = _meant(address)
+    if any(address in ip_network(one) for one in rules.web_networks_refused):
+        raise RefusedAddressError(address, "it is in image.web_networks_refused")
+    if any(address in ip_network(one) for one in rules.web_networks_allowed):
+        return
+    is_usual = address.version == 4 or address in _GLOBAL_UNICAST
+    is_special = address.is_multicast or address in _PROTOCOL_ASSIGNMENTS
+    if is_own or is_special or not (is_usual and address.is_global):
+        what = "the cloud's own" if is_own else "no public address"
+        raise RefusedAddressError(address, f"it is {what}, and not in image.web_networks_allowed")
+
+
+def _meant(address: Address) -> Address:
+    """Return the IPv4 address that an IPv6 address stands for, or else the address itself."""
+    if isinstance(address, IPv4Address):
+        return address
+    if address in _NAT64:
+        return IPv4Address(address.packed[-4:])
+    return address.ipv4_mapped or address.sixtofour or address
+
+
+async def resolve(host: str) -> Sequence[Address]:
+    """Return the addresses of a host; raises OSError."""
+    found = await trio.socket.getaddrinfo(host, None, type=trio.socket.SOCK_STREAM)
+    return list(dict.fromkeys(ip_address(one[4][0]) for one in found))
+
+
+async def is_local(address: Address) -> bool:
+    """Tell whether this machine has an address. Nothing is sent."""
+    family = trio.socket.AF_INET if address.version == 4 else trio.socket.AF_INET6
+    with suppress(OSError), trio.socket.socket(family, trio.socket.SOCK_DGRAM) as probe:
+        await probe.connect((str(address), 9))  # only selects the route
+        return ip_address(probe.getsockname()[0]) == address
+    return False
+
+
+@dataclass(frozen=True, slots=True)
+class GuardedNetwork:
+    """A network that connects only where the rules allow.
+
+    Attributes:
+        network: makes the connections.
+        rules: the operator's.
+        own_hosts: names and addresses of the cloud.
+        resolve: returns the addresses of a host.
+        is_local: tells whether this machine has an address.
+    """
+
+    network: Network
+    rules: ImageSettings
+    own_hosts: Sequence[str] = ()
+    resolve: Callable[[str], Awaitable[Sequence[Address]]] = resolve
+    is_local: Callable[[Address], Awaitable[bool]] = is_local
+
+    async def connect(self, address: str) -> Stream:
+        """Connect to "host:port"; raises RefusedAddressError or OSError."""
+        host, _, port = address.rpartition(":")
+        found = await self.resolve(host.strip("[]"))
+        own: set[Address] = set()
+        for name in self.own_hosts:
+            with suppress(OSError):  # a name that only clients know
+                own.update(await self.resolve(name))
+        for one in map(_meant, found):
+            check_address(one, self.rules, is_own=one in own)
+            check_address(one, self.rules, is_own=await self.is_local(one))
+        failure = ConnectionError("no address answers")
+        for one in found:
+            try:
+                with trio.move_on_after(CONNECT_TIMEOUT_S):
+                    return await self.network.connect(f"[{one}]:{port}")
+            except ConnectionError as error:
+                failure = error
+        raise failure
+
+    async def listen(self, address: str) -> Listener:
+        """Listen, which needs no guard."""
+        return await self.network.listen(address)
+
+
+class Web:
+    """The servers that the rules allow."""
+
+    def __init__(self, world: World, network: GuardedNetwork) -> None:
+        self._world = replace(world, network=network)
+        self._rules = network.rules
+
+    async def fetch(self, url: str, sink: Sink, start: int = 0, stop: int | None = None) -> None:
+        """Pass on what a URL names, or a range of it; go on where a connection breaks.
+
+        On cancel: a part was passed on.
+
+        Raises:
+            RefusedAddressError: the URL, or one that it leads to, is not allowed.
+            UnavailableError: the server does not deliver it.
+        """
+        download = _Download(sink, start, stop)
+        redirects = resumptions = 0
+        while redirects <= REDIRECTS_MAX:
+            before = download.position
+            try:
+                answer = await self._get(url, download)
+            except _EnoughError:
+                return
+            except HttpFailedError as error:
+                resumptions += 1
+                can_go_on = download.version and download.position > before
+                if can_go_on and resumptions <= RESUMPTIONS_MAX:
+                    continue
+                raise UnavailableError(f"The download failed: {error}.") from error
+            if answer.status in (200, 206):
+                return
+            if answer.status not in _REDIRECTS or "location" not in answer.headers:
+                raise UnavailableError(f"{urlsplit(url).netloc} answered {answer.status}.")
+            url, redirects = _follow(url, answer.headers["location"]), redirects + 1
+        raise UnavailableError(f"The URL is redirected more than {REDIRECTS_MAX} times.")
+
+    async def _get(self, url: str, download: _Download) -> HttpAnswer:
+        check_url(url, self._rules)
+        parts = urlsplit(url)
+        target = (parts.path or "/") + (parts.query and f"?{parts.query}")
+        target = quote(target, safe="%/?&=:@!$'()*+,;~")
+        async with aclosing(HttpClient(self._world, url, TIMEOUT_S)) as client:
+            return await client.request("GET", target, download.begin(), on_piece=download.take)
+
+
+def _follow(url: str, location: str) -> str:
+    try:
+        return urljoin(url, location)
+    except ValueError as error:
+        raise RefusedAddressError("A redirect", "it is malformed") from error
+
+
+class _EnoughError(Exception):
+    """The range is complete, and the server goes on."""
+
+
+class _Download:
+    """How far a download is, over several requests to a server that may ignore ranges."""
+
+    def __init__(self, sink: Sink, start: int, stop: int | None) -> None:
+        self._sink = sink
+        self._stop = stop
+        self._skip: int | None = None
+        self.position = start
+        self.version = ""
+
+    def begin(self) -> list[tuple[str, str]]:
+        """Return the headers of a request for what is left."""
+        self._skip = None
+        headers = [("User-Agent", "atoll"), ("Accept-Encoding", "identity")]
+        if self.position or self._stop:
+            last = "" if self._stop is None else self._stop - 1
+            headers.append(("Range", f"bytes={self.position}-{last}"))
+        return headers
+
+    async def take(self, piece: HttpAnswer) -> None:
+        """Pass on what is new in a piece of the answer."""
+        if self._skip is None:
+            self._skip = self._known_bytes(piece)
+        data = piece.body[self._skip :]
+        self._skip -= len(piece.body) - len(data)
+        if self._stop is not None:
+            data = data[: self._stop - self.position]
+        await self._sink(data)
+        self.position += len(data)
+        if self.position == self._stop:
+            raise _EnoughError
+
+    def _known_bytes(self, answer: HttpAnswer) -> int:
+        version = answer.headers.get("etag") or answer.headers.get("last-modified", "")
+        if self.version not in ("", version):
+            raise UnavailableError("The file changed while it was downloaded.")
+        self.version = version
+        if answer.status != 206:
+            return self.position
+        if not answer.headers.get("content-range", "").startswith(f"bytes {self.position}-"):
+            raise UnavailableError("The server sent another range than it was asked for.")
+        return 0

@@ -1,0 +1,193 @@
+"""Imports, several stores, the cache and the catalogue."""
+
+import hashlib
+from pathlib import Path
+from typing import Any
+
+import pytest
+from disk_images import converted
+from identity_cloud import IdentityCloud, Person, open_cloud
+from image_calls import DATA, bring, create, ended, nothing_is_left, until, upload
+from web_server import WebServer
+
+from atoll.failures import InvalidError, UnavailableError
+from image.api import SERVICE
+from image.catalog import Entry, read_catalog
+from image.settings import ImageSettings
+from image.web import check_url
+
+DIRECT, COPY = {"name": "glance-direct"}, {"name": "copy-image"}
+SHA256 = hashlib.sha256(DATA).hexdigest()
+
+
+def download(url: str, **more: str) -> dict[str, str]:
+    return {"name": "web-download", "uri": url, **more}
+
+
+async def cached(admin: Person) -> set[str]:
+    shown = await until(admin, "/v2/cache", lambda shown: not shown["queued_images"])
+    return {one["image_id"] for one in shown["cached_images"]}
+
+
+async def test_web_download(cloud: IdentityCloud, guest: Person, web: WebServer) -> None:
+    image, url = await create(guest), web.put("disk", DATA)
+    for method, reason in (
+        (download(f"{web.url}/none"), "answered 404"),
+        (download(web.put("loop", "/loop")), "redirected"),
+        (download(web.put("other", converted("qcow2"))), "is qcow2"),
+        (download(url, checksum="sha256:" + "0" * 64), "checksum is wrong"),
+    ):
+        assert reason in await bring(guest, image, method)
+        shown = await guest.get(image["self"])
+        assert (shown["status"], shown["os_glance_failed_import"]) == ("queued", "store")
+        await nothing_is_left(cloud, of_parts=False)
+    for method in (download("disk"), download(url, checksum="sha256:1"), DIRECT | {"uri": url}):
+        await guest.do("POST", f"{image['self']}/import", {"method": method}, 400)
+    for web.has_ranges, web.cuts in ((True, 3), (False, 1)):
+        image = await create(guest)
+        assert await bring(guest, image, download(web.put("moved", url))) == ""
+        assert ((await guest.ask("GET", image["file"])).body, web.cuts) == (DATA, 0)
+
+
+async def test_a_task_makes_an_image(admin: Person, guest: Person, web: WebServer) -> None:
+    told = {"import_from": web.put("disk", DATA), "image_properties": {"name": "n"}}
+    task = (await admin.do("POST", "/v2/tasks", {"type": "import", "input": told}, 201)).json
+    task = await until(admin, task["self"], lambda shown: shown["result"])
+    assert (await admin.get(f"/v2/images/{task['result']['image_id']}"))["size"] == len(DATA)
+    assert (await admin.get("/v2/tasks?status=success"))["tasks"] == [task]
+    assert (await guest.get("/v2/tasks"))["tasks"] == []
+    await guest.do("GET", task["self"], status=404)
+
+
+async def test_a_deletion_ends_an_import(
+    cloud: IdentityCloud, guest: Person, web: WebServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("image.data.RENEWAL_INTERVAL_S", 0.05)
+    image, body = await create(guest), {"method": download(web.put("disk", DATA))}
+    web.is_open.clear()
+    await guest.do("POST", f"{image['self']}/import", body, 202)
+    await guest.do("POST", f"{image['self']}/import", body, 409)
+    await until(guest, image["self"], lambda _: web.asked)
+    await guest.do("DELETE", image["self"])
+    await nothing_is_left(cloud)
+
+
+async def test_an_import_outlives_its_process(tmp_path: Path, web: WebServer) -> None:
+    settings = {f"image.{name}": value for name, value in web.rules.items()}
+    web.is_open.clear()
+    async with open_cloud(tmp_path, settings, image=SERVICE) as cloud:
+        admin = cloud.admin_of("image")
+        image, body = await create(admin), {"method": download(web.put("disk", DATA))}
+        await admin.do("POST", f"{image['self']}/import", body, 202)
+        await until(admin, image["self"], lambda _: web.asked)
+    web.is_open.set()
+    async with open_cloud(tmp_path, settings, image=SERVICE) as cloud:
+        admin, cloud.clock.ahead_s = cloud.admin_of("image"), 100
+        cloud.apps["image"].state.importer.wake()
+        assert await ended(admin, image["id"]) == ""
+        assert (await admin.ask("GET", image["file"])).body == DATA
+
+
+async def test_several_stores(cloud: IdentityCloud, admin: Person, tmp_path: Path) -> None:
+    image, folder, data = await create(admin), tmp_path / "folder", DATA * 3  # too large to cache
+    folder.write_text("in the way")
+    await upload(admin, image, data, "stage")
+    assert "folder:" in await bring(admin, image, DIRECT, all_stores=True)
+    assert (await admin.get(image["self"]))["status"] == "uploading", "what was sent is kept"
+    await bring(admin, image, DIRECT, all_stores=True, all_stores_must_succeed=False)
+    shown = await admin.get(image["self"])
+    assert (shown["stores"], shown["os_glance_failed_import"]) == ("store", "folder")
+    folder.unlink()
+    assert await bring(admin, image, COPY, stores=["folder"]) == ""
+    assert (await admin.get(image["self"]))["stores"] == "folder,store"
+    (file,) = folder.iterdir()
+    file.write_bytes(data[:1000])
+    assert (await admin.ask("GET", image["file"])).body == data, "the next store takes over"
+    file.write_bytes(data[::-1])
+    with pytest.raises(UnavailableError, match="folder has a wrong checksum"):
+        await cloud.apps["image"].state.read(image["id"], 0, len(data))
+    await admin.do("DELETE", f"/v2/stores/store/{image['id']}")
+    await admin.do("DELETE", f"/v2/stores/folder/{image['id']}", status=403)
+    assert "wrong checksum" in await bring(admin, image, COPY, stores=["store"])
+    await admin.do("DELETE", image["self"])
+    await nothing_is_left(cloud)
+    assert list(folder.iterdir()) == []
+
+
+async def test_an_image_on_the_web_is_cached(admin: Person, web: WebServer) -> None:
+    image = await create(admin)
+    await admin.do("POST", f"{image['self']}/locations", {"url": web.put("disk", DATA)}, 202)
+    assert await ended(admin, image["id"]) == ""
+    assert (await admin.ask("GET", image["file"])).body == DATA
+    assert await cached(admin) == {image["id"]}
+    web.files.clear()
+    assert (await admin.ask("GET", image["file"])).body == DATA
+    await admin.do("DELETE", "/v2/cache")
+    assert "answered 404" in (await admin.do("GET", image["file"], status=503)).json["message"]
+
+
+async def test_the_cache_keeps_what_is_used(
+    cloud: IdentityCloud, admin: Person, tmp_path: Path
+) -> None:
+    first, _, third = images = [await create(admin) for _ in range(3)]
+    for image in images:
+        await upload(admin, image)
+        await admin.do("PUT", f"/v2/cache/{image['id']}", status=202)
+        await cached(admin)
+        cloud.clock.ahead_s += 2
+        await admin.ask("GET", first["file"])
+    assert await cached(admin) == {first["id"], third["id"]}
+    await admin.do("DELETE", third["self"])
+    (file,) = (tmp_path / "image-cache").iterdir()
+    file.unlink()
+    assert (await admin.ask("GET", first["file"])).body == DATA
+    assert await cached(admin) == set()
+
+
+async def test_the_catalogue_keeps_a_name_current(
+    admin: Person, web: WebServer, tmp_path: Path
+) -> None:
+    async def publish(version: int, data: bytes, served: bytes = b"", **body: str) -> Any:
+        web.put(f"os-{version}.img", served or data)
+        web.put("SUMS", f"{hashlib.sha256(data).hexdigest()} *os-{version}.img\r\n".encode())
+        answer = (await admin.do("POST", "/v2/catalog/os", body, 200)).json
+        return answer["image_id"], answer["is_current"], await ended(admin, answer["image_id"])
+
+    async def listed(query: str) -> list[str]:
+        return [one["id"] for one in (await admin.get(f"/v2/images?name=os&{query}"))["images"]]
+
+    text = f'[os]\r\nurl = "{web.url}/os-*.img"\r\nchecksums = "{web.url}/SUMS"\r\n'
+    (tmp_path / "catalog.toml").write_text(text, encoding="utf-16")
+    old, *_ = await publish(1, DATA, visibility="public")
+    assert await publish(1, DATA) == (old, True, "")
+    assert web.asked.count("/os-1.img") == 1
+    assert "checksum is wrong" in (await publish(2, b"new", served=b"forged"))[2]
+    assert await listed("") == [old]
+    new, *_ = await publish(2, b"new")
+    assert (await listed("visibility=public"), await listed("os_hidden=true")) == ([new], [old])
+    assert (await admin.ask("GET", f"/v2/images/{old}/file")).body == DATA
+
+
+def test_checksum_files_as_distributions_write_them() -> None:
+    exact, any_ = (
+        Entry(url=f"https://x.test/{n}", checksums="https://x.test") for n in ("a-10", "a-*")
+    )
+    wanted, other = ("https://x.test/a-10", f"sha256:{SHA256}"), "0" * 64
+    for text in (
+        f"{SHA256}  a-10\n{other}  a-9\n{other}  b-11",
+        f"{SHA256.upper()} *./a-10 ",
+        f"-----BEGIN PGP SIGNED MESSAGE-----\n# a-10: 7 bytes\nSHA256 (a-10) = {SHA256}\n",
+    ):
+        assert exact.newest(text) == any_.newest(text) == wanted
+    assert exact.newest(SHA256) == wanted
+    with pytest.raises(InvalidError, match="no SHA-256"):
+        exact.newest(f"{other}  b")
+
+
+def test_the_shipped_catalogue_is_within_the_default_rules() -> None:
+    entries = read_catalog(None).values()
+    wanted = {"debian", "ubuntu", "fedora", "rocky", "alpine", "freebsd", "cirros"}
+    assert {entry.properties["os_distro"] for entry in entries} == wanted
+    for entry in entries:
+        check_url(entry.url, ImageSettings())  # which asks nobody
+        check_url(entry.checksums, ImageSettings())
