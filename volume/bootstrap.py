@@ -5,8 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from atoll.config import Config
-from atoll.control.addresses import enabled_services
-from atoll.registry import SERVICES
+from atoll.control.agents import runs_agent
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
 from volume.driver.files.lack import lack_of_programs
@@ -16,7 +15,7 @@ SERVICE = "volume"
 
 def prepare(config: Config, _data: Path, _world: World) -> Bootstrap:
     """Return the agent, or what is missing for one."""
-    if SERVICE not in enabled_services(config, SERVICES):
+    if not runs_agent(config, SERVICE):
         return Bootstrap()
     if lack := lack_of_programs():
         return Bootstrap(lacks=(lack,))

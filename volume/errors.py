@@ -27,9 +27,9 @@ class TooManyThingsError(TooLargeError):
     """The project has as many as it may."""
 
     def __init__(self, quota: str, limit: int) -> None:
-        kind = quota.removesuffix("s")
+        kind = quota.partition("_")[0].removesuffix("s")
         super().__init__(
-            f"{kind.title()}LimitExceeded: Maximum number of {quota} allowed ({limit}) exceeded "
+            f"{kind.title()}LimitExceeded: Maximum number of {kind}s allowed ({limit}) exceeded "
             f"for quota '{quota}'."
         )
 
@@ -37,10 +37,10 @@ class TooManyThingsError(TooLargeError):
 class NoSpaceLeftError(TooLargeError):
     """The project's volumes and snapshots are as large as they may be."""
 
-    def __init__(self, wanted: int, used: int, limit: int) -> None:
+    def __init__(self, quota: str, wanted: int, used: int, limit: int) -> None:
         super().__init__(
             "VolumeSizeExceedsAvailableQuota: Requested volume or snapshot exceeds allowed "
-            f"gigabytes quota. Requested {wanted}G, quota is {limit}G and {used}G has been "
+            f"{quota} quota. Requested {wanted}G, quota is {limit}G and {used}G has been "
             "consumed."
         )
 
@@ -56,7 +56,11 @@ class TooLargeVolumeError(TooLargeError):
 
 
 class NoHostError(UnavailableError):
-    """No host has room for a disk."""
+    """No back end has room for a disk."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"No valid backend was found. {reason}")
+
+
+class UnfitTypeError(NoHostError):
+    """No back end is what a volume type asks for."""

@@ -2,24 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+import json
+from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 from uuid import UUID
 
 import trio
+from sqlalchemy import ColumnElement, select
 
-from atoll.failures import Failure, InvalidError, NotFoundError
+from atoll.failures import ForbiddenError, InvalidError, NotFoundError
 from atoll.web import ServiceContext
 from image import service
 from image.asking import Images as ImageService
+from image.attributes import READ_ONLY, RESERVED
 from image.data import CONTAINER
 from image.model import images as image_table
 from image.service import ACTIVE, Asker
 from volume.errors import MissingError
+from volume.wanted import GIB
 
-_GIB = 2**30
+UPLOADED: Final = ("qcow2", "bare")
+"""The disk format and the container format of the images that servers' own volumes become."""
+WANTS_BASE = "atoll_base"
+"""The property of an image that is to be converted before its first use."""
+_RAW = ("raw", "iso", "ami", "ari", "aki")
+_EVERYTHING = Asker("", is_admin=True)
 _SHOWN = ("checksum", "container_format", "disk_format", "min_disk", "min_ram", "size")
 
 
@@ -32,61 +41,82 @@ class Image:
         size_bytes: of its bytes, in whatever format.
         size_gib_min: that a volume must have.
         facts: what volumes show of it: name, formats, checksum, properties.
+        place: container and name of its bytes in the store, if they lie there.
+        is_raw: whether its bytes are those of a disk.
+        is_wrapped: whether it is compressed, or in an OVA.
     """
 
     id: str
     size_bytes: int
     size_gib_min: int = 0
     facts: Mapping[str, Any] = field(default_factory=dict)
+    place: tuple[str, str] | None = None
+    is_raw: bool = False
+    is_wrapped: bool = False
+
+    def check_fit(self, size_gib: int) -> None:
+        """See that a volume is large enough; raises InvalidError otherwise."""
+        if size_gib < self.size_gib_min:
+            raise InvalidError(
+                f"Invalid input received: Image {self.id} needs a disk of {self.size_gib_min} GB, "
+                f"which is larger than the volume size {size_gib} GB."
+            )
+
+    def root_snapshot_id(self) -> str:
+        """Return the snapshot that stands for the bytes, if it is a volume-backed server's."""
+        if self.size_bytes:
+            return ""
+        try:
+            disks = json.loads(self.facts["block_device_mapping"])
+            return next(str(one["snapshot_id"]) for one in disks if one.get("boot_index") == 0)
+        except (ValueError, TypeError, KeyError, AttributeError, StopIteration) as error:
+            raise InvalidError(f"Image {self.id} has no bytes, and names no snapshot.") from error
+
+
+def inherited(facts: Mapping[str, str]) -> dict[str, str]:
+    """Return the properties that an image gets from the image metadata of its volume."""
+    own = {*image_table.c.keys(), *READ_ONLY, *RESERVED, "tags", "image_id", "image_name"}
+    of_bytes = ("os_glance", "img_signature", WANTS_BASE)
+    return {key: facts[key] for key in facts if key not in own and not key.startswith(of_bytes)}
 
 
 class Images(Protocol):
-    """The images of the cloud."""
-
-    async def create(self, project_id: str, name: str) -> str:
-        """Begin an image of a project's; return its id.
-
-        Raises:
-            NotFoundError: there are no images here.
-        """
-
-    async def write(self, project_id: str, image_id: str, chunks: AsyncIterator[bytes]) -> None:
-        """Bring the bytes of an image; where that fails there is no such image.
-
-        Raises:
-            Failure: they cannot be kept.
-        """
-
-    async def remove(self, project_id: str, image_id: str) -> None:
-        """Have no such image."""
+    """The images of the cloud. Methods raise a Failure with the reason."""
 
     async def get(self, project_id: str, image_id: str) -> Image:
-        """Return an image that a project sees, and that can be used.
-
-        Raises:
-            NotFoundError: there is none.
-            InvalidError: it cannot be used.
-        """
+        """Return an image that a project sees, and that can be used."""
 
     async def read(self, image_id: str, start: int, stop: int) -> bytes:
-        """Return some of its bytes.
+        """Return some of its bytes."""
 
-        Raises:
-            NotFoundError: there is none.
-            UnavailableError: the store does not answer.
-        """
+    async def create(self, project_id: str, attributes: Mapping[str, Any]) -> str:
+        """Begin an image of a project's; return its id."""
 
+    async def write(self, project_id: str, image_id: str, chunks: AsyncIterator[bytes]) -> None:
+        """Bring the bytes of an image."""
 
-UPLOADED = ("raw", "bare")
-"""The disk format and the container format of images that volumes become."""
+    async def abandon(self, project_id: str, image_id: str) -> None:
+        """Delete an image, unless it has got its bytes or is protected."""
+
+    async def existing(self, image_ids: Collection[str]) -> set[str]:
+        """Return those of some images that are not deleted."""
+
+    async def wanting_base(self, but: Collection[str]) -> list[Image]:
+        """Return the images that are to be converted before their first use."""
 
 
 class StoredImages:
-    """The images of the cloud's own service."""
+    """The images of the cloud's own service; see `Images`."""
 
-    def __init__(self, images: ImageService) -> None:
-        """Take the service."""
-        self._images = images
+    def __init__(self, images: ImageService | None) -> None:
+        """Take the service, if it runs."""
+        self._service = images
+
+    @property
+    def _images(self) -> ImageService:
+        if self._service is None:
+            raise MissingError("Service", "image")
+        return self._service
 
     async def get(self, project_id: str, image_id: str) -> Image:
         """Return an image that a project sees, and that can be used."""
@@ -94,42 +124,38 @@ class StoredImages:
         found = await self._images.database.read(service.get, asker, image_id)
         if found["status"] != ACTIVE:
             raise InvalidError(f"Image {image_id} is not active.")
-        size_bytes = found["virtual_size"] or found["size"]
-        own = {name: found[name] for name in found if name not in {*image_table.c.keys(), "tags"}}
-        facts = {**own, **{name: found[name] for name in _SHOWN if found[name] is not None}}
+        own = {name: found[name] for name in _SHOWN if found[name] is not None}
+        facts = {**inherited(found), **own, "image_id": image_id, "image_name": found["name"] or ""}
+        is_wrapped = found["container_format"] in ("compressed", "ova")
         return Image(
             id=image_id,
             size_bytes=found["size"],
-            size_gib_min=max(found["min_disk"], -(-size_bytes // _GIB)),
-            facts={
-                "image_id": image_id,
-                "image_name": found["name"] or "",
-                **{name: str(value) for name, value in facts.items()},
-            },
+            size_gib_min=max(
+                found["min_disk"], -(-(found["virtual_size"] or found["size"]) // GIB)
+            ),
+            facts={name: str(value) for name, value in facts.items()},
+            place=(CONTAINER, found["data"]),
+            is_raw=found["disk_format"] in _RAW and not is_wrapped,
+            is_wrapped=is_wrapped,
         )
 
-    async def create(self, project_id: str, name: str) -> str:
+    async def read(self, image_id: str, start: int, stop: int) -> bytes:
+        """Return some of its bytes."""
+        found = await self._images.database.read(service.get, _EVERYTHING, image_id)
+        account = self._images.data.account
+        async with account.read(CONTAINER, found["data"], start, stop) as opened:
+            return b"".join([bytes(chunk) async for chunk in opened.chunks])
+
+    async def create(self, project_id: str, attributes: Mapping[str, Any]) -> str:
         """Begin an image of a project's."""
-        disk_format, container_format = UPLOADED
         image_id = str(UUID(bytes=self._images.world.random.randbytes(16), version=4))
-        told = {
-            "id": image_id,
-            "name": name,
-            "disk_format": disk_format,
-            "container_format": container_format,
-        }
-        asker = Asker(project_id, is_admin=False)
+        asker, told = Asker(project_id, is_admin=False), {**attributes, "id": image_id}
         await self._images.database.write(service.create, asker, told, self._images.now())
         return image_id
 
     async def write(self, project_id: str, image_id: str, chunks: AsyncIterator[bytes]) -> None:
         """Bring the bytes of an image."""
-        asker = Asker(project_id, is_admin=False)
-        try:
-            await self._images.data.upload(asker, image_id, chunks)
-        except Failure:
-            await self.remove(project_id, image_id)
-            raise
+        await self._images.data.upload(Asker(project_id, is_admin=False), image_id, chunks)
 
     async def remove(self, project_id: str, image_id: str) -> None:
         """Have no such image."""
@@ -138,44 +164,37 @@ class StoredImages:
             data = await self._images.database.write(service.remove, asker, image_id)
             await self._images.data.remove(data)
 
-    async def read(self, image_id: str, start: int, stop: int) -> bytes:
-        """Return some of its bytes."""
-        everything = Asker("", is_admin=True)
-        found = await self._images.database.read(service.get, everything, image_id)
-        account = self._images.data.account
-        async with account.read(CONTAINER, found["data"], start, stop) as opened:
-            return b"".join([bytes(chunk) async for chunk in opened.chunks])
+    async def abandon(self, project_id: str, image_id: str) -> None:
+        """Delete an image, unless it has got its bytes or is protected."""
+        if await self._owners(image_table.c.id == image_id, image_table.c.checksum.is_(None)):
+            with suppress(ForbiddenError):
+                await self.remove(project_id, image_id)
 
+    async def existing(self, image_ids: Collection[str]) -> set[str]:
+        """Return those of some images that are not deleted."""
+        return set(await self._owners(image_table.c.id.in_(image_ids)))
 
-class NoImages:
-    """What there is of images where that service does not run."""
+    async def wanting_base(self, but: Collection[str]) -> list[Image]:
+        """Return the images that are to be converted before their first use."""
+        columns, found = image_table.c, []
+        wants = columns.extra[WANTS_BASE].as_string().in_(("true", "True"))
+        owners = await self._owners(wants, columns.status == ACTIVE, columns.id.not_in(but))
+        for image_id, project_id in owners.items():
+            with suppress(NotFoundError, InvalidError):  # it was deleted or deactivated just now
+                found.append(await self.get(project_id, image_id))
+        return found
 
-    async def create(self, _project_id: str, _name: str) -> str:
-        """Refuse."""
-        await trio.lowlevel.checkpoint()
-        raise MissingError("Service", "image")
-
-    async def write(self, _project_id: str, image_id: str, _chunks: AsyncIterator[bytes]) -> None:
-        """Refuse."""
-        await trio.lowlevel.checkpoint()
-        raise MissingError("Image", image_id)
-
-    async def remove(self, _project_id: str, _image_id: str) -> None:
-        """Do nothing: there is none."""
-        await trio.lowlevel.checkpoint()
-
-    async def get(self, _project_id: str, image_id: str) -> Image:
-        """Find nothing."""
-        await trio.lowlevel.checkpoint()
-        raise MissingError("Image", image_id)
-
-    async def read(self, image_id: str, _start: int, _stop: int) -> bytes:
-        """Find nothing."""
-        await trio.lowlevel.checkpoint()
-        raise MissingError("Image", image_id)
+    async def _owners(self, *conditions: ColumnElement[bool]) -> dict[str, str]:
+        """Return the projects of some images, by the images' ids."""
+        if self._service is None:
+            await trio.lowlevel.checkpoint()
+            return {}
+        query = select(image_table.c.id, image_table.c.owner).where(*conditions)
+        rows = await self._service.database.read(lambda connection: connection.execute(query).all())
+        return {row.id: row.owner for row in rows}
 
 
 def find_images(context: ServiceContext) -> Images:
-    """Return the images of the cloud, if that service runs."""
+    """Return the images of the cloud; there are none if that service does not run."""
     found = context.others.get("image")
-    return StoredImages(found) if isinstance(found, ImageService) else NoImages()
+    return StoredImages(found if isinstance(found, ImageService) else None)

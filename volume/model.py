@@ -1,8 +1,4 @@
-"""The tables of volumes. Columns are called by our own words; `volume.api` has Cinder's.
-
-What agents are to make is computed from these tables when they tell how they are
-(`volume.service.disks`).
-"""
+"""The tables of volumes. Columns are called by our own words; `volume.api` has Cinder's."""
 
 from __future__ import annotations
 
@@ -51,40 +47,84 @@ def _json(name: str, default: object) -> Column[Any]:
     return Column(name, JSON, nullable=False, default=default)
 
 
+def _prose(name: str) -> Column[str]:
+    return Column(name, Text, nullable=False, default="")
+
+
+def _id() -> Column[str]:
+    return Column("id", String(ID_LENGTH), primary_key=True)
+
+
+def _serial() -> Column[int]:
+    return Column("number", BigInteger().with_variant(Integer, "sqlite"), primary_key=True)
+
+
 def _owned() -> tuple[Column[Any], ...]:
-    """Return what all has that a user makes."""
+    """Return what all has that a user makes. A state that cannot last ends at `deadline_ms`."""
     return (
-        Column("id", String(ID_LENGTH), primary_key=True),
+        _id(),
         _text("project_id", 64, index=True),
         _text("user_id", 64),
         Column("name", String(255)),
         Column("description", String(255)),
         _text("status", 32),
-        _number("size_gib"),
-        _json("metadata", {}),
         _text("created_at", TIME_LENGTH, index=True),
         _text("updated_at", TIME_LENGTH),
         _number("deadline_ms"),
     )
 
 
+def _sized() -> tuple[Column[Any], ...]:
+    """Return what volumes, snapshots and backups have."""
+    return (*_owned(), _number("size_gib"), _json("metadata", {}))
+
+
+def _type() -> tuple[Column[Any], ...]:
+    """Return what the types of volumes and of groups have."""
+    return (
+        _id(),
+        Column("name", String(255), nullable=False, unique=True),
+        Column("description", String(255)),
+        _flag("is_public", default=True),
+        _json("extra_specs", {}),
+        _text("created_at", TIME_LENGTH, index=True),
+    )
+
+
 types = Table(
     "volume_type",
     METADATA,
-    Column("id", String(ID_LENGTH), primary_key=True),
-    Column("name", String(255), nullable=False, unique=True),
-    Column("description", String(255)),
-    _flag("is_public", default=True),
-    _json("extra_specs", {}),
+    *_type(),
     _json("projects", []),
-    _text("created_at", TIME_LENGTH, index=True),
+    _text("qos_id", ID_LENGTH),
+    Column("encryption", JSON),
 )
 """`projects` see a type that is not public."""
+
+group_types = Table("group_type", METADATA, *_type())
+
+default_types = Table(
+    "default_type",
+    METADATA,
+    Column("id", String(64), primary_key=True),
+    _text("type_id", ID_LENGTH),
+)
+"""By the id of the project."""
+
+qos_specs = Table(
+    "qos_specs",
+    METADATA,
+    _id(),
+    Column("name", String(255), nullable=False, unique=True),
+    _text("consumer", 16),
+    _json("specs", {}),
+    _text("created_at", TIME_LENGTH),
+)
 
 volumes = Table(
     "volume",
     METADATA,
-    *_owned(),
+    *_sized(),
     Column("type_id", String(ID_LENGTH), ForeignKey("volume_type.id"), index=True),
     _text("zone"),
     _flag("is_bootable"),
@@ -92,20 +132,84 @@ volumes = Table(
     _json("image_metadata", {}),
     _text("snapshot_id", ID_LENGTH),
     _text("source_id", ID_LENGTH),
+    _text("disk_id", ID_LENGTH),
+    _text("host"),
+    _text("group_id", ID_LENGTH, index=True),
+    _text("migration_status", 16),
+    Column("is_read_only", Boolean),
 )
-"""`deadline_ms` is when a state that cannot last is given up. What is hidden is a server's own."""
+"""`host` is the back end that works on the disk; both are empty if it could not be made. What is
+hidden is a server's own."""
 
 snapshots = Table(
     "snapshot",
     METADATA,
-    *_owned(),
+    *_sized(),
     Column("volume_id", String(ID_LENGTH), ForeignKey("volume.id"), nullable=False, index=True),
+    _text("disk_id", ID_LENGTH),
+    _text("host"),
+    _text("group_snapshot_id", ID_LENGTH, index=True),
+    _text("progress", 8),
+)
+
+backups = Table(
+    "backup",
+    METADATA,
+    *_sized(),
+    _text("volume_id", ID_LENGTH, index=True),
+    _text("snapshot_id", ID_LENGTH),
+    _text("zone"),
+    _flag("is_incremental"),
+    _text("data_at", TIME_LENGTH),
+    _number("object_count"),
+    _prose("problem"),
+    _text("archive_project_id", 64),
+    _text("archive_id", ID_LENGTH, index=True),
+    _flag("is_bootable"),
+    _json("image_metadata", {}),
+    _json("volume_metadata", {}),
+    _text("rehearsal", 16),
+    _text("rehearsed_at", TIME_LENGTH),
+    _prose("rehearsal_problem"),
+)
+"""A backup whose record was imported has the archive of the one that was exported."""
+
+groups = Table(
+    "volume_group",
+    METADATA,
+    *_owned(),
+    _text("type_id", ID_LENGTH),
+    _json("volume_types", []),
+    _text("host"),
+    _text("zone"),
+    _text("source_id", ID_LENGTH),
+    _text("snapshot_id", ID_LENGTH),
+)
+
+group_snapshots = Table(
+    "group_snapshot",
+    METADATA,
+    *_owned(),
+    _text("type_id", ID_LENGTH),
+    _text("group_id", ID_LENGTH, index=True),
+)
+
+transfers = Table(
+    "transfer",
+    METADATA,
+    _id(),
+    _text("project_id", 64, index=True),
+    Column("name", String(255)),
+    _text("volume_id", ID_LENGTH, index=True),
+    _text("key_hash", 64),
+    _flag("no_snapshots"),
+    _text("created_at", TIME_LENGTH),
 )
 
 attachments = Table(
     "attachment",
     METADATA,
-    Column("id", String(ID_LENGTH), primary_key=True),
+    _id(),
     Column(
         "volume_id",
         String(ID_LENGTH),
@@ -120,58 +224,82 @@ attachments = Table(
     _text("mode", 8),
     _flag("is_served"),
     _flag("is_guarded"),
-    Column("uri", Text, nullable=False, default=""),
-    Column("problem", Text, nullable=False, default=""),
+    _prose("uri"),
+    _prose("problem"),
     _text("attached_at", TIME_LENGTH),
     _number("deadline_ms"),
 )
 """Volumes in servers. `uri` and `problem` are what the host's agent told of one that is served. One
 that is guarded was made by the service of servers, which alone may end it."""
 
-disks = Table(
-    "disk",
+bases = Table(
+    "image_base",
     METADATA,
-    Column("id", String(ID_LENGTH), primary_key=True),
-    _text("host", index=True),
-    _number("size_gib"),
-    _json("source", {}),
-    _flag("is_ended"),
+    _id(),
+    _text("image_id", ID_LENGTH, index=True),
+    _text("pool"),
+    _text("status", 32),
+    _prose("problem"),
+    _text("created_at", TIME_LENGTH),
 )
-"""What hosts are to have: a disk for each volume and snapshot, by the same id. One that is ended
-stays here until its host has told that it is gone."""
+"""Images as disks, by the id of the disk."""
 
-closed = Table(
-    "closed",
+uploads = Table(
+    "volume_upload",
     METADATA,
-    Column("id", String(ID_LENGTH), primary_key=True),
-    _text("disk_id", ID_LENGTH, index=True),
+    _id(),
+    _text("project_id", 64),
+    _text("volume_id", ID_LENGTH),
+    _text("host"),
+    _number("size_bytes"),
+    _prose("problem"),
+    _number("deadline_ms"),
 )
-"""Attachments that a disk is to be served for no longer, until its host has told that it is not."""
+"""Volumes that become images, by the id of the image. It has a size once its file is packed."""
+
+orders = Table(
+    "disk_order",
+    METADATA,
+    _serial(),
+    Column("id", String(ID_LENGTH), nullable=False, unique=True),
+    _text("host"),
+    _json("body", {}),
+    _text("subject_id", ID_LENGTH, index=True),
+    _text("purpose", 32),
+    _json("changes", {}),
+    _text("request_id", 64),
+    _number("retry_ms"),
+    _number("deadline_ms"),
+)
+"""What back ends have not reported as done yet; see `volume.service.orders`."""
 
 hosts = Table(
     "host",
     METADATA,
-    Column("number", BigInteger().with_variant(Integer, "sqlite"), primary_key=True),
+    _serial(),
     Column("name", String(255), nullable=False, unique=True),
     _flag("is_enabled", default=True),
     _text("disabled_reason"),
     _number("heard_ms"),
     _number("size_bytes"),
     _number("free_bytes"),
-    _json("unknown", []),
+    _text("cluster"),
+    _text("zone"),
+    _flag("is_default"),
+    _flag("is_frozen"),
 )
-"""Hosts that were heard of. `unknown` are ids of disks that they have and this cloud does not."""
+"""The back ends that were heard of; see `volume.scheduler.Backend`."""
 
 messages = Table(
     "message",
     METADATA,
-    Column("id", String(ID_LENGTH), primary_key=True),
+    _id(),
     _text("project_id", 64, index=True),
     _text("request_id", 64),
     _text("resource_type", 32),
     _text("resource_uuid", ID_LENGTH, index=True),
     _text("event_id", 32),
-    Column("text", Text, nullable=False, default=""),
+    _prose("text"),
     _text("created_at", TIME_LENGTH, index=True),
 )
 """Why something failed that nobody waited for, in words for its owner."""

@@ -6,13 +6,36 @@ from dataclasses import dataclass
 
 from atoll.config import setting
 
+DRIVERS = ("store", "files")
+ZONE = "nova"
+
+
+def _drivers_complaint(names: tuple[str, ...]) -> str | None:
+    return None if names and set(names) <= set(DRIVERS) else 'must name "store", "files" or both'
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeSettings:
-    """Volumes (Cinder v3), and the disks on this host that they are."""
+    """Volumes (Cinder v3), and the back ends on this host that keep them."""
 
+    drivers: tuple[str, ...] = setting(
+        ("files",),
+        "The back ends of this host. The first one takes volumes whose type names none.",
+        check=_drivers_complaint,
+    )
+    zone: str = setting(ZONE, "The availability zone of this host's back ends.")
     folder: str = setting(
         "",
-        "Where this host keeps the disks of volumes and snapshots, as sparse files; by default "
-        "below the data folder.",
+        "Where the driver `files` keeps disks, for this host alone; by default below the data "
+        "folder.",
+    )
+    file_format: str = setting(
+        "raw", "The format of the disks that the driver `files` makes.", choices=("raw", "qcow2")
+    )
+    rehearsal_interval_s: int = setting(
+        7 * 24 * 3600,
+        "Each backup is restored to a scratch volume and verified soon after it is made, and again "
+        "after so long. 0 leaves that to users.",
+        low=0,
+        high=3650 * 24 * 3600,
     )

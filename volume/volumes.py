@@ -9,40 +9,44 @@ await volumes.delete(volume_id)
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
+from typing import Any, Protocol
 
 import trio
-from sqlalchemy import Connection, select
 
-from atoll.bus import Body, Bus
 from atoll.failures import Failure, UnavailableError
 from atoll.reconciler import Report as DutyReport
-from atoll.sql import Database
-from atoll.world import World, wall_ms
+from atoll.web import ServiceContext
+from atoll.world import wall_ms
 from identity.service.identity import Identity
-from volume.errors import MissingError
-from volume.images import Images
-from volume.model import attachments as attachment_table
-from volume.model import messages
-from volume.model import volumes as volume_table
-from volume.pieces import PIECE_SIZE_BYTES, pack, unpack
-from volume.service import attachments, disks, settling, uploading, volumes
+from volume import model, uploader
+from volume.errors import MissingError, NoHostError
+from volume.images import UPLOADED, find_images
+from volume.service import (
+    attachments,
+    backends,
+    backups,
+    bases,
+    messages,
+    orders,
+    replacing,
+    settling,
+    snapshots,
+    types,
+    uploading,
+    volumes,
+)
 from volume.service.usage import QUOTAS
 from volume.service.volumes import NewVolume
 from volume.service.work import ITSELF, Caller, Ref, Work
-from volume.wanted import Answer, Report, dump_answer
+from volume.settings import VolumeSettings
+from volume.tables import Tables
+from volume.wanted import Answer, DiskFormat, Report
 
-LOOK_S = 1.0
-"""After which a change is noticed that another control process was told of."""
-ATTACH_DEADLINE_S = 30.0
-RENEWAL_S = 20.0
-"""How often it is said that a volume is read yet."""
-READ_DEADLINE_S = 30.0
-
-P = ParamSpec("P")
-T = TypeVar("T")
+ATTACH_DEADLINE_S = 60.0
+"""Long enough for a dead host to be noticed and fenced."""
 
 
 class Beginning(Protocol):
@@ -94,7 +98,11 @@ class Volume:
         status: "available", "in-use" and others, as the API has them.
         size_gib: of it.
         is_bootable: whether it was made of an image.
-        host: where it lies; only servers there can have it.
+        host: the only one whose servers can have it; empty if those of any host can.
+        zone: that it is in.
+        image_metadata: what it shows of that image.
+        is_multiattach: whether servers can share it.
+        is_read_only: whether servers can only read it.
     """
 
     id: str
@@ -102,177 +110,110 @@ class Volume:
     size_gib: int
     is_bootable: bool
     host: str
+    zone: str
+    image_metadata: Mapping[str, str]
+    is_multiattach: bool
+    is_read_only: bool
 
 
-class Volumes:
-    """The volumes of a cloud. Whatever changes them for another service may be repeated.
+class Volumes(Tables):
+    """The volumes of a cloud.
+
+    Whatever changes them for another service may be repeated, and raises a Failure with the reason.
+    On cancel: it may be done yet.
 
     Attributes:
         identity: knows projects and their quotas.
         images: what volumes can be made of.
+        bus: leads to agents.
     """
 
-    def __init__(
-        self,
-        cloud: str,
-        epoch: int,
-        database: Database,
-        identity: Identity,
-        images: Images,
-        bus: Bus,
-        world: World,
-        nursery: trio.Nursery,
-    ) -> None:
-        """Have volumes.
-
-        Args:
-            cloud: its id.
-            epoch: of its tables.
-            database: the tables.
-            identity: knows projects and their quotas.
-            images: what volumes can be made of.
-            bus: leads to agents.
-            world: clock and random numbers.
-            nursery: that volumes become images in.
-        """
-        self.identity = identity
-        self.images = images
-        self._cloud, self._epoch = cloud, epoch
-        self._database = database
-        self._bus = bus
-        self._world = world
+    def __init__(self, cloud: str, context: ServiceContext, nursery: trio.Nursery) -> None:
+        """Take the cloud's id, what a service gets, and where volumes become images."""
+        super().__init__(context.database, context.world)
+        self.identity = context.service(Identity)
+        self.images = find_images(context)
+        self.bus = context.bus
+        self._cloud, self._epoch = cloud, context.epoch
+        self._settings = context.config[VolumeSettings]
         self._nursery = nursery
-        self._change = trio.Event()
-
-    async def read(
-        self,
-        caller: Caller,
-        function: Callable[Concatenate[Work, P], T],
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> T:
-        """Return what a function finds."""
-
-        def work(connection: Connection) -> T:
-            return function(self._work(connection, caller), *args, **kwargs)
-
-        return await self._database.read(work)
-
-    async def write(
-        self,
-        caller: Caller,
-        function: Callable[Concatenate[Work, P], T],
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> T:
-        """Commit what a function does, and return its result. On cancel: it may have happened."""
-
-        def work(connection: Connection) -> T:
-            transaction = self._work(connection, caller)
-            result = function(transaction, *args, **kwargs)
-            transaction.finish()
-            return result
-
-        result = await self._database.write(work)
-        self._change.set()
-        self._change = trio.Event()
-        return result
+        self._opened_ms = wall_ms(context.world.clock)
 
     async def quotas(self, project_id: str) -> Mapping[str, int]:
         """Return how much of each thing a project may have."""
         return {**QUOTAS, **await self.identity.quotas("block-storage", project_id)}
 
-    async def hear(self, report: Report) -> Body:
-        """Take note of what a host's agent tells, and return what it is to know."""
+    async def hear(self, report: Report) -> Answer:
+        """Take note of what a back end's agent tells, and return what it is to do."""
+        if report.cloud != self._cloud:
+            raise UnavailableError(f"This is the cloud {self._cloud}.")
+        due = await self.write(ITSELF, settling.hear, report, self._epoch)
+        return Answer(cloud=self._cloud, epoch=self._epoch, orders=due)
 
-        def work(transaction: Work) -> Answer:
-            rows = disks.hear(transaction, report)
-            settling.settle(transaction, report)
-            told = disks.documents(transaction, report.name, rows, report.disks)
-            return Answer(cloud=self._cloud, epoch=self._epoch, documents=told)
+    async def end_states(self) -> DutyReport:
+        """End what lasts too long."""
 
-        return dump_answer(await self.write(ITSELF, work))
+        def work(transaction: Work) -> DutyReport:
+            could_hear = transaction.now_ms - self._opened_ms > backends.SILENCE_MS_MAX
+            counted = settling.end_orders(transaction) if could_hear else {}
+            return {**counted, "ended": settling.end_states(transaction)}
 
-    async def read_image(self, image_id: str, start: int, stop: int) -> Body:
-        """Return some bytes of an image to an agent that makes a disk of it."""
-        stop = min(stop, start + PIECE_SIZE_BYTES)
-        return pack(await self.images.read(image_id, start, stop))
+        report = await self.write(ITSELF, work)
+        await uploader.end_abandoned(self, self.images)
+        return report
 
-    async def begin_upload(self, caller: Caller, volume_id: str, name: str) -> tuple[Ref, str]:
-        """Begin to make an image of a volume; return the volume, and the image's id.
+    async def rehearse(self) -> DutyReport:
+        """Begin the rehearsal of a backup, if one is due."""
+        interval_ms = self._settings.rehearsal_interval_s * 1000
+        begun = await self.write(ITSELF, backups.rehearse_next, interval_ms) if interval_ms else 0
+        return {"begun": begun}
 
-        Raises:
-            Failure: there can be none.
-        """
-        volume = await self.write(caller, uploading.begin, volume_id)
+    async def keep_bases(self) -> DutyReport:
+        """Make the bases that images ask for, and delete those of deleted images."""
+        there = await self.read(ITSELF, bases.listed)
+        image_ids = {base["image_id"] for base in there}
+        gone = image_ids - await self.images.existing(image_ids)
+        for base in there:
+            if base["image_id"] in gone:
+                await self.write(ITSELF, bases.delete, base)
+        waiting = await self.images.wanting_base(image_ids)
+        for image in waiting:
+            with suppress(NoHostError):  # it is counted as waiting until there is room
+                await self.write(ITSELF, bases.prepare, image)
+        return {"bases": len(there), "waiting": len(waiting)}
+
+    async def begin_upload(
+        self, volume: Ref, disk_format: DiskFormat, attributes: Mapping[str, Any]
+    ) -> str:
+        """Begin to make an image of a volume; return the image's id."""
+        told = {**attributes, "disk_format": disk_format, "container_format": "bare"}
+        image_id = await self.images.create(volume["project_id"], told)
         try:
-            image_id = await self.images.create(volume["project_id"], name)
+            await self._upload(volume["id"], image_id, disk_format)
         except Failure:
-            await self.write(caller, uploading.end, volume_id)
+            await self.images.abandon(volume["project_id"], image_id)
             raise
-        self._nursery.start_soon(self._upload, volume, image_id)
-        return volume, image_id
+        return image_id
 
     async def become_image(self, volume_id: str, image_id: str) -> None:
         """Begin to turn a hidden volume into an image, which is there without bytes.
 
         The volume ends with that. Where it fails, so does the image, and the project is told why.
         """
+        if await self.read(ITSELF, Work.find, model.volumes, volume_id):
+            await self._upload(volume_id, image_id, UPLOADED[0])
 
-        def begin(transaction: Work) -> Ref | None:
-            found = _find(transaction, volume_id)
-            is_new = found is not None and found["status"] == "available"
-            return uploading.begin(transaction, volume_id, image_id) if is_new else None
-
-        volume = await self.write(ITSELF, begin)
-        if volume is not None:
-            self._nursery.start_soon(self._upload, volume, image_id)
-
-    async def _upload(self, volume: Ref, image_id: str) -> None:
-        reason = ""
-        try:
-            await self.images.write(volume["project_id"], image_id, self._content(volume))
-        except Failure as error:
-            reason = str(error)
-        await self.write(ITSELF, uploading.end, volume["id"], reason)
-
-    async def _content(self, volume: Ref) -> AsyncIterator[bytes]:
-        """Yield the bytes of a volume, as its host reads them."""
-        id_, size_bytes = volume["id"], volume["size_gib"] * disks.GIB
-        address = f"volume.{await self.read(ITSELF, volumes.host_of, id_)}"
-        renewed_s = trio.current_time()
-        for start in range(0, size_bytes, PIECE_SIZE_BYTES):
-            question = {"disk_id": id_, "start": start, "stop": start + PIECE_SIZE_BYTES}
-            yield unpack(await self._bus.call(address, question, deadline_s=READ_DEADLINE_S))
-            if trio.current_time() > renewed_s + RENEWAL_S:
-                await self.write(ITSELF, uploading.renew, id_)
-                renewed_s = trio.current_time()
-
-    async def end_states(self) -> DutyReport:
-        """End what lasts too long."""
-        for volume in await self.read(ITSELF, uploading.abandoned):
-            await self.images.remove(volume["project_id"], volume["metadata"][uploading.IMAGE])
-            await self.write(ITSELF, uploading.end, volume["id"], "Who read it was ended.")
-        return await self.write(ITSELF, settling.end_states)
+    async def _upload(self, volume_id: str, image_id: str, disk_format: DiskFormat) -> None:
+        upload = await self.write(ITSELF, uploading.begin, volume_id, image_id, disk_format)
+        self._nursery.start_soon(uploader.carry, self, self.images, self.bus, upload)
 
     async def get(self, project_id: str, volume_id: str) -> Volume:
-        """Return a volume that a project sees.
+        """Return a volume that a project sees; raises NotFoundError if there is none."""
+        return await self.read(Caller(project_id=project_id, is_admin=False), _volume, volume_id)
 
-        Raises:
-            NotFoundError: there is none.
-        """
-
-        def work(transaction: Work) -> Volume:
-            row = volumes.get(transaction, volume_id)
-            return Volume(
-                id=volume_id,
-                status=row["status"],
-                size_gib=row["size_gib"],
-                is_bootable=row["is_bootable"],
-                host=volumes.host_of(transaction, volume_id),
-            )
-
-        return await self.read(Caller(project_id=project_id, is_admin=False), work)
+    async def host_of(self, volume_id: str) -> str:
+        """Return `Volume.host`, also of a hidden volume."""
+        return (await self.read(ITSELF, _volume, volume_id)).host
 
     async def create(
         self,
@@ -283,8 +224,10 @@ class Volumes:
         *,
         name: str = "",
         is_hidden: bool = False,
+        host: str = "",
+        volume_type: str = "",
     ) -> None:
-        """Have a volume, ready to be attached. On cancel: it may be made yet.
+        """Have a volume, ready to be attached.
 
         Args:
             volume_id: of the new volume.
@@ -293,82 +236,130 @@ class Volumes:
             size_gib: of it.
             name: for people.
             is_hidden: whether it is a part of its server, which no user sees or pays for apart.
-
-        Raises:
-            Failure: there can be none.
+            host: that must be able to serve it; empty for any.
+            volume_type: name or id; empty for the default.
         """
-        images, quotas = self.images, await self.quotas(project_id)
-        image = await images.get(project_id, source.image_id) if source.image_id else None
         new = NewVolume(
             id=volume_id,
             size_gib=size_gib,
             name=name,
+            type=volume_type,
             snapshot_id=source.snapshot_id,
             source_id=source.volume_id,
-            image=image,
+            image=await self.images.get(project_id, source.image_id) if source.image_id else None,
+            host=host,
             is_hidden=is_hidden,
         )
 
         def work(transaction: Work) -> None:
-            if _find(transaction, volume_id) is None:
+            if not transaction.find(model.volumes, volume_id):
                 volumes.create(transaction, new)
 
-        def made(transaction: Work) -> Ref | None:
-            found = _find(transaction, volume_id)
-            if found is None:
-                raise MissingError(volumes.KIND, volume_id)
-            return None if found["status"] == "creating" else found
+        await self.write(await self._member(project_id), work)
+        await self._await(volumes.get, volume_id, lambda row: row["disk_id"])
 
-        await self.write(Caller(project_id=project_id, is_admin=False, quotas=quotas), work)
-        if (await self.until(made))["status"] == "error":
-            raise UnavailableError(await self.read(ITSELF, _reason, volume_id))
-
-    async def attach(self, attachment: Place) -> str:
-        """Serve a volume to the host of a server, and to nobody else; return its NBD export.
-
-        On cancel: it may be served; `detach` ends that.
-
-        Raises:
-            Failure: it is attached elsewhere, or cannot be served.
-        """
-        id_ = attachment.id
+    async def extend(self, volume_id: str, size_gib: int) -> None:
+        """Have a volume at least so large, also one in use. No quota is checked."""
 
         def work(transaction: Work) -> None:
-            if not transaction.row(select(attachment_table).where(attachment_table.c.id == id_)):
-                attachments.create(
-                    transaction,
-                    attachment.volume_id,
-                    id_,
-                    server_id=attachment.server_id,
-                    host=attachment.host,
-                    device=attachment.device,
-                    is_guarded=True,
+            if volumes.get(transaction, volume_id)["size_gib"] < size_gib:
+                volumes.extend(transaction, volume_id, size_gib)
+
+        await self.write(ITSELF, work)
+        await self._await(volumes.get, volume_id, lambda row: row["size_gib"] >= size_gib)
+
+    async def reimage(self, volume_id: str, image_id: str) -> None:
+        """Make a volume what an image is. Its guest is off; `served` tells the new export."""
+        old = await self._await(volumes.get, volume_id)
+        image = await self.images.get(old["project_id"], image_id)
+        await self.write(ITSELF, replacing.reimage, volume_id, image, "in-use", *attachments.MOVING)
+        await self._await(volumes.get, volume_id, lambda row: row["disk_id"] != old["disk_id"])
+
+    async def snapshot(self, snapshot_id: str, volume_id: str, name: str = "") -> None:
+        """Have a snapshot of a volume, which may be in use."""
+
+        def work(transaction: Work) -> None:
+            if not transaction.find(model.snapshots, snapshot_id):
+                snapshots.create(
+                    transaction, volume_id, name, is_forced=True, snapshot_id=snapshot_id
                 )
+
+        volume = await self.read(ITSELF, volumes.get, volume_id)
+        await self.write(await self._member(volume["project_id"]), work)
+        await self._await(snapshots.get, snapshot_id, lambda row: row["disk_id"])
+
+    async def snapshot_size(self, project_id: str, snapshot_id: str) -> int:
+        """Return the GiB of a snapshot that a project sees; raises NotFoundError."""
+        caller = Caller(project_id=project_id, is_admin=False)
+        return int((await self.read(caller, snapshots.get, snapshot_id))["size_gib"])
+
+    async def delete_snapshot(self, snapshot_id: str) -> None:
+        """Have no such snapshot."""
+        with suppress(MissingError):
+            await self.write(ITSELF, snapshots.delete, snapshot_id, is_forced=True)
+
+    async def attach(self, attachment: Place) -> str:
+        """Serve a volume to the host of a server; return its NBD export."""
+        return await self._attach(attachment)
+
+    async def attach_beside(self, attachment: Place) -> str:
+        """Serve a volume also to the host that its server moves to; both see the same bytes.
+
+        Detaching either attachment leaves the volume to the other one.
+        """
+        return await self._attach(attachment, is_beside=True)
+
+    async def take_over(self, attachment: Place) -> str:
+        """Serve a volume to a server's new host, once the old one is fenced, dead or alive."""
+        return await self._attach(attachment, is_fencing=True)
+
+    async def _attach(
+        self, one: Place, *, is_beside: bool = False, is_fencing: bool = False
+    ) -> str:
+        def work(transaction: Work) -> None:
+            if transaction.find(model.attachments, one.id):
+                return
+            if is_fencing:
+                attachments.fence(transaction, one.volume_id, one.server_id, one.host)
+            attachments.create(
+                transaction,
+                one.volume_id,
+                one.id,
+                server_id=one.server_id,
+                is_guarded=True,
+                is_beside=is_beside,
+            )
+            attachments.serve(transaction, one.id, one.host, one.device)
 
         await self.write(ITSELF, work)
         try:
-            return await self.served(id_)
+            return await self.served(one.id)
         except Failure:
-            await self.detach(id_)
+            await self.detach(one.id)
             raise
 
-    async def served(self, attachment_id: str) -> str:
-        """Return the NBD export of an attachment, once there is one.
+    async def served(self, attachment_id: str, deadline_s: float = ATTACH_DEADLINE_S) -> str:
+        """Return the NBD export of an attachment, once there is one."""
 
-        Raises:
-            UnavailableError: its host cannot serve it, or not in time.
-        """
-
-        def work(transaction: Work) -> Ref | None:
+        def work(transaction: Work) -> str | None:
             found = attachments.get(transaction, attachment_id)
-            return found if found["uri"] or found["problem"] else None
+            if found["problem"]:
+                raise UnavailableError(f"The volume cannot be served: {found['problem']}")
+            return found["uri"] or None
 
-        with trio.move_on_after(ATTACH_DEADLINE_S):
-            found = await self.until(work)
-            if found["uri"]:
-                return str(found["uri"])
-            raise UnavailableError(f"The volume cannot be served: {found['problem']}")
-        raise UnavailableError(f"Its host did not serve the volume within {ATTACH_DEADLINE_S:g} s.")
+        with trio.move_on_after(deadline_s):
+            return await self.until(work)
+        raise UnavailableError(f"Its host did not serve the volume within {deadline_s:g} s.")
+
+    async def reopen(self, attachment_id: str) -> str:
+        """Return the export for a guest that boots: a new one if a power cut ended the last."""
+
+        def work(transaction: Work) -> None:
+            one = attachments.get(transaction, attachment_id)
+            attachments.open_export(transaction, volumes.get(transaction, one["volume_id"]), one)
+
+        await self.write(ITSELF, work)
+        return await self.served(attachment_id)
 
     async def complete(self, attachment_id: str) -> None:
         """Take note that the server has the volume now."""
@@ -376,50 +367,46 @@ class Volumes:
 
     async def detach(self, attachment_id: str) -> None:
         """Serve a volume no longer: the server has let go of it, or is gone."""
-
-        def work(transaction: Work) -> None:
-            is_it = attachment_table.c.id == attachment_id
-            if transaction.row(select(attachment_table.c.id).where(is_it)):
-                attachments.detach(transaction, attachment_id, is_owner=True)
-
-        await self.write(ITSELF, work)
+        with suppress(MissingError):
+            await self.write(ITSELF, attachments.detach, attachment_id, is_owner=True)
 
     async def delete(self, volume_id: str) -> None:
-        """Have no such volume. One with snapshots stays, and its owner may delete it later.
-
-        Raises:
-            StateError: it is in use.
-        """
+        """Have no such volume. One with snapshots, a group or another server stays its owner's."""
 
         def work(transaction: Work) -> None:
-            found = _find(transaction, volume_id)
-            if found is not None and not volumes.has_snapshots(transaction, volume_id):
-                is_half_made = found["status"] == "creating"
-                volumes.delete(transaction, volume_id, is_forced=is_half_made)
+            found = transaction.find(model.volumes, volume_id)
+            if found is None or found["group_id"] or volumes.has_snapshots(transaction, volume_id):
+                return
+            if found["is_hidden"] or not attachments.of_volumes(transaction, volume_id):
+                volumes.delete(transaction, volume_id, is_forced=True)
 
         await self.write(ITSELF, work)
 
-    async def until(self, function: Callable[[Work], T | None]) -> T:
-        """Return what a function finds, as soon as that is anything; cancel it at a deadline."""
-        while True:
-            change = self._change
-            found = await self.read(ITSELF, function)
-            if found is not None:
-                return found
-            with trio.move_on_after(LOOK_S):
-                await change.wait()
+    async def _member(self, project_id: str) -> Caller:
+        return Caller(project_id=project_id, is_admin=False, quotas=await self.quotas(project_id))
 
-    def _work(self, connection: Connection, caller: Caller) -> Work:
-        now_ms = wall_ms(self._world.clock)
-        return Work(connection=connection, random=self._world.random, now_ms=now_ms, caller=caller)
+    async def _await(
+        self, get: Callable[[Work, str], Ref], id_: str, is_well: Callable[[Ref], object] = bool
+    ) -> Ref:
+        """Return a volume or snapshot once its orders have ended, which they do by a deadline."""
+
+        def work(transaction: Work) -> Ref | None:
+            if orders.of_subject(transaction, id_):
+                return None
+            if not is_well(row := get(transaction, id_)):
+                raise UnavailableError(messages.latest(transaction, id_))
+            return row
+
+        return await self.until(work)
 
 
-def _find(work: Work, volume_id: str) -> Ref | None:
-    return work.row(select(volume_table).where(volume_table.c.id == volume_id))
-
-
-def _reason(work: Work, volume_id: str) -> str:
-    """Return why a volume could not be made."""
-    told: Any = select(messages).where(messages.c.resource_uuid == volume_id)
-    found = work.row(told.order_by(messages.c.created_at.desc()))
-    return found["text"] if found else "The volume could not be made."
+def _volume(work: Work, volume_id: str) -> Volume:
+    row = volumes.get(work, volume_id)
+    backend = backends.known(work).get(row["host"])
+    same = ("id", "status", "size_gib", "is_bootable", "zone", "image_metadata")
+    return Volume(
+        **{name: row[name] for name in same},
+        host=backend.host if backend and not backend.cluster else "",
+        is_multiattach=types.is_multiattach(types.of(work, row)),
+        is_read_only=bool(row["is_read_only"]),
+    )

@@ -1,178 +1,347 @@
-"""What control wants of the agent on a host that has disks, and what the agent tells.
+"""The orders that control gives to back ends, and what their agents report.
 
-An agent tells all that it has, and is answered with the disks that are not as they should be. It
-remembers nothing: the next answer says what is still to be done. Volumes and snapshots are disks
-alike. Documents hold ids and numbers only, no text of a user's.
+An agent reports which orders it has finished, and is answered with those that are due. It keeps no
+record: each order may be carried out twice. Volumes, snapshots and the bases of images are disks
+alike. Orders hold ids and numbers only, no text of a user's.
 
-Only what names a disk or an export ends it. What an agent has beyond that is reported and stays:
+Only an order that names a disk or an export ends it. What a back end has beyond that stays:
 control may have been restored from a copy that does not know the newest.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from typing import Annotated, Any, ClassVar, Literal
+from collections.abc import Iterable, Iterator
+from typing import Annotated, ClassVar, Literal
 
-from pydantic import ConfigDict, Field, TypeAdapter
+from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
+
+from storage.volume.model import Limits
 
 REPORTS, BYTES = "volume.reports", "volume.bytes"
-"""Where control hears agents, and where they read what a disk is made of."""
+"""Where control hears agents, and where they read images that are not in the store."""
 CHANGED = "volume.changed"
-"""The topic that wakes agents."""
-
-_STRICT = ConfigDict(extra="forbid")
+"""The topic that wakes the agents of the back ends in its `hosts`."""
+EXTENDED = "volume.extended"
+"""The topic that tells of an attached volume that has grown."""
+GIB = 2**30
 
 CloudId = Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")]
 Id = Annotated[str, Field(pattern=r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")]
+ProjectId = Annotated[str, Field(pattern=r"^[\w-]{1,64}$")]
 Count = Annotated[int, Field(ge=0, lt=2**63)]
+DiskFormat = Literal["raw", "qcow2", "vmdk", "vdi", "vhd", "vhdx"]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Source:
-    """What a new disk begins with; nothing but zeroes where all is empty.
-
-    Attributes:
-        disk_id: of a disk on the same host, as it is when the copying begins.
-        image_id: of an image, whose bytes control hands out.
-        image_size_bytes: of those.
-    """
-
-    __pydantic_config__: ClassVar = _STRICT
-
-    disk_id: Id | Literal[""] = ""
-    image_id: Id | Literal[""] = ""
-    image_size_bytes: Count = 0
+def address_of(backend: str) -> str:
+    """Return where on the bus the agent of a back end, "HOST@DRIVER", answers."""
+    return f"volume.{backend.replace('@', '.')}"
 
 
-BLANK = Source()
+class Record(BaseModel):
+    """A part of a message."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Disk:
-    """A disk as it should be.
+class Archive(Record):
+    """Where a backup lies. Those of one project share chunks."""
 
-    Attributes:
-        size_bytes: that it has at least.
-        source: what it begins with.
-        exports: ids of the attachments that it is served for, and for nobody else.
-    """
-
-    __pydantic_config__: ClassVar = _STRICT
-
-    size_bytes: Count
-    source: Source = BLANK
-    exports: Annotated[tuple[Id, ...], Field(max_length=1)] = ()
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Document:
-    """What should be of one disk.
-
-    Attributes:
-        id: of the disk.
-        disk: how it should be; none is a tombstone, and only that ends a disk.
-        closed: ids of attachments that it is to be served for no longer.
-    """
-
-    __pydantic_config__: ClassVar = _STRICT
-
+    project_id: ProjectId
     id: Id
-    disk: Disk | None
-    closed: tuple[Id, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
-    """What an agent is answered.
+class _Order(Record):
+    """Something that a back end is to do.
 
     Attributes:
-        cloud: that it belongs to.
-        epoch: of control's tables, which is higher after each restore.
-        documents: of all disks that are not as they should be.
+        is_cleanup: whether it is repeated until it succeeds. All others fail for good.
     """
 
-    __pydantic_config__: ClassVar = _STRICT
+    is_cleanup: ClassVar[bool] = False
 
-    cloud: CloudId
-    epoch: Count
-    documents: tuple[Document, ...]
-    version: Literal[1] = 1
+    @property
+    def makes(self) -> str:
+        """The id of what is missing if this fails."""
+        return ""
+
+    @property
+    def reads(self) -> set[str]:
+        """What must not change meanwhile."""
+        return set()
+
+    @property
+    def writes(self) -> set[str]:
+        """What no other order may use meanwhile."""
+        return {self.makes} - {""}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Found:
-    """A disk as it is.
+class Making(_Order):
+    """Makes a disk, whole or not at all."""
 
-    Attributes:
-        size_bytes: of it.
-        exports: id of the attachment → its NBD URI, or nothing while nobody serves it.
-    """
-
+    disk_id: Id
     size_bytes: Count
-    exports: dict[Id, str] = field(default_factory=dict)
+
+    @property
+    def makes(self) -> str:
+        """The disk."""
+        return self.disk_id
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Room:
-    """How much a host can hold.
+class _Changing(_Order):
+    disk_id: Id
+
+    @property
+    def writes(self) -> set[str]:
+        return {self.disk_id}
+
+
+class Create(Making):
+    """Make a disk of zeroes."""
+
+    verb: Literal["create"] = "create"
+
+
+class Clone(Making):
+    """Make a disk that begins as another one is now."""
+
+    verb: Literal["clone"] = "clone"
+    source_id: Id
+
+    @property
+    def reads(self) -> set[str]:
+        """The source."""
+        return {self.source_id}
+
+
+class Import(Making):
+    """Make a disk of an image; it is as large as that needs, and `size_bytes` at most.
 
     Attributes:
-        size_bytes: of all that it may hold.
-        free_bytes: that can still be written.
+        place: container and name of the image in the store, if it lies there.
+        is_raw: whether its bytes are those of the disk.
+        is_wrapped: whether it is compressed, or in an OVA.
     """
+
+    verb: Literal["import"] = "import"
+    image_id: Annotated[str, Field(max_length=36)]
+    image_size_bytes: Count
+    place: tuple[str, str] | None = None
+    is_raw: bool
+    is_wrapped: bool
+
+
+class Restore(Making):
+    """Make a disk of a backup."""
+
+    verb: Literal["restore"] = "restore"
+    archive: Archive
+
+    @property
+    def reads(self) -> set[str]:
+        """The backup."""
+        return {self.archive.id}
+
+
+class Grow(_Changing):
+    """Make a disk larger, also while it is served."""
+
+    verb: Literal["grow"] = "grow"
+    size_bytes: Count
+
+
+class End(_Changing):
+    """Remove a disk."""
+
+    is_cleanup = True
+    verb: Literal["end"] = "end"
+
+
+class Open(_Changing):
+    """Serve a disk on this host.
+
+    Attributes:
+        is_beside: whether it may be served for other attachments, too.
+    """
+
+    verb: Literal["open"] = "open"
+    export_id: Id
+    is_read_only: bool = False
+    is_beside: bool = False
+    limits: Limits = Field(default_factory=Limits)
+
+
+class Throttle(_Changing):
+    """Change the limits of a disk that is served."""
+
+    verb: Literal["throttle"] = "throttle"
+    limits: Limits
+
+
+class Close(_Changing):
+    """End an export. One on another host is fenced, whether or not that host answers."""
+
+    is_cleanup = True
+    verb: Literal["close"] = "close"
+    export_id: Id
+
+
+class BackUp(_Order):
+    """Store a backup of a disk that is not served."""
+
+    verb: Literal["back up"] = "back up"
+    disk_id: Id
+    size_bytes: Count
+    archive: Archive
+
+    @property
+    def makes(self) -> str:
+        """The backup."""
+        return self.archive.id
+
+    @property
+    def reads(self) -> set[str]:
+        """The disk, and the chunks of the project."""
+        return {self.disk_id, self.archive.project_id}
+
+
+class Verify(_Order):
+    """Compare a disk with the hashes of the backup that it was restored from."""
+
+    verb: Literal["verify"] = "verify"
+    disk_id: Id
+    archive: Archive
+
+    @property
+    def reads(self) -> set[str]:
+        """The disk and the backup."""
+        return {self.disk_id, self.archive.id}
+
+
+class Forget(_Order):
+    """Remove a backup, and the chunks that no other one needs."""
+
+    is_cleanup = True
+    verb: Literal["forget"] = "forget"
+    archive: Archive
+
+    @property
+    def writes(self) -> set[str]:
+        """The backup, and the chunks of the project."""
+        return {self.archive.id, self.archive.project_id}
+
+
+class Pack(_Order):
+    """Write a disk that is not served to an image file, which control then reads."""
+
+    verb: Literal["pack"] = "pack"
+    disk_id: Id
+    size_bytes: Count
+    image_id: Id
+    disk_format: DiskFormat
+
+    @property
+    def makes(self) -> str:
+        """The file."""
+        return self.image_id
+
+    @property
+    def reads(self) -> set[str]:
+        """The disk."""
+        return {self.disk_id}
+
+
+class Discard(_Order):
+    """Remove such a file."""
+
+    is_cleanup = True
+    verb: Literal["discard"] = "discard"
+    image_id: Id
+
+    @property
+    def writes(self) -> set[str]:
+        """The file."""
+        return {self.image_id}
+
+
+DiskOrder = Create | Clone | Grow | End | Open | Throttle | Close
+DataOrder = Import | Restore | BackUp | Verify | Forget | Pack | Discard
+Order = Annotated[DiskOrder | DataOrder, Field(discriminator="verb")]
+ORDER: TypeAdapter[Order] = TypeAdapter(Order, config=ConfigDict(defer_build=True))
+
+
+def due(orders: Iterable[tuple[str, Order]]) -> Iterator[str]:
+    """Yield the ids of the orders that no earlier one conflicts with.
+
+    So an export is closed before the next one opens, also on another host, and a disk ends only
+    after it was cloned.
+    """
+    read: set[str] = set()
+    written: set[str] = set()
+    for id_, order in orders:
+        if not (order.writes & read or (order.writes | order.reads) & written):
+            yield id_
+        read |= order.reads
+        written |= order.writes
+
+
+class Outcome(Record):
+    """What came of an order.
+
+    Attributes:
+        order: the order, for control may have withdrawn it meanwhile.
+        problem: why it failed; empty if it did not.
+        uri: of the export that was opened.
+        count: bytes of the file that was packed, or objects of the backup that was stored.
+    """
+
+    order: Order
+    problem: str = ""
+    uri: str = ""
+    count: Count = 0
+
+
+class Room(Record):
+    """How much a back end can hold, and how much of that can still be written."""
 
     size_bytes: Count
     free_bytes: Count
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Report:
-    """How a host is.
+class Report(Record):
+    """How a back end is.
 
     Attributes:
         cloud: that it belongs to.
-        name: of the host.
+        epoch: in which it got the orders that it has finished.
+        name: "HOST@DRIVER".
+        cluster: the same for all back ends that have the same disks; empty if no other one does.
+        zone: its availability zone.
+        is_default: whether it takes volumes whose type names no back end.
         room: what it can hold.
-        disks: all that it has, wanted or not.
-        ended: ids of disks and attachments that it was told to end, and that are gone.
-        problems: why something is not as it should be, by the id of the disk or attachment.
+        outcomes: of the orders that it has finished, by their ids.
     """
-
-    __pydantic_config__: ClassVar = _STRICT
 
     cloud: CloudId
-    name: str
+    epoch: Count
+    name: Annotated[str, Field(max_length=255, pattern=r"^[^@]+@\w+$")]
+    cluster: str
+    zone: str
+    is_default: bool
     room: Room
-    disks: dict[Id, Found]
-    ended: tuple[Id, ...] = ()
-    problems: dict[Id, str] = field(default_factory=dict)
-    version: Literal[1] = 1
+    outcomes: dict[Id, Outcome]
+    version: Literal[2] = 2
 
 
-_ANSWER, _REPORT = TypeAdapter(Answer), TypeAdapter(Report)
+class Answer(Record):
+    """What an agent is answered.
 
-
-def parse_answer(body: object) -> Answer:
-    """Return the answer that JSON told.
-
-    Raises:
-        ValueError: it is none, or of a version that this program does not know.
+    Attributes:
+        cloud: that it belongs to.
+        epoch: of control's tables, which is higher after each restore.
+        orders: all that are due, by their ids. Work on any other one is to stop.
     """
-    return _ANSWER.validate_python(body)
 
-
-def parse_report(body: object) -> Report:
-    """Return the report that JSON told; raises as `parse_answer` does."""
-    return _REPORT.validate_python(body)
-
-
-def dump_answer(answer: Answer) -> dict[str, Any]:
-    """Return an answer as JSON has it."""
-    told: dict[str, Any] = _ANSWER.dump_python(answer, mode="json")
-    return told
-
-
-def dump_report(report: Report) -> dict[str, Any]:
-    """Return a report as JSON has it."""
-    told: dict[str, Any] = _REPORT.dump_python(report, mode="json")
-    return told
+    cloud: CloudId
+    epoch: Count
+    orders: dict[Id, Order]
+    version: Literal[2] = 2

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -11,58 +11,49 @@ from asgi_client import Answer
 from disk_rigs import new_id
 from identity_cloud import IdentityCloud, Person, open_cloud
 
-from atoll.bus import Bus
 from atoll.cluster import read_cluster
 from atoll.web import ServiceContext
 from atoll.world import real_world
+from image.api import SERVICE as IMAGES
 from volume.agent.agent import Agent
 from volume.api.service import SERVICE
 from volume.driver.interface import Driver
 from volume.driver.simulated import SimulatedDriver
-from volume.errors import MissingError
-from volume.images import Image
+from volume.service import backends, orders, settling
+from volume.service.work import ITSELF, Work
 from volume.volumes import Volumes
 
 HOST = "host1"
 PATIENCE_S = 60
 
 
-class SomeImages:
-    """Images that a test has."""
+async def eventually(is_so: Callable[[], object]) -> None:
+    with trio.fail_after(PATIENCE_S):
+        while not is_so():
+            await trio.sleep(0.01)
 
-    def __init__(self) -> None:
-        self.content: dict[str, bytes] = {}
-        self.sizes: dict[str, int] = {}
 
-    def add(self, content: bytes) -> str:
-        image_id = new_id()
-        self.content[image_id] = content
-        return image_id
+async def pieces(*data: bytes) -> AsyncIterator[bytes]:
+    for one in data:
+        yield one
 
-    async def get(self, _project_id: str, image_id: str) -> Image:
-        await trio.lowlevel.checkpoint()
-        if image_id not in self.content:
-            raise MissingError("Image", image_id)
-        size = len(self.content[image_id])
-        return Image(id=image_id, size_bytes=size, size_gib_min=2, facts={"image_id": image_id})
 
-    async def create(self, _project_id: str, _name: str) -> str:
-        await trio.lowlevel.checkpoint()
-        return new_id()
+@dataclass
+class Place:
+    """A volume in a server."""
 
-    async def write(self, _project_id: str, image_id: str, chunks: AsyncIterator[bytes]) -> None:
-        self.sizes[image_id] = 0
-        async for piece in chunks:
-            self.content.setdefault(image_id, piece[:64])
-            self.sizes[image_id] += len(piece)
+    volume_id: str
+    id: str = field(default_factory=new_id)
+    server_id: str = field(default_factory=new_id)
+    host: str = HOST
+    device: str = "/dev/vdb"
 
-    async def remove(self, _project_id: str, image_id: str) -> None:
-        await trio.lowlevel.checkpoint()
-        self.content.pop(image_id, None)
 
-    async def read(self, image_id: str, start: int, stop: int) -> bytes:
-        await trio.lowlevel.checkpoint()
-        return self.content[image_id][start:stop]
+@dataclass
+class Beginning:
+    image_id: str = ""
+    snapshot_id: str = ""
+    volume_id: str = ""
 
 
 @dataclass
@@ -71,7 +62,7 @@ class User:
 
     person: Person
     project_id: str
-    version: str = "3.27"
+    version: str = "3.66"
 
     async def ask(self, method: str, path: str, body: object = None) -> Answer:
         """Return what the API answers; paths are below the project's."""
@@ -104,6 +95,14 @@ class User:
                 await trio.sleep(0.02)
         return found
 
+    async def kind(self, name: str, **specs: str) -> Any:
+        """Make a volume type."""
+        return await self.do("POST", "types", {"volume_type": {"name": name, "extra_specs": specs}})
+
+    async def reason(self, thing: Any) -> str:
+        """Return why something failed last."""
+        return str((await self.get(f"messages?resource_uuid={thing['id']}"))[0]["user_message"])
+
     async def refused(self, status: int, method: str, path: str, body: object = None) -> str:
         """See that something is refused, and return the sentence."""
         answer = await self.ask(method, path, body)
@@ -120,16 +119,63 @@ class Cinder:
     cloud: IdentityCloud
     admin: User
     volumes: Volumes
-    images: SomeImages
     driver: Any
-    bus: Bus
+    context: ServiceContext
+    nursery: trio.Nursery
+    agents: dict[str, trio.CancelScope] = field(default_factory=dict)
+
+    async def start(self, host: str, driver: Driver, *, is_default: bool = True) -> None:
+        """Run the agent of a back end."""
+        context, world, name = self.context, real_world(), f"{host}@{driver.name}"
+        cluster = read_cluster(world.disk, context.data)
+        assert cluster is not None
+        known = cluster.cluster_id, host, driver, context.bus, world.disk, context.data / name
+        agent = Agent(*known, store=context.store, is_default=is_default)
+        scope = self.agents[name] = trio.CancelScope()
+
+        async def run() -> None:
+            with scope:
+                await agent.run()
+
+        self.nursery.start_soon(run)
+        with trio.fail_after(PATIENCE_S):
+            await self.volumes.until(lambda work: backends.known(work).get(name))
+
+    async def bury(self, name: str) -> None:
+        """Do what control does once a back end whose agent was stopped has been silent for long."""
+
+        def work(transaction: Work) -> None:
+            backends.change(transaction, name, heard_ms=0)
+            settling.end_orders(transaction)
+
+        await self.volumes.write(ITSELF, work)
+
+    async def rest(self) -> None:
+        """Wait until the back ends have done everything."""
+        with trio.fail_after(PATIENCE_S):
+            await self.volumes.until(lambda work: not orders.waiting(work) or None)
+
+    async def look(self, volume: Any) -> Any:
+        """Return a volume once nothing is under way."""
+        await self.rest()
+        return await self.admin.get(f"volumes/{volume['id']}")
+
+    async def disk(self, volume: Any) -> Any:
+        """Return the simulated disk of a volume once nothing is under way."""
+        return self.driver.disks[(await self.look(volume))["provider_id"]]
+
+    async def image(self, content: bytes, **more: object) -> str:
+        """Upload an image."""
+        images, project_id = self.volumes.images, self.admin.project_id
+        formats = {"disk_format": "raw", "container_format": "bare"}
+        image_id = await images.create(project_id, {**formats, **more})
+        await images.write(project_id, image_id, pieces(content))
+        return image_id
 
 
 @asynccontextmanager
-async def cinder(
-    data: Path, driver: Driver | None = None, *, has_agent: bool = True
-) -> AsyncIterator[Cinder]:
-    """Have volumes, on one host."""
+async def cinder(data: Path, driver: Driver | None = None) -> AsyncIterator[Cinder]:
+    """Have volumes and images, on one host."""
     contexts: list[ServiceContext] = []
 
     @asynccontextmanager
@@ -138,22 +184,15 @@ async def cinder(
         async with SERVICE.open(context) as volumes:
             yield volumes
 
-    images, disks = SomeImages(), driver or SimulatedDriver()
+    service = replace(SERVICE, open=opened, duties=())  # tests say when those run
     async with (
-        open_cloud(data, volume=replace(SERVICE, open=opened)) as cloud,
+        open_cloud(data, image=IMAGES, volume=service) as cloud,
         trio.open_nursery() as nursery,
     ):
-        state: Volumes = cloud.apps["volume"].state
-        state.images = images
-        world, bus = real_world(), contexts[0].bus
-        cluster = read_cluster(world.disk, data)
-        assert cluster is not None
-        if has_agent:
-            agent = Agent(cluster.cluster_id, HOST, disks, bus, world.disk, data / "epoch")
-            nursery.start_soon(agent.run)
         projects = await cloud.admin.get("/v3/projects?name=admin")
         admin = User(cloud.admin_of("volume"), projects["projects"][0]["id"])
-        while has_agent and not await admin.get("os-services"):
-            await trio.sleep(0.01)
-        yield Cinder(cloud, admin, state, images, disks, bus)
+        state = cloud.apps["volume"].state
+        running = Cinder(cloud, admin, state, driver or SimulatedDriver(), contexts[0], nursery)
+        await running.start(HOST, running.driver)
+        yield running
         nursery.cancel_scope.cancel()

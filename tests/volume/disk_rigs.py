@@ -1,12 +1,13 @@
-"""Drivers for tests, with real disks or none."""
+"""Real disks for tests, and clients of them."""
 
 from pathlib import Path
 from uuid import uuid4
 
+import trio
+
 from atoll.world import real_world
 from volume.driver.files.driver import FilesDriver
 from volume.driver.interface import Driver
-from volume.driver.simulated import SimulatedDriver
 
 CLOUD = "c" * 32
 MIB = 2**20
@@ -16,33 +17,21 @@ def new_id() -> str:
     return str(uuid4())
 
 
-class SimulatedRig:
-    """Has disks that are numbers."""
-
-    def __init__(self) -> None:
-        self._driver = SimulatedDriver()
-
-    def open(self) -> Driver:
-        """Return a driver, which knows what the one before it left."""
-        return self._driver
-
-    def begins(self, disk_id: str, size_bytes: int) -> bytes:
-        """Return how a disk begins."""
-        return self._driver.disks[disk_id].begins[:size_bytes]
+def files_driver(folder: Path, disk_format: str = "raw") -> Driver:
+    return FilesDriver(folder, folder / "exports", real_world(), disk_format)
 
 
-class FilesRig:
-    """Has disks that are files."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-
-    def open(self) -> Driver:
-        return FilesDriver(self.folder, self.folder / "exports", real_world())
-
-    def begins(self, disk_id: str, size_bytes: int) -> bytes:
-        with (self.folder / "disks" / f"{disk_id}.raw").open("rb") as file:
-            return file.read(size_bytes)
+async def read(driver: Driver, disk_id: str, size_bytes: int, offset: int = 0) -> bytes:
+    async with driver.reading(disk_id) as blocks:
+        return bytes(await blocks.read(offset, size_bytes))
 
 
-Rig = SimulatedRig | FilesRig
+async def qemu_io(uri: str, *commands: str) -> bool:
+    """Return whether a client of an export can do all that; long paths are too much for it."""
+    address, _, socket = uri.partition("?socket=")
+    words = [word for command in commands for word in ("-c", command)]
+    mode = ["-r"] if all(one.startswith("read") for one in commands) else []
+    command = ("qemu-io", "-f", "raw", *mode, *words, f"{address}?socket={Path(socket).name}")
+    with trio.fail_after(60):
+        done = await trio.run_process(command, cwd=Path(socket).parent, check=False)
+    return done.returncode == 0

@@ -1,37 +1,17 @@
 """Volumes in servers: by the service of servers, and by Cinder's clients in both of their ways."""
 
-from dataclasses import dataclass, field
-
 import pytest
-import trio
-from cinder import HOST, Cinder
-from disk_rigs import new_id
+from cinder import HOST, Beginning, Cinder, Place
+from disk_rigs import CLOUD, new_id
 from sqlalchemy import select
 
 from atoll.failures import Failure, InvalidError
+from storage.volume.model import Limits, Rate
 from volume import model
 from volume.errors import StateError
-from volume.service import volumes as volume_service
-from volume.service.volumes import NewVolume
-from volume.service.work import ITSELF, Caller, Work
-
-
-@dataclass
-class Place:
-    """A volume in a server."""
-
-    volume_id: str
-    id: str = field(default_factory=new_id)
-    server_id: str = field(default_factory=new_id)
-    host: str = HOST
-    device: str = "/dev/vdb"
-
-
-@dataclass
-class Beginning:
-    image_id: str = ""
-    snapshot_id: str = ""
-    volume_id: str = ""
+from volume.service import settling
+from volume.service.work import ITSELF, Work
+from volume.wanted import Open, Outcome, Report, Room
 
 
 async def test_servers_have_volumes(cloud: Cinder) -> None:
@@ -49,6 +29,7 @@ async def test_servers_have_volumes(cloud: Cinder) -> None:
     shown = await alice.get(f"volumes/{volume_id}")
     assert shown["status"] == "in-use"
     assert shown["attachments"][0]["server_id"] == first.server_id
+    assert (await alice.get(f"attachments/{first.id}"))["connection_info"] == {}
     told = await alice.refused(409, "DELETE", f"attachments/{first.id}")
     assert told == f"Detach volume from instance {first.server_id} using the Compute API"
     await volumes.detach(first.id)
@@ -63,7 +44,7 @@ async def test_servers_have_volumes(cloud: Cinder) -> None:
 async def test_what_cannot_be_attached_stays_available(cloud: Cinder) -> None:
     alice, volumes = cloud.admin, cloud.volumes
     volume = await alice.make("volume", size=1)
-    with pytest.raises(InvalidError, match="lies on the host host1"):
+    with pytest.raises(InvalidError, match="elsewhere serves no volumes"):
         await volumes.attach(Place(volume["id"], host="elsewhere"))
     cloud.driver.failure = "no socket"
     with pytest.raises(Failure, match="cannot be served: no socket"):
@@ -85,6 +66,7 @@ async def test_disks_of_servers_are_theirs_alone(cloud: Cinder) -> None:
 
 async def test_the_old_way(cloud: Cinder) -> None:
     alice = cloud.admin
+    alice.version = "3.0"
     volume = await alice.make("volume", size=1)
     path, server_id = f"volumes/{volume['id']}", new_id()
     await alice.act(volume, "os-reserve")
@@ -117,7 +99,9 @@ async def test_the_new_way(cloud: Cinder) -> None:
     assert (await alice.get(f"volumes/{volume['id']}"))["status"] == "reserved"
     path = f"attachments/{one['id']}"
     one = await alice.do("PUT", path, {"attachment": {"connector": {"host": HOST}}})
-    assert one["status"] == "attached"
+    assert one["status"] == "attaching"
+    await alice.do("POST", f"{path}/action", {"os-complete": None}, 204)
+    assert (await alice.get(path))["status"] == "attached"
     assert one["connection_info"]["data"]["uri"]
     assert [shown["id"] for shown in await alice.get("attachments")] == [one["id"]]
     assert await alice.do("DELETE", path) == []
@@ -130,12 +114,13 @@ async def test_no_state_lasts_that_nobody_finishes(cloud: Cinder) -> None:
     await alice.act(one, "os-reserve")
     body = {"attachment": {"volume_uuid": other["id"]}}
     await alice.do("POST", "attachments", body)
-    caller = Caller(project_id=alice.project_id, request_id="req")
-    lost = await cloud.volumes.write(caller, _on_a_dead_host)
+    cloud.agents[f"{HOST}@simulated"].cancel()
+    lost = await alice.do("POST", "volumes", {"volume": {"size": 1}}, 202)
+    cloud.cloud.clock.ahead_s = 25
     await cloud.volumes.end_states()
-    assert (await alice.get(f"volumes/{lost}"))["status"] == "error"
-    (message,) = await alice.get(f"messages?resource_uuid={lost}")
-    assert message["user_message"].endswith("The host dead does not answer.")
+    assert (await alice.get(f"volumes/{lost['id']}"))["status"] == "error"
+    assert (await alice.reason(lost)).endswith("The back end host1@simulated does not answer.")
+    await alice.do("DELETE", f"volumes/{lost['id']}", status=202)
     assert (await alice.get(f"volumes/{one['id']}"))["status"] == "attaching"
     cloud.cloud.clock.ahead_s = 16 * 60
     await cloud.volumes.end_states()
@@ -143,31 +128,110 @@ async def test_no_state_lasts_that_nobody_finishes(cloud: Cinder) -> None:
     assert states[one["id"]] == states[other["id"]] == "available"
 
 
-def _on_a_dead_host(work: Work) -> str:
-    """Make a volume on a host whose agent never comes."""
-    made = volume_service.create(work, NewVolume(size_gib=1))
-    work.change(model.disks, made["id"], host="dead")
-    return str(made["id"])
-
-
 def _states(work: Work) -> dict[str, str]:
     return {row["id"]: row["status"] for row in work.rows(select(model.volumes))}
 
 
-async def test_a_servers_own_volume_is_copied_and_the_copy_becomes_an_image(cloud: Cinder) -> None:
-    alice, volumes, root, copy = cloud.admin, cloud.volumes, new_id(), new_id()
-    await volumes.create(root, alice.project_id, Beginning(), 1, is_hidden=True)
-    cloud.driver.disks[root].begins = b"once upon a time"
-    place = Place(root)
-    await volumes.attach(place)
-    await volumes.complete(place.id)
-    for _ in range(2):
-        await volumes.create(copy, alice.project_id, Beginning(volume_id=root), 1, is_hidden=True)
-    image_id = new_id()
-    for _ in range(2):
-        await volumes.become_image(copy, image_id)
-    with trio.fail_after(60):
-        while copy in cloud.driver.disks:
-            await trio.sleep(0.01)
-    assert cloud.images.content[image_id].startswith(b"once upon a time")
-    assert root in cloud.driver.disks
+async def in_use(cloud: Cinder, **attributes: object) -> Place:
+    place = Place((await cloud.admin.make("volume", size=1, **attributes))["id"])
+    await cloud.volumes.attach(place)
+    await cloud.volumes.complete(place.id)
+    return place
+
+
+async def test_a_volume_follows_its_server(cloud: Cinder) -> None:
+    volumes, first = cloud.volumes, await in_use(cloud)
+    volume, disk = {"id": first.volume_id}, cloud.driver.disks[first.volume_id]
+    await cloud.start("host2", cloud.driver.on_another_host())
+    assert await volumes.host_of(first.volume_id) == ""
+    for attach in (volumes.attach_beside, volumes.take_over):
+        with pytest.raises(StateError):  # for another server
+            await attach(Place(first.volume_id, host="host2"))
+    second = Place(first.volume_id, server_id=first.server_id, host="host2")
+    await volumes.attach_beside(second)
+    assert disk.exports == {first.id, second.id}
+    await volumes.complete(second.id)
+    await volumes.detach(first.id)
+    shown = await cloud.look(volume)
+    assert (shown["status"], shown["os-vol-host-attr:host"]) == ("in-use", "host2@simulated")
+
+    cloud.agents["host2@simulated"].cancel()
+    third = Place(first.volume_id, server_id=first.server_id)
+    await volumes.take_over(third)
+    assert disk.exports == {third.id}
+
+
+async def test_another_host_finishes_what_a_dead_one_was_to_end(cloud: Cinder) -> None:
+    place = await in_use(cloud)
+    await cloud.start("host2", cloud.driver.on_another_host())
+    cloud.agents["host1@simulated"].cancel()
+    await cloud.volumes.detach(place.id)
+    await cloud.volumes.delete(place.volume_id)
+    assert cloud.driver.disks
+    await cloud.bury("host1@simulated")
+    await cloud.rest()
+    assert not cloud.driver.disks
+
+
+@pytest.mark.parametrize(("epoch", "verbs"), [(7, ["close"]), (8, [])])
+async def test_a_late_export_is_closed_unless_the_tables_were_restored(
+    cloud: Cinder, epoch: int, verbs: list[str]
+) -> None:
+    late = {new_id(): Outcome(order=Open(disk_id=new_id(), export_id=new_id()), uri="nbd")}
+    room = Room(size_bytes=1, free_bytes=1)
+    report = Report(
+        cloud=CLOUD,
+        epoch=7,
+        name="a@b",
+        cluster="",
+        zone="",
+        is_default=False,
+        room=room,
+        outcomes=late,
+    )
+    due = await cloud.volumes.write(ITSELF, settling.hear, report, epoch)
+    assert [one.verb for one in due.values()] == verbs
+
+
+async def test_a_volume_in_use_grows_and_gets_another_image(cloud: Cinder) -> None:
+    place = await in_use(cloud)
+    volume, image_id = {"id": place.volume_id}, await cloud.image(b"new")
+    await cloud.volumes.extend(place.volume_id, 3)
+    assert cloud.driver.disks[place.volume_id].size_bytes == 3 * 2**30
+    await cloud.volumes.reimage(place.volume_id, image_id)
+    assert await cloud.volumes.served(place.id) == await cloud.volumes.reopen(place.id)
+    disk = await cloud.disk(volume)
+    assert (disk.begins, disk.exports, disk.size_bytes) == (b"new", {place.id}, 3 * 2**30)
+    assert place.volume_id not in cloud.driver.disks
+    cloud.driver.failure = "the disk burns"
+    with pytest.raises(Failure, match="extend volume: the disk burns"):
+        await cloud.volumes.extend(place.volume_id, 4)
+    with pytest.raises(Failure, match="reimage volume: the disk burns"):
+        await cloud.volumes.reimage(place.volume_id, image_id)
+    shown = await cloud.admin.get(f"volumes/{place.volume_id}")
+    assert (shown["status"], shown["size"]) == ("in-use", 3)
+
+
+async def test_servers_share_a_volume_of_such_a_type(cloud: Cinder) -> None:
+    await cloud.admin.kind("shared", multiattach="<is> True")
+    first = await in_use(cloud, volume_type="shared")
+    await cloud.volumes.attach(second := Place(first.volume_id))
+    await cloud.volumes.detach(first.id)
+    await cloud.volumes.delete(first.volume_id)
+    assert (await cloud.disk({"id": first.volume_id})).exports == {second.id}
+
+
+async def test_qos_reaches_a_volume_in_use(cloud: Cinder) -> None:
+    alice, kind = cloud.admin, await cloud.admin.kind("slow")
+    specs = {"name": "q", "read_iops_sec": 100, "read_iops_sec_max": "500"}
+    path = f"qos-specs/{(await alice.do('POST', 'qos-specs', {'qos_specs': specs}))['id']}"
+    await alice.do("GET", f"{path}/associate?vol_type_id={kind['id']}", status=202)
+    volume = {"id": (await in_use(cloud, volume_type="slow")).volume_id}
+    assert (await cloud.disk(volume)).limits == Limits(read_iops=Rate(100, 500))
+    await alice.refused(400, "PUT", path, {"qos_specs": {"total_iops_sec": "fast"}})
+    await alice.do("PUT", path, {"qos_specs": {"total_bytes_sec_per_gb": "1000"}})
+    await alice.act(volume, "os-extend", new_size=3)
+    assert (await cloud.disk(volume)).limits.total_bytes == Rate(3000)
+    await alice.refused(400, "DELETE", path)
+    await alice.do("DELETE", f"{path}?force=true", status=202)
+    assert (await cloud.disk(volume)).limits == Limits()

@@ -4,86 +4,109 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from disk_rigs import MIB, FilesRig, Rig, SimulatedRig, new_id
+import trio
+from disk_rigs import MIB, files_driver, new_id, qemu_io, read
 
-from volume.driver.interface import DriverError
-from volume.wanted import Found
+from storage.volume.model import Limits, Rate
+from volume.driver.blocks import copy
+from volume.driver.interface import Driver, DriverError
+from volume.driver.simulated import SimulatedDriver
+from volume.wanted import Open
 
-FILES = pytest.param("files", marks=[pytest.mark.sandbox, pytest.mark.slow])
-
-
-@pytest.fixture(params=["simulated", FILES])
-def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Rig:
-    return SimulatedRig() if request.param == "simulated" else FilesRig(tmp_path / "volume")
-
-
-async def pieces(*data: bytes) -> AsyncIterator[bytes]:
-    for one in data:
-        yield one
+REAL = [
+    pytest.param(name, marks=[pytest.mark.sandbox, pytest.mark.slow]) for name in ("raw", "qcow2")
+]
+served = pytest.mark.parametrize("driver", REAL, indirect=True)
 
 
-async def test_disks_come_and_grow_and_go(rig: Rig) -> None:
-    driver, disk = rig.open(), new_id()
-    await driver.create(disk, 5 * MIB)
-    await driver.create(disk, 5 * MIB)
-    assert await driver.find() == {disk: Found(size_bytes=5 * MIB)}
+@pytest.fixture(params=["simulated", *REAL])
+async def driver(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Driver]:
+    one: Driver = SimulatedDriver()
+    if request.param != "simulated":
+        one = files_driver(tmp_path, request.param)
+    yield one
+    for disk_id in await one.find():
+        await one.delete(disk_id)
+
+
+async def test_disks_come_and_grow_and_go(driver: Driver) -> None:
+    disk = new_id()
+    for _ in range(2):
+        await driver.create(disk, 5 * MIB)
+    assert await driver.find() == {disk: 5 * MIB}
     await driver.grow(disk, 9 * MIB)
     await driver.grow(disk, 7 * MIB)
-    assert await driver.find() == {disk: Found(size_bytes=9 * MIB)}
-    assert await rig.open().find() == await driver.find()
+    assert await driver.find() == {disk: 9 * MIB}
     room = await driver.room()
     assert 0 < room.free_bytes <= room.size_bytes
-    await driver.delete(disk)
-    await driver.delete(disk)
-    assert await driver.find() == {}
-
-
-async def test_a_disk_is_served_to_one(rig: Rig) -> None:
-    driver, disk, first, second = rig.open(), new_id(), new_id(), new_id()
-    await driver.create(disk, MIB)
-    await driver.export(disk, first)
-    served = await driver.find()
-    await driver.export(disk, first)
-    assert await driver.find() == served
-    assert served[disk].exports[first].startswith(f"nbd+unix:///{first}?socket=/")
-    with pytest.raises(DriverError):
-        await driver.export(disk, second)
-    assert await rig.open().find() == served
-    await driver.unexport(disk, first)
-    await driver.unexport(disk, first)
-    await driver.export(disk, second)
-    assert set((await driver.find())[disk].exports) == {second}
-    await driver.unexport(disk, second)
-
-
-async def test_what_is_not_there_is_not_served_or_copied(rig: Rig) -> None:
-    driver, other = rig.open(), new_id()
-    for attempt in (driver.export(new_id(), other), driver.copy(other, MIB, new_id())):
-        with pytest.raises(DriverError):
-            await attempt
-    assert await driver.find() == {}
-
-
-@pytest.mark.parametrize("is_served", [False, True])
-async def test_a_copy_begins_as_its_source(rig: Rig, is_served: bool) -> None:
-    driver, disk, copy, export = rig.open(), new_id(), new_id(), new_id()
-    image = b"once upon a time" * 4096
-    await driver.take_image(disk, 2 * MIB, len(image), pieces(image[:999], image[999:]))
-    if is_served:
-        await driver.export(disk, export)
     for _ in range(2):
-        await driver.copy(copy, 3 * MIB, disk)
-    assert (await driver.find())[copy] == Found(size_bytes=3 * MIB)
-    assert rig.begins(disk, 16) == rig.begins(copy, 16) == image[:16]
-    await driver.unexport(disk, export)
-    assert await driver.read(copy, 5, 9) == b"upon"
-    assert await driver.read(copy, 3 * MIB - 4, 3 * MIB + 4) == b"\0" * 4
-
-
-async def test_an_image_must_be_whole_and_fit(rig: Rig) -> None:
-    driver, disk = rig.open(), new_id()
-    with pytest.raises(DriverError, match="ended after 1024 of 2048 bytes"):
-        await driver.take_image(disk, MIB, 2048, pieces(b"x" * 1024))
-    with pytest.raises(DriverError, match="larger than the volume"):
-        await driver.take_image(disk, MIB, 2 * MIB, pieces(b"x" * MIB, b"x" * MIB))
+        await driver.delete(disk)
+    with pytest.raises(DriverError):
+        await driver.export(Open(disk_id=disk, export_id=new_id()))
+    with pytest.raises(DriverError):
+        await driver.clone(new_id(), MIB, disk)
     assert await driver.find() == {}
+
+
+async def test_a_disk_is_served_to_one(driver: Driver) -> None:
+    await driver.create(disk := new_id(), MIB)
+    first, second = (Open(disk_id=disk, export_id=new_id()) for _ in range(2))
+    assert await driver.export(first) == await driver.export(first)
+    with pytest.raises(DriverError):
+        await driver.export(second)
+    for _ in range(2):
+        await driver.unexport(disk, first.export_id)
+    assert (await driver.export(second)).startswith("nbd+unix:///")
+
+
+async def test_a_disk_is_filled_whole_and_once(driver: Driver) -> None:
+    disk, clone, other = new_id(), new_id(), new_id()
+    with trio.CancelScope() as scope:
+        async with driver.filling(disk, 9 * MIB) as blocks:
+            await blocks.write(0, b"half" * 1024)
+            scope.cancel()
+            await trio.lowlevel.checkpoint()
+    assert await driver.find() == {}
+    for content in (b"first", b"again"):
+        async with driver.filling(disk, 9 * MIB) as blocks:
+            await blocks.write(7 * MIB, content)
+    with pytest.raises(DriverError, match="larger than the volume"):
+        await driver.clone(clone, MIB, disk)
+    for _ in range(2):
+        await driver.clone(clone, 10 * MIB, disk)
+    await driver.delete(disk)
+    async with driver.reading(clone) as source, driver.filling(other, 10 * MIB) as target:
+        await copy(source, target, 10 * MIB)
+    assert await read(driver, other, 4) == bytes(4)
+    assert await read(driver, other, 6, 7 * MIB) == b"first\0"
+
+
+@served
+async def test_a_disk_in_use_is_cloned_grown_and_taken_away(driver: Driver) -> None:
+    await driver.create(disk := new_id(), MIB)
+    uri = await driver.export(order := Open(disk_id=disk, export_id=new_id()))
+    assert await qemu_io(uri, "write -P 97 0 4k")
+    clones = new_id(), new_id()
+    async with trio.open_nursery() as nursery:
+        for clone in clones:
+            nursery.start_soon(driver.clone, clone, MIB, disk)
+    await driver.grow(disk, 2 * MIB)
+    assert await qemu_io(uri, "write -P 98 0 2M")
+    assert [await read(driver, clone, 2) for clone in clones] == [b"aa", b"aa"]
+    await driver.unexport(disk, order.export_id)
+    assert not await qemu_io(uri, "read 0 4k")
+    uri = await driver.export(Open(disk_id=disk, export_id=new_id(), is_read_only=True))
+    assert not await qemu_io(uri, "write 0 4k")
+    assert await qemu_io(uri, "read -P 98 0 2M")
+
+
+@served
+async def test_limits_slow_a_client_down(driver: Driver) -> None:
+    await driver.create(disk := new_id(), MIB)
+    uri = await driver.export(Open(disk_id=disk, export_id=new_id()))
+    await driver.throttle(
+        disk, Limits(read_iops=Rate(20), total_iops=Rate(999), write_bytes=Rate(MIB))
+    )
+    began_s = trio.current_time()
+    assert await qemu_io(uri, "write 0 4k", *["read 0 4k"] * 35)
+    assert trio.current_time() - began_s > 0.5

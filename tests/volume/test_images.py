@@ -1,39 +1,140 @@
-"""Volumes and the cloud's own images, whose bytes lie in the store."""
+"""Images become bases and volumes, and volumes become images."""
 
-from collections.abc import AsyncIterator
+import gzip
 from pathlib import Path
+from typing import Any
 
 import pytest
-from identity_cloud import open_cloud
+import trio
+from cinder import Beginning, Cinder, Place, pieces
+from disk_rigs import MIB, new_id
 
-from atoll.failures import NotFoundError
-from image.api import SERVICE as IMAGES
-from volume.api.service import SERVICE as VOLUMES
+from atoll.failures import Failure
+from atoll.world import real_world
+from volume import model
+from volume.agent.converting import run_confined
+from volume.agent.imaging import Imaging
+from volume.driver.interface import DriverError
+from volume.service import uploading
+from volume.service.work import ITSELF
+from volume.wanted import Import
+
+pytestmark = pytest.mark.slow
+STORY = b"once upon a time"
 
 
-async def pieces(*data: bytes) -> AsyncIterator[bytes]:
-    for one in data:
-        yield one
+async def uploaded(cloud: Cinder) -> None:
+    with trio.fail_after(60):
+        await cloud.volumes.until(lambda work: not work.where(model.uploads) or None)
 
 
-async def fails() -> AsyncIterator[bytes]:
-    yield b"x"
-    raise NotFoundError("disk", "any")
+async def test_an_image_is_converted_once_and_its_base_goes_with_it(cloud: Cinder) -> None:
+    alice, disks = cloud.admin, cloud.driver.disks
+    late, early = await cloud.image(STORY), await cloud.image(b"early", atoll_base="true")
+    await cloud.volumes.keep_bases()
+    await alice.until(f"image-bases/{early}", lambda found: found[0]["status"] == "available")
+    assert [one.begins for one in disks.values()] == [b"early"]
+    async with trio.open_nursery() as nursery:
+        for _ in range(3):
+            nursery.start_soon(cloud.volumes.create, new_id(), alice.project_id, Beginning(late), 1)
+    assert len(disks) == 5
+    for image_id in (late, early):
+        await cloud.cloud.admin_of("image").ask("DELETE", f"/v2/images/{image_id}")
+    await cloud.volumes.keep_bases()
+    await cloud.rest()
+    assert [one.begins for one in disks.values()] == [STORY] * 3
 
 
-async def test_images_are_read_and_written(tmp_path: Path) -> None:
-    async with open_cloud(tmp_path, image=IMAGES, volume=VOLUMES) as cloud:
-        images = cloud.apps["volume"].state.images
-        image_id = await images.create("mine", "disk")
-        await images.write("mine", image_id, pieces(b"once upon ", b"a time"))
-        found = await images.get("mine", image_id)
-        assert (found.size_bytes, found.size_gib_min) == (16, 1)
-        assert (found.facts["image_name"], found.facts["disk_format"]) == ("disk", "raw")
-        assert await images.read(image_id, 5, 9) == b"upon"
-        with pytest.raises(NotFoundError):
-            await images.get("other", image_id)
-        lost = await images.create("mine", "lost")
-        with pytest.raises(NotFoundError):
-            await images.write("mine", lost, fails())
-        with pytest.raises(NotFoundError):
-            await images.get("mine", lost)
+async def test_a_conversion_that_failed_tells_why_and_is_tried_again(cloud: Cinder) -> None:
+    image_id = await cloud.image(STORY)
+    cloud.driver.failure = "the disk burns"
+    volume = await cloud.admin.make("volume", size=1, imageRef=image_id)
+    assert await cloud.admin.reason(volume) == "create volume: the disk burns"
+    cloud.driver.failure = ""
+    assert (await cloud.admin.make("volume", size=1, imageRef=image_id))["status"] == "available"
+
+
+async def test_a_volume_becomes_an_image_and_a_volume_again(cloud: Cinder) -> None:
+    alice = cloud.admin
+    volume = await alice.make("volume", size=1, imageRef=await cloud.image(STORY, os_distro="a"))
+    for disk_format in ("qcow2", "vmdk", "vdi", "vhd", "vhdx"):
+        told = await alice.act(
+            volume, "os-volume_upload_image", image_name="a", disk_format=disk_format
+        )
+        await uploaded(cloud)
+        volume = await alice.make("volume", size=1, imageRef=told["image_id"])
+        assert (await cloud.disk(volume)).begins == STORY
+    assert volume["volume_image_metadata"]["os_distro"] == "a"
+    cloud.driver.failure = "the disk burns"
+    told = await alice.act(volume, "os-volume_upload_image", image_name="lost")
+    await uploaded(cloud)
+    assert await alice.reason(volume) == "copy volume to image: the disk burns"
+    assert (await cloud.look(volume))["status"] == "available"
+    assert not await cloud.volumes.images.existing([told["image_id"]])
+    assert not list(cloud.context.data.glob("*.scratch/*"))
+
+
+async def test_a_copy_of_a_servers_own_volume_becomes_an_image(cloud: Cinder) -> None:
+    project_id, volumes, root, copy = cloud.admin.project_id, cloud.volumes, new_id(), new_id()
+    await volumes.create(root, project_id, Beginning(), 1, is_hidden=True)
+    cloud.driver.disks[root].begins = STORY
+    await volumes.attach(place := Place(root))
+    await volumes.complete(place.id)
+    await volumes.create(copy, project_id, Beginning(volume_id=root), 1, is_hidden=True)
+    formats = {"disk_format": "qcow2", "container_format": "bare"}
+    image_id, orphan_id = [await volumes.images.create(project_id, formats) for _ in range(2)]
+    for _ in range(2):
+        await volumes.become_image(copy, image_id)
+    await uploaded(cloud)
+    again = await cloud.admin.make("volume", size=1, imageRef=image_id)
+    assert (await cloud.disk(again)).begins == STORY
+    assert copy not in cloud.driver.disks
+
+    await volumes.write(
+        ITSELF, uploading.begin, again["id"], orphan_id, "qcow2"
+    )  # and control dies
+    cloud.cloud.clock.ahead_s = 27
+    await volumes.end_states()
+    assert (await cloud.look(again))["status"] == "available"
+    assert not await volumes.images.existing([orphan_id])
+
+
+async def test_the_agent_takes_nobodys_word_for_an_image(cloud: Cinder, tmp_path: Path) -> None:
+    context, scratch = cloud.context, tmp_path / "scratch"
+    imaging = Imaging(cloud.driver, context.bus, context.store, scratch, real_world())
+
+    async def made(name: str, command: str) -> bytes:
+        await trio.run_process(["qemu-img", *command.split()], cwd=tmp_path)
+        return (tmp_path / name).read_bytes()
+
+    async def take(content: bytes, **told: Any) -> None:
+        await context.store.service("image").write("any", "one", pieces(content))
+        sizes = {"size_bytes": 4 * MIB, "image_size_bytes": len(content)}
+        told = {"is_raw": False, "is_wrapped": False, **sizes, **told}
+        await imaging.take(Import(disk_id=new_id(), image_id="", place=("any", "one"), **told))
+
+    (tmp_path / "raw").write_bytes(STORY * 32)
+    good = await made("good", "convert -f raw -O qcow2 raw good")
+    for content, told, reason in (
+        (await made("a", "create -q -f qcow2 -F raw -b raw a"), {}, "backing file"),
+        (await made("a", "create -q -f qcow2 -o data_file=b a 1M"), {}, "another file"),
+        (await made("a", "create -q -f vmdk -o subformat=monolithicFlat a 1M"), {}, "other files"),
+        (await made("a", "create -q -f qcow2 a 1T"), {}, "larger than the volume"),
+        (await made("a", "convert -f raw -O qcow2 good a"), {}, "another format inside"),
+        (good, {"is_raw": True}, "another format inside"),
+        (gzip.compress(bytes(9 * MIB)), {"is_wrapped": True}, "bytes"),
+    ):
+        with pytest.raises((DriverError, Failure), match=reason):
+            await take(content, **told)
+    await take(gzip.compress(good), is_wrapped=True)
+    assert [one.begins for one in cloud.driver.disks.values()] == [STORY * 32]
+    assert not list(scratch.iterdir())
+
+
+@pytest.mark.sandbox
+async def test_a_conversion_sees_its_folder_alone(tmp_path: Path) -> None:
+    (folder := tmp_path / "job").mkdir()
+    await run_confined("sh", "-c", "ls / > seen", folder=folder, size_bytes_max=MIB)
+    assert set((folder / "seen").read_text().split()) <= {"bin", "job", "lib", "lib64", "usr"}
+    with pytest.raises(DriverError):
+        await run_confined("truncate", "-s", "2M", "large", folder=folder, size_bytes_max=MIB)

@@ -1,7 +1,14 @@
 """Cinder's volumes, as clients know them."""
 
+from urllib.parse import quote
+
 import pytest
 from cinder import HOST, Cinder
+
+from atoll.failures import InvalidError, TooLargeError
+from volume.api.service import purge
+from volume.service import transfers
+from volume.service.work import Caller
 
 
 async def test_a_volume_from_first_to_last(cloud: Cinder) -> None:
@@ -16,7 +23,7 @@ async def test_a_volume_from_first_to_last(cloud: Cinder) -> None:
         "false",
         "__DEFAULT__",
     )
-    assert volume["os-vol-host-attr:host"] == HOST
+    assert volume["os-vol-host-attr:host"] == f"{HOST}@simulated"
     path = f"volumes/{volume['id']}"
     assert [one["name"] for one in await alice.get("volumes?name=data")] == ["data"]
     assert await alice.get("volumes/detail?status=error") == []
@@ -31,16 +38,20 @@ async def test_a_volume_from_first_to_last(cloud: Cinder) -> None:
     assert await alice.get(f"{path}/metadata") == {"b": "2"}
     await alice.act(volume, "os-extend", new_size=3)
     assert (await alice.get(path))["size"] == 3
-    assert await alice.get("volumes/summary") == {"total_size": 3, "total_count": 1}
+    assert await alice.get("volumes/summary") == {
+        "total_size": 3,
+        "total_count": 1,
+        "metadata": {"b": ["2"]},
+    }
     await alice.do("DELETE", path, status=202)
     assert await alice.refused(404, "GET", path) == f"Volume {volume['id']} could not be found."
-    while cloud.driver.disks:
-        await alice.get("volumes")
+    await cloud.rest()
+    assert not cloud.driver.disks
 
 
 async def test_a_volume_begins_as_something(cloud: Cinder) -> None:
     alice = cloud.admin
-    image_id = cloud.images.add(b"once upon a time" * 2**19)
+    image_id = await cloud.image(b"once upon a time" * 2**19, min_disk=2)
     told = await alice.refused(
         400, "POST", "volumes", {"volume": {"size": 1, "imageRef": image_id}}
     )
@@ -52,7 +63,7 @@ async def test_a_volume_begins_as_something(cloud: Cinder) -> None:
     third = await alice.make("volume", source_volid=second["id"], size=5)
     assert (second["size"], third["size"], third["bootable"]) == (2, 5, "true")
     assert {one.begins[:4] for one in cloud.driver.disks.values()} == {b"once"}
-    assert len(cloud.driver.disks) == 4
+    assert len(cloud.driver.disks) == 5, "with the image's base"
     told = await alice.refused(400, "DELETE", f"volumes/{first['id']}")
     assert "must not be migrating, attached, belong to a group, have snapshots" in told
     await alice.do("DELETE", f"snapshots/{snapshot['id']}", status=202)
@@ -77,6 +88,9 @@ async def test_what_cannot_be_is_refused(cloud: Cinder) -> None:
     for attributes, sentence in (
         ({}, "volume size must be at least 1 GB"),
         ({"size": 0}, "volume/size"),
+        ({"size": True}, "volume/size"),
+        ({"size": 1, "name": "a\0"}, "volume/name"),
+        ({"size": 1, "colour": "red"}, "colour"),
         ({"size": "many"}, "volume/size"),
         ({"size": 1, "availability_zone": "moon"}, "Availability zone 'moon' is invalid."),
         ({"size": 1, "multiattach": True}, "share a volume"),
@@ -93,9 +107,9 @@ async def test_what_cannot_be_is_refused(cloud: Cinder) -> None:
     for size in (1, 2):
         told = await alice.refused(400, "POST", action, {"os-extend": {"new_size": size}})
         assert "must be greater than current size" in told
-    told = await alice.refused(400, "POST", action, {"os-retype": {"new_type": "fast"}})
-    assert told == "There is no such action: os-retype."
-    assert await alice.get("volumes/summary") == {"total_size": 2, "total_count": 1}
+    told = await alice.refused(400, "POST", action, {"os-melt": {}})
+    assert told == "There is no such action: os-melt."
+    assert await alice.get("volumes/summary") == {"total_size": 2, "total_count": 1, "metadata": {}}
 
 
 async def test_quotas_hold_and_tell_what_is_used(cloud: Cinder) -> None:
@@ -126,26 +140,102 @@ async def test_types_and_their_extra_specs(cloud: Cinder) -> None:
     await alice.do("PUT", path, {"volume_type": {"description": "quick"}})
     volume = await alice.make("volume", size=1, volume_type="fast")
     assert volume["volume_type"] == "fast"
+    assert (await alice.reason(volume)).endswith("host1@simulated has no capability b.")
     assert "volumes present" in await alice.refused(400, "DELETE", path)
     await alice.do("DELETE", f"volumes/{volume['id']}", status=202)
     await alice.do("DELETE", path, status=202)
     assert [one["name"] for one in await alice.get("types")] == ["__DEFAULT__"]
 
 
-@pytest.mark.slow
-async def test_a_volume_becomes_an_image(cloud: Cinder) -> None:
+async def test_listings(cloud: Cinder) -> None:
     alice = cloud.admin
+    for name in ("ant", "bee", "beetle"):
+        last = await alice.make("volume", size=len(name), name=name, metadata={'"ä': name[0]})
+    for query, names in {
+        "": "beetle bee ant",
+        "name~=ee&sort=name:asc": "bee beetle",
+        "offset=1&limit=1": "bee",
+        "limit=0": "",
+        f"marker={last['id']}&size=3": "bee ant",
+        f"created_at=gt:2001-01-01,lt:{last['created_at']}Z": "bee ant",
+        "metadata=" + quote(str({'"ä': "a"})): "ant",
+    }.items():
+        assert [one["name"] for one in await alice.get(f"volumes?{query}")] == names.split()
+    assert (await alice.ask("GET", "volumes?limit=1&with_count=true")).json["count"] == 3
+    for query in ("a=b", "offset=-1", "metadata=[", "created_at=gt:soon", f"size={10**30}"):
+        await alice.refused(400, "GET", f"volumes?{query}")
+
+
+async def test_a_type_has_quotas_and_no_volumes_if_it_is_encrypted(cloud: Cinder) -> None:
+    alice, kind = cloud.admin, await cloud.admin.kind("dear")
+    path, new = f"os-quota-sets/{alice.project_id}", {"volume": {"size": 3}}
+    await alice.refused(400, "PUT", path, {"quota_set": {"gigabytes_cheap": 2}})
+    await alice.do("PUT", path, {"quota_set": {"gigabytes_dear": 2}})
+    await alice.act(await alice.make("volume", size=3), "os-retype", 413, new_type="dear")
+    default = f"/v3/default-types/{alice.project_id}", {"default_type": {"volume_type": "dear"}}
+    await alice.person.ask("PUT", *default, {"OpenStack-API-Version": "volume 3.62"})
+    assert "gigabytes_dear" in await alice.refused(413, "POST", "volumes", new)
+    await alice.do("POST", f"types/{kind['id']}/encryption", {"encryption": {"provider": "luks"}})
+    assert "no back end encrypts" in await alice.refused(400, "POST", "volumes", new)
+
+
+async def test_a_volume_goes_to_who_has_its_key_and_room(cloud: Cinder) -> None:
+    alice, write = cloud.admin, cloud.volumes.write
+    volume = await alice.make("volume", size=2)
+    await alice.make("snapshot", volume_id=volume["id"])
+    offer = await alice.do(
+        "POST", "volume-transfers", {"transfer": {"volume_id": volume["id"]}}, 202
+    )
+    poor, rich = (Caller(project_id="bob", is_admin=False, quotas={"gigabytes": n}) for n in (3, 4))
+    with pytest.raises(InvalidError):
+        await write(rich, transfers.accept, offer["id"], "wrong")
+    with pytest.raises(TooLargeError):
+        await write(poor, transfers.accept, offer["id"], offer["auth_key"])
+    await write(rich, transfers.accept, offer["id"], offer["auth_key"])
+    assert (await cloud.volumes.get("bob", volume["id"])).status == "available"
+    assert await alice.get("snapshots") == await alice.get("volume-transfers") == []
+
+
+async def test_groups_are_cloned_together_and_go_with_their_project(cloud: Cinder) -> None:
+    alice = cloud.admin
+    await alice.do("POST", "group_types", {"group_type": {"name": "any"}}, 202)
+    group = await alice.make("group", group_type="any", volume_types=["__DEFAULT__"])
+    for content in (b"data", b"log"):
+        volume = await alice.make("volume", size=1, group_id=group["id"])
+        (await cloud.disk(volume)).begins = content
+    await alice.refused(400, "DELETE", f"volumes/{volume['id']}")
+    source = {"group_snapshot_id": (await alice.make("group_snapshot", group_id=group["id"]))["id"]}
+    (await cloud.disk(volume)).begins = b"later"
+    clone = await alice.do("POST", "groups/action", {"create-from-src": source}, 202)
+    await alice.until(f"groups/{clone['id']}", lambda one: one["status"] == "available")
+    members = await alice.get(f"volumes?group_id={clone['id']}")
+    assert {(await cloud.disk(one)).begins for one in members} == {b"data", b"log"}
+    await alice.make("backup", volume_id=volume["id"])
+    await purge(cloud.volumes, alice.project_id)
+    await cloud.rest()
+    assert not cloud.driver.disks
+    assert await alice.get("groups") == await alice.get("backups") == []
+
+
+async def test_a_disk_is_forgotten_and_adopted(cloud: Cinder) -> None:
+    alice, volume = cloud.admin, await cloud.admin.make("volume", size=2)
+    body = {"volume": {"cluster": "simulated", "ref": {"source-name": volume["id"]}}}
+    assert "already managed" in await alice.refused(400, "POST", "manageable_volumes", body)
+    await alice.act(volume, "os-unmanage")
+    (found,) = await alice.get("manageable_volumes?host=host1@simulated")
+    assert (found["safe_to_manage"], found["size"]) == (True, 2)
+    again = await alice.do("POST", "manageable_volumes", body, 202)
+    assert await cloud.disk(again) is cloud.driver.disks[volume["id"]]
+
+
+async def test_administrators_stop_back_ends(cloud: Cinder) -> None:
+    alice, new = cloud.admin, {"volume": {"size": 1}}
     volume = await alice.make("volume", size=1)
-    cloud.driver.disks[volume["id"]].begins = b"once upon a time"
-    path = f"volumes/{volume['id']}"
-    told = await alice.act(volume, "os-volume_upload_image", image_name="copy")
-    assert told["status"] == "uploading"
-    await alice.refused(400, "POST", f"{path}/action", {"os-reserve": None})
-    await alice.until(path, lambda one: one["status"] == "available")
-    assert cloud.images.sizes[told["image_id"]] == 2**30
-    assert cloud.images.content[told["image_id"]].startswith(b"once upon a time")
-    told = await alice.act(volume, "os-volume_upload_image", image_name="copy")
-    cloud.driver.failure = "the disk burns"
-    await alice.until(path, lambda one: one["status"] == "available")
-    (message,) = await alice.get(f"messages?resource_uuid={volume['id']}")
-    assert message["user_message"] == "copy volume to image: the disk burns"
+    await alice.do("PUT", "os-services/freeze", {"host": HOST})
+    assert "frozen" in await alice.refused(400, "DELETE", f"volumes/{volume['id']}")
+    await alice.do("PUT", "os-services/thaw", {"host": HOST})
+    await alice.do("PUT", "clusters/disable", {"name": "simulated"})
+    assert "host1@simulated is disabled" in await alice.refused(503, "POST", "volumes", new)
+    assert [one["num_hosts"] for one in await alice.get("clusters/detail?disabled=true")] == [1]
+    assert len(await alice.do("PUT", "os-services/get-log", {})) == 2
+    await alice.refused(400, "PUT", "os-services/failover_host", {"host": HOST})

@@ -1,206 +1,241 @@
-"""Keeps the disks of one host as control wants them.
+"""Carries out the orders of one back end.
 
-Each look asks the driver what there is, tells control, and begins what the answer asks for. What
-fails is told, and tried again after a while. Nothing is remembered that the driver does not know.
+It reports what it has finished, and begins what the answer asks for. What it forgets when it dies
+is ordered again.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
+from uuid import UUID
 
 import trio
 
 from atoll.bus import Body, Bus, Message
-from atoll.failures import Failure, UnavailableError
-from atoll.log import get_logger
+from atoll.errors import OperatorError
+from atoll.failures import Failure, InvalidError, UnavailableError
+from atoll.log import get_logger, log_level
+from atoll.object_store import ObjectStore
 from atoll.world import Disk as Files
-from atoll.world import read_file
-from volume.agent.plan import Step, Verb, gone, plan
+from atoll.world import DiskError, World, read_file, real_world
+from volume import wanted
+from volume.agent.archives import Archives
+from volume.agent.imaging import Imaging
 from volume.driver.interface import Driver, DriverError
-from volume.pieces import PIECE_SIZE_BYTES, pack, unpack
-from volume.wanted import (
-    BYTES,
-    CHANGED,
-    REPORTS,
-    Answer,
-    Document,
-    Found,
-    Report,
-    Source,
-    dump_report,
-    parse_answer,
-)
+from volume.pieces import pack
+from volume.settings import ZONE
+from volume.wanted import CHANGED, REPORTS, Answer, Order, Outcome, Report, Room, address_of, due
 
-CALL_DEADLINE_S = 20.0
+CALL_DEADLINE_S = 10.0
 LOOK_S = 1.0
-"""A disk that nobody serves any more is served again after so long; guests wait for 5 s."""
-REPORT_S = 10.0
-"""Control hears of the host at least so often."""
-RETRY_S = 10.0
-"""After which what failed is tried again."""
-TASKS_MAX = 16
+"""An export whose process has died is served again after so long; guests wait for 5 s."""
+REPORT_S = 4.0
+"""Control hears of the back end at least so often."""
+TASKS_MAX = 32
+COPIES_MAX = 2
+"""So many images, and so many backups, are carried at a time."""
 _NUMBER_SIZE_BYTES_MAX = 20
+_EXPECTED = (DriverError, Failure, OperatorError, DiskError, OSError)
 
 log = get_logger()
 
 
 class Agent:
-    """Looks after the disks of one host."""
+    """Looks after the disks that one driver has on one host."""
 
     def __init__(
-        self, cloud: str, name: str, driver: Driver, bus: Bus, files: Files, memory: Path
+        self,
+        cloud: str,
+        host: str,
+        driver: Driver,
+        bus: Bus,
+        files: Files,
+        memory: Path,
+        *,
+        store: ObjectStore | None = None,
+        world: World | None = None,
+        zone: str = ZONE,
+        is_default: bool = True,
     ) -> None:
         """Know nothing but the epoch that was followed last.
 
         Args:
             cloud: whose disks these are.
-            name: of the host.
+            host: its name.
             driver: keeps them.
             bus: leads to control.
             files: where the epoch is kept.
-            memory: the file that keeps it.
+            memory: the file that keeps it; a folder beside it is for scratch files.
+            store: has images and backups.
+            world: the real one by default.
+            zone: of the back end.
+            is_default: whether it takes volumes whose type names no back end.
         """
-        self._cloud, self._name = cloud, name
-        self._driver = driver
-        self._bus = bus
+        self._cloud, self._name = cloud, f"{host}@{driver.name}"
+        self._zone, self._is_default = zone, is_default
+        self._driver, self._bus = driver, bus
         self._files, self._memory = files, memory
-        self._wanted: Sequence[Document] = ()
-        self._busy: set[str] = set()
-        self._problems: dict[str, tuple[str, float]] = {}
-        self._found: Mapping[str, Found] = {}
-        self._told_s = -REPORT_S
+        world = world or real_world()
+        self._imaging = Imaging(driver, bus, store, memory.with_suffix(".scratch"), world)
+        self._archives = Archives(driver, store, world)
+        self._quick = trio.Semaphore(TASKS_MAX)
+        self._images, self._backups = trio.Semaphore(COPIES_MAX), trio.Semaphore(COPIES_MAX)
+        self._running: dict[str, tuple[Order, trio.CancelScope]] = {}
+        self._outcomes: dict[str, Outcome] = {}
+        self._troubles: dict[str, str] = {}
+        self._room, self._measured_s = Room(size_bytes=0, free_bytes=0), float("-inf")
         self._wake = trio.Event()
-        self._is_heard = True
         try:
             self._epoch = int(read_file(files, memory, _NUMBER_SIZE_BYTES_MAX))
         except FileNotFoundError:
             self._epoch = 0
 
     def status(self) -> Mapping[str, object]:
-        """Return how many disks there are, how many are served, and what is wrong."""
-        return {
-            "disks": len(self._found),
-            "exports": sum(len(one.exports) for one in self._found.values()),
-            "busy": len(self._busy),
-            "problems": len(self._problems),
-        }
+        """Return how many orders are under way, and what is wrong."""
+        return {"busy": len(self._running), **self._troubles}
 
     async def run(self) -> None:
         """Look after the disks for ever. On cancel: they are served on."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._bus.listen, f"volume.{self._name}", CHANGED, self._hear)
-            nursery.start_soon(self._bus.serve, f"volume.{self._name}", self._show)
+            nursery.start_soon(self._bus.listen, address_of(self._name), CHANGED, self._hear)
+            nursery.start_soon(self._bus.serve, address_of(self._name), self._answer)
+            nursery.start_soon(self._revive)
             while True:
-                with trio.move_on_after(LOOK_S):
+                self._wake = trio.Event()
+                try:
+                    self._follow(await self._report(), nursery)
+                    self._troubles.pop("report", None)
+                except (DriverError, Failure, ValueError) as error:
+                    self._complain("report", error)
+                with trio.move_on_after(LOOK_S if "report" in self._troubles else REPORT_S):
                     await self._wake.wait()
-                is_woken, self._wake = self._wake.is_set(), trio.Event()
-                await self._look(nursery, is_woken=is_woken)
 
-    async def _look(self, nursery: trio.Nursery, *, is_woken: bool) -> None:
-        """See how things stand, tell control if it is time, and begin what there is to do."""
-        busy = frozenset(self._busy)  # what ends from here on is seen by the next look
-        before, self._found = self._found, await self._driver.find()
-        is_late = trio.current_time() - self._told_s >= REPORT_S
-        if is_woken or is_late or self._found != before:
-            await self._report(busy)
-        retried_s = trio.current_time() - RETRY_S
-        waiting = {id_ for id_, (_, failed_s) in self._problems.items() if failed_s > retried_s}
-        for step in plan(self._wanted, self._found, busy):
-            if step.subject not in waiting and len(self._busy) < TASKS_MAX:
-                self._busy |= step.touches
-                nursery.start_soon(self._carry_out, step)
+    async def _revive(self) -> None:
+        while True:
+            try:
+                await self._driver.revive()
+                self._troubles.pop("serve", None)
+            except DriverError as error:
+                self._complain("serve", error)
+            await trio.sleep(LOOK_S)
 
-    async def _report(self, busy: Collection[str]) -> None:
-        """Tell control how the host is, and take what it wants."""
-        quiet = [one for one in self._wanted if one.id not in busy]
+    def _complain(self, what: str, error: Exception) -> None:
+        if what not in self._troubles:
+            log.warning(f"a back end cannot {what}", backend=self._name, reason=str(error))
+        self._troubles[what] = str(error)
+
+    async def _report(self) -> Mapping[str, Order]:
+        """Tell control how the back end is, and return the orders that are due."""
+        if trio.current_time() - self._measured_s >= REPORT_S:
+            self._room, self._measured_s = await self._driver.room(), trio.current_time()
         report = Report(
             cloud=self._cloud,
+            epoch=self._epoch,
             name=self._name,
-            room=await self._driver.room(),
-            disks=dict(self._found),
-            ended=tuple(gone(quiet, self._found)),
-            problems={id_: reason for id_, (reason, _) in self._problems.items()},
+            cluster=self._driver.name if self._driver.is_shared else "",
+            zone=self._zone,
+            is_default=self._is_default,
+            room=self._room,
+            outcomes=dict(self._outcomes),
         )
-        try:
-            told = await self._bus.call(REPORTS, dump_report(report), deadline_s=CALL_DEADLINE_S)
-            self._take(parse_answer(told))
-            self._is_heard = True
-        except (Failure, ValueError) as error:
-            if self._is_heard:
-                log.warning("cannot ask which disks are wanted", reason=str(error))
-            self._is_heard, self._wanted = False, ()
-        self._told_s = trio.current_time()
-
-    def _take(self, answer: Answer) -> None:
-        """Follow an answer, unless it is of another cloud or an older time."""
+        body = report.model_dump(mode="json")
+        told = await self._bus.call(REPORTS, body, deadline_s=CALL_DEADLINE_S)
+        answer = Answer.model_validate(told)
         if answer.cloud != self._cloud or answer.epoch < self._epoch:
             raise ValueError(f"control of {answer.cloud} in its epoch {answer.epoch}")
         if answer.epoch > self._epoch:
             self._files.replace(self._memory, str(answer.epoch).encode())
             self._epoch = answer.epoch
-        self._wanted = answer.documents
-        subjects = {id_ for one in self._wanted for id_ in _subjects(one)}
-        self._problems = {id_: one for id_, one in self._problems.items() if id_ in subjects}
+        for id_ in report.outcomes:
+            del self._outcomes[id_]
+        return answer.orders
 
-    async def _carry_out(self, step: Step) -> None:
-        """Do one thing; whatever comes of it is seen by the next look."""
+    def _follow(self, orders: Mapping[str, Order], nursery: trio.Nursery) -> None:
+        """Stop what was withdrawn, and begin what is new once that has let go of its disks."""
+        for id_, (_, scope) in self._running.items():
+            if id_ not in orders:
+                scope.cancel()
+        under_way = {id_: order for id_, (order, _) in self._running.items()}
+        for id_ in due({**under_way, **orders}.items()):
+            if id_ not in under_way and id_ not in self._outcomes:
+                self._running[id_] = orders[id_], trio.CancelScope()
+                nursery.start_soon(self._carry_out, id_)
+
+    async def _carry_out(self, id_: str) -> None:
+        order, scope = self._running[id_]
+        outcome = Outcome(order=order, problem="It was withdrawn.")
         try:
-            await self._do(step)
-            self._problems.pop(step.subject, None)
-        except (DriverError, Failure) as error:
-            self._problems[step.subject] = str(error), trio.current_time()
-            log.warning(
-                "a disk is not as it should be",
-                disk=step.disk_id,
-                verb=step.verb.value,
-                reason=str(error),
-            )
-        finally:
-            self._busy -= step.touches
-            self._wake.set()
-
-    async def _do(self, step: Step) -> None:
-        id_, disk = step.disk_id, step.disk
-        match step.verb:
-            case Verb.OPEN:
-                await self._driver.export(id_, step.export_id)
-            case Verb.CLOSE:
-                await self._driver.unexport(id_, step.export_id)
-            case Verb.END:
-                await self._driver.delete(id_)
-            case Verb.GROW if disk:
-                await self._driver.grow(id_, disk.size_bytes)
-            case Verb.MAKE if disk and disk.source.image_id:
-                size = disk.source.image_size_bytes
-                await self._driver.take_image(id_, disk.size_bytes, size, self._read(disk.source))
-            case Verb.MAKE if disk and disk.source.disk_id:
-                await self._driver.copy(id_, disk.size_bytes, disk.source.disk_id)
-            case Verb.MAKE if disk:
-                await self._driver.create(id_, disk.size_bytes)
-
-    async def _read(self, source: Source) -> AsyncIterator[bytes]:
-        """Yield the bytes of an image, which control reads for us piece by piece."""
-        for start in range(0, source.image_size_bytes, PIECE_SIZE_BYTES):
-            stop = min(start + PIECE_SIZE_BYTES, source.image_size_bytes)
-            question = {"image_id": source.image_id, "start": start, "stop": stop}
-            yield unpack(await self._bus.call(BYTES, question, deadline_s=CALL_DEADLINE_S))
-
-    async def _show(self, message: Message) -> Body:
-        """Return some bytes of a disk, of which control makes an image."""
-        told = message.body
-        start, stop = int(told["start"]), int(told["stop"])
-        stop = min(stop, start + PIECE_SIZE_BYTES)
-        try:
-            return pack(await self._driver.read(str(told["disk_id"]), start, stop))
-        except DriverError as error:
-            raise UnavailableError(str(error)) from error
-
-    async def _hear(self, _message: Message) -> None:
-        """Look again, now."""
+            if isinstance(order, wanted.DiskOrder):
+                async with self._quick:  # not cancelled: the store would go on with it unseen
+                    outcome = Outcome(order=order, uri=await self._change(order))
+            else:
+                is_image = isinstance(order, wanted.Import | wanted.Pack | wanted.Discard)
+                with scope:
+                    async with self._images if is_image else self._backups:
+                        outcome = Outcome(order=order, count=await self._carry(order))
+        except _EXPECTED as error:
+            log.warning("an order failed", backend=self._name, verb=order.verb, reason=str(error))
+            outcome = Outcome(order=order, problem=str(error) or repr(error))
+        except Exception as error:  # a crash would bring the same order back, for ever
+            log.error("an order failed", error, backend=self._name, verb=order.verb)
+            outcome = Outcome(order=order, problem=f"The agent failed: {error!r}")
+        del self._running[id_]
+        self._outcomes[id_] = outcome
         self._wake.set()
 
+    async def _change(self, order: wanted.DiskOrder) -> str:
+        driver, id_ = self._driver, order.disk_id
+        match order:
+            case wanted.Open():
+                return await driver.export(order)
+            case wanted.Create():
+                await driver.create(id_, order.size_bytes)
+            case wanted.Clone():
+                await driver.clone(id_, order.size_bytes, order.source_id)
+            case wanted.Grow():
+                await driver.grow(id_, order.size_bytes)
+            case wanted.Throttle():
+                await driver.throttle(id_, order.limits)
+            case wanted.Close():
+                await driver.unexport(id_, order.export_id)
+            case wanted.End():
+                await driver.delete(id_)
+        return ""
 
-def _subjects(document: Document) -> tuple[str, ...]:
-    exports = document.disk.exports if document.disk else ()
-    return (document.id, *exports, *document.closed)
+    async def _carry(self, order: wanted.DataOrder) -> int:
+        match order:
+            case wanted.Pack():
+                return await self._imaging.pack(order)
+            case wanted.BackUp():
+                return await self._archives.back_up(order)
+            case wanted.Import():
+                await self._imaging.take(order)
+            case wanted.Discard():
+                await self._imaging.discard(order.image_id)
+            case wanted.Restore():
+                await self._archives.restore(order)
+            case wanted.Verify():
+                await self._archives.verify(order)
+            case wanted.Forget():
+                await self._archives.forget(order.archive)
+        return 0
+
+    async def _answer(self, message: Message) -> Body:
+        """Answer a question of control's, which changes no disk."""
+        try:
+            match message.body:
+                case {"ask": "disks"}:
+                    return dict(await self._driver.find())
+                case {"ask": "log", "level": str(level)}:
+                    return {"level": log_level(level)}
+                case {"ask": "piece", "image_id": str(id_), "start": int(at), "stop": int(stop)}:
+                    data = await self._imaging.read_packed(str(UUID(id_)), at, stop)
+                    return {**pack(data), "size_bytes": stop - at}
+        except _EXPECTED as error:
+            raise UnavailableError(str(error)) from error
+        raise InvalidError("This is no question for a back end.")
+
+    async def _hear(self, message: Message) -> None:
+        if self._name in message.body.get("hosts", ()):
+            self._wake.set()

@@ -10,35 +10,63 @@ from atoll.cluster import read_cluster
 from atoll.control.agents import host_name, open_agent_bus
 from atoll.errors import RefusedError
 from atoll.roles import RoleContext
+from storage.services.opening import open_store
 from volume.agent.agent import Agent
 from volume.driver.files.driver import FilesDriver
 from volume.driver.files.lack import lack_of_programs
+from volume.driver.interface import Driver
+from volume.driver.store import StoreDriver
 from volume.settings import VolumeSettings
 
 FOLDER = "volume"
 """Below the data folder."""
+SLOT = 4092
+"""Tells this process's timestamps in the store from those of the others."""
 
 
 async def main(context: RoleContext) -> None:
-    """Keep this host's disks as control wants them; they are served on when this ends.
+    """Run an agent for each driver of this host; disks are served on when this ends.
 
     Raises:
         RefusedError: there is no cloud here, or nothing to serve disks with.
     """
-    config, data, world = context.config, context.data, context.world
-    cluster = read_cluster(world.disk, data)
+    config, data, world = context.config, context.data.absolute(), context.world
+    cluster, settings = read_cluster(world.disk, data), config[VolumeSettings]
     if cluster is None:
         raise RefusedError(f"{data}: there is no cloud here")
     if lack := lack_of_programs():
         raise RefusedError(lack)
     folder = data / FOLDER
     world.disk.make_folder(folder)
-    disks = Path(config[VolumeSettings].folder or folder).absolute()
-    async with open_agent_bus("volume", config, data, world) as bus, trio.open_nursery() as nursery:
-        driver, name = FilesDriver(disks, folder / "exports", world), host_name(config)
-        agent = Agent(cluster.cluster_id, name, driver, bus, world.disk, folder / "epoch")
-        context.status = agent.status
-        nursery.start_soon(agent.run)
+    disks = Path(settings.folder or folder).absolute()
+    drivers: tuple[Driver, ...] = (
+        StoreDriver(data, world),
+        FilesDriver(disks, folder / "exports", world, settings.file_format),
+    )
+    async with (
+        open_agent_bus("volume", config, data, world) as bus,
+        open_store(world, data, config, SLOT) as store,
+        trio.open_nursery() as nursery,
+    ):
+        agents = {
+            driver.name: Agent(
+                cluster.cluster_id,
+                host_name(config),
+                driver,
+                bus,
+                world.disk,
+                folder / f"{driver.name}.epoch",
+                store=store,
+                world=world,
+                zone=settings.zone,
+                is_default=driver.name == settings.drivers[0],
+            )
+            for driver in drivers
+            if driver.name in settings.drivers
+        }
+        context.status = lambda: {name: agent.status() for name, agent in agents.items()}
+        for agent in agents.values():
+            nursery.start_soon(agent.run)
         context.ready()
         await context.stopping.wait()
         nursery.cancel_scope.cancel()

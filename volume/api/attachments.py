@@ -1,125 +1,181 @@
-"""Attachments as things of their own: first reserved, then connected, then deleted."""
+"""Attachments as things of their own: reserved, connected, completed, deleted.
+
+`driver_volume_type` is "nbd": `uri` is an export on a Unix socket of the connector's host.
+"""
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable
+from typing import Any, Literal
 
 from sqlalchemy import select
 
-from atoll.listing import Listing
-from atoll.sql.paging import read_page
-from atoll.web import Call, Json, Microversion, Route
+from atoll.failures import ConflictError, Failure, InvalidError
+from atoll.web import Call, Json, enclosed
 from volume import model
-from volume.api.bodies import AttachmentChanges, Connector, NewAttachmentBody
-from volume.api.calls import OF_PROJECT, caller_of, next_links, page_of, sees_all
-from volume.api.connections import connect, connection_info
+from volume.api.bodies import Closed, Id, Nothing, Open, OptionalId, OptionalText
+from volume.api.calls import action, caller_of, needs, operation, sees_all, since, told, transaction
+from volume.api.listing import Lister, is_detailed
 from volume.service import attachments
-from volume.service.work import Caller, Ref, Work
+from volume.service.work import ITSELF, Ref, Work
 from volume.volumes import Volumes
 
 _TABLE = model.attachments
-_LISTING = Listing(
-    filters=("volume_id", "status", "server_id"),
-    also=("all_tenants", "project_id"),
-    sort=("attached_at", "id", "status"),
+LISTER = Lister(
+    "attachments", _TABLE, ("volume_id", "status", "instance_id"), ("project_id",), "attached_at"
 )
-_SINCE = Microversion(3, 27)
+CONNECT_DEADLINE_S = attachments.CLOUD_MS_MAX / 1000 - 1
 
 
-def _show(row: Ref, *, is_whole: bool = True) -> Ref:
-    shown = {
-        "id": row["id"],
-        "volume_id": row["volume_id"],
-        "instance": row["server_id"] or None,
-        "status": row["status"],
+class Connector(Open):
+    """Who connects: at least the host."""
+
+    host: OptionalText = None
+    mountpoint: OptionalText = None
+
+
+class Connection(Closed):
+    """A request to be connected."""
+
+    connector: Connector | None = None
+
+
+class NewAttachment(Connection):
+    """A new attachment; without a connector it is reserved."""
+
+    volume_uuid: Id
+    instance_uuid: OptionalId = None
+    mode: Literal["rw", "ro"] | None = None
+
+
+async def connect(state: Volumes, call: Call[Any], find: Callable[[Work], Ref]) -> Ref:
+    """Serve a volume to the connector of a request, and return the attachment.
+
+    Args:
+        state: the service.
+        call: the request.
+        find: returns or creates the attachment, in the transaction that has it served.
+
+    Raises:
+        InvalidError: the connector names no host, or one that cannot have the volume.
+        UnavailableError: the volume cannot be served; nobody has it then.
+    """
+    caller, connector = caller_of(call), told(call).connector or Connector()
+
+    def serve(work: Work) -> str:
+        id_: str = _own(find(work))["id"]
+        if not connector.host:
+            raise InvalidError("Invalid input received: Connector must have a host.")
+        attachments.serve(work, id_, connector.host, connector.mountpoint or "")
+        return id_
+
+    attachment_id = await state.write(caller, serve)
+    try:
+        await state.served(attachment_id, CONNECT_DEADLINE_S)
+    except Failure:
+        await state.detach(attachment_id)
+        raise
+    await state.write(caller, attachments.await_client, attachment_id)
+    return await state.read(caller, attachments.get, attachment_id)
+
+
+def connection_info(row: Ref) -> Ref:
+    """Return how a volume is reached. The export of a server of this cloud is its secret."""
+    if not row["uri"] or row["is_guarded"]:
+        return {}
+    data = {"uri": row["uri"], "access_mode": row["mode"], "encrypted": False}
+    return {"driver_volume_type": "nbd", "attachment_id": row["id"], "data": data}
+
+
+def _own(row: Ref) -> Ref:
+    if row["is_guarded"]:
+        raise ConflictError(f"Attachment {row['id']} can be changed only by the Compute API.")
+    return row
+
+
+def _brief(row: Ref) -> Ref:
+    shown = {name: row[name] for name in ("id", "volume_id", "status")}
+    return shown | {"instance": row["server_id"] or None}
+
+
+def _show(row: Ref) -> Ref:
+    return _brief(row) | {
+        "attached_at": row["attached_at"] or None,
+        "detached_at": None,
+        "attach_mode": row["mode"],
+        "connection_info": connection_info(row),
     }
-    if is_whole:
-        shown |= {
-            "attached_at": row["attached_at"] or None,
-            "detached_at": None,
-            "attach_mode": row["mode"],
-            "connection_info": connection_info(row["id"], row["uri"]) if row["uri"] else {},
-        }
-    return shown
 
 
-async def _find(state: Volumes, call: Call[None], *, is_whole: bool) -> Json:
-    caller, page = caller_of(call), page_of(call, _LISTING)
-
-    def work(transaction: Work) -> list[Ref]:
-        of_volume = model.volumes.c.id == _TABLE.c.volume_id
-        seen = select(_TABLE).join(model.volumes, of_volume).where(~model.volumes.c.is_hidden)
-        if not sees_all(call, caller):
-            seen = seen.where(model.volumes.c.project_id == caller.project_id)
-        return [dict(row) for row in read_page(transaction.connection, seen, _TABLE, page).entries]
-
-    rows = await state.read(caller, work)
-    told = [_show(row, is_whole=is_whole) for row in rows]
-    return {"attachments": told, **next_links(call, "attachments", rows)}
-
-
-async def list_attachments(state: Volumes, call: Call[None]) -> Json:
+@transaction
+def list_attachments(work: Work, call: Call[None]) -> Json:
     """List attachments."""
-    return await _find(state, call, is_whole=False)
+    seen = select(model.volumes.c.id).where(~model.volumes.c.is_hidden)
+    asked = call.request.query_params.get("project_id")
+    if project_id := asked if sees_all(work, call) else work.caller.project_id:
+        seen = seen.where(model.volumes.c.project_id == project_id)
+    show = _show if is_detailed(call) else _brief
+    return LISTER.answer(work, call, show, _TABLE.c.volume_id.in_(seen))
 
 
-async def list_attachments_in_full(state: Volumes, call: Call[None]) -> Json:
-    """List attachments with all that is known of them."""
-    return await _find(state, call, is_whole=True)
-
-
-async def create_attachment(state: Volumes, call: Call[NewAttachmentBody]) -> Json:
+async def create_attachment(state: Volumes, call: Call[Any]) -> Json:
     """Attach a volume, or reserve it where no host is named yet."""
-    caller, told = caller_of(call), call.body.attachment
-    row = await state.write(
-        caller, attachments.create, told.volume_uuid, server_id=told.instance_uuid or ""
-    )
-    if told.connector is not None:
-        return await _connect(state, caller, row["id"], told.connector)
-    return {"attachment": _show(row)}
+    asked: NewAttachment = told(call)
+
+    def create(work: Work) -> Ref:
+        needs(call, 54, mode=asked.mode)
+        server_id = asked.instance_uuid or ""
+        return attachments.create(
+            work, asked.volume_uuid, server_id=server_id, mode=asked.mode, is_beside=True
+        )
+
+    if asked.connector and asked.connector.model_fields_set:
+        return await _connect(state, call, create)
+    return {"attachment": _show(await state.write(caller_of(call), create))}
 
 
-async def get_attachment(state: Volumes, call: Call[None]) -> Json:
-    """Show an attachment."""
-    row = await state.read(caller_of(call), attachments.get, call.path["attachment_id"])
-    return {"attachment": _show(row)}
-
-
-async def update_attachment(state: Volumes, call: Call[AttachmentChanges]) -> Json:
+async def update_attachment(state: Volumes, call: Call[Any]) -> Json:
     """Connect a host to a volume that was reserved."""
-    connector = call.body.attachment.connector or Connector()
-    return await _connect(state, caller_of(call), call.path["attachment_id"], connector)
+    id_ = call.path["attachment_id"]
+    return await _connect(state, call, lambda work: attachments.get(work, id_))
 
 
-async def _connect(
-    state: Volumes, caller: Caller, attachment_id: str, connector: Connector
-) -> Json:
-    await connect(state, caller, attachment_id, connector)
-    await state.complete(attachment_id)
-    return {"attachment": _show(await state.read(caller, attachments.get, attachment_id))}
+async def _connect(state: Volumes, call: Call[Any], find: Callable[[Work], Ref]) -> Json:
+    row = await connect(state, call, find)
+    if not since(call, 44):  # such a client has no way to complete it
+        await state.complete(row["id"])
+        row = await state.read(ITSELF, attachments.get, row["id"])
+    return {"attachment": _show(row)}
 
 
-async def delete_attachment(state: Volumes, call: Call[None]) -> Json:
+@transaction
+def get_attachment(work: Work, call: Call[None]) -> Json:
+    """Show an attachment."""
+    return {"attachment": _show(attachments.get(work, call.path["attachment_id"]))}
+
+
+@transaction
+def complete_attachment(work: Work, call: Call[Any]) -> None:
+    """Take note that the server has the volume."""
+    attachments.complete(work, _own(attachments.get(work, call.path["attachment_id"]))["id"])
+
+
+@transaction
+def delete_attachment(work: Work, call: Call[None]) -> Json:
     """Detach a volume."""
-    caller: Caller = caller_of(call)
-
-    def work(transaction: Work) -> list[Ref]:
-        one: Any = attachments.get(transaction, call.path["attachment_id"])
-        attachments.detach(transaction, one["id"])
-        left = attachments.of_volumes(transaction, one["volume_id"])
-        return [_show(row, is_whole=False) for row in left]
-
-    return {"attachments": await state.write(caller, work)}
+    one = attachments.get(work, call.path["attachment_id"])
+    attachments.detach(work, one["id"])
+    return {"attachments": [_brief(row) for row in attachments.of_volumes(work, one["volume_id"])]}
 
 
-_ALL = f"{OF_PROJECT}/attachments"
-_ONE = f"{_ALL}/{{attachment_id}}"
-_MAY = "volume:attach_volume"
+_ONE, _MAY = "attachments/{attachment_id}", "attach_volume"
+_NEW, _CHANGES = enclosed("attachment", NewAttachment), enclosed("attachment", Connection)
 ROUTES = (
-    Route("GET", _ALL, list_attachments, "volume:get_volume", since=_SINCE),
-    Route("GET", f"{_ALL}/detail", list_attachments_in_full, "volume:get_volume", since=_SINCE),
-    Route("POST", _ALL, create_attachment, _MAY, body=NewAttachmentBody, since=_SINCE),
-    Route("GET", _ONE, get_attachment, "volume:get_volume", since=_SINCE),
-    Route("PUT", _ONE, update_attachment, _MAY, body=AttachmentChanges, since=_SINCE),
-    Route("DELETE", _ONE, delete_attachment, _MAY, since=_SINCE),
+    operation("GET attachments", list_attachments, "get_volume", since=27),
+    operation("GET attachments/detail", list_attachments, "get_volume", since=27),
+    operation("POST attachments", create_attachment, _MAY, _NEW, since=27),
+    operation(f"GET {_ONE}", get_attachment, "get_volume", since=27),
+    operation(f"PUT {_ONE}", update_attachment, _MAY, _CHANGES, since=27),
+    operation(f"DELETE {_ONE}", delete_attachment, _MAY, since=27),
+    action(_ONE, "os-complete", complete_attachment, _MAY, Nothing, 204, since=44),
 )

@@ -1,29 +1,29 @@
-"""From requests to those for whom something is done, and to what of a listing they ask for."""
+"""What all operations share: who asks, in which microversion, and handlers of one transaction."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import wraps
 from typing import Any
 
-from sqlalchemy import Select, Table
+from pydantic import BaseModel
+from sqlalchemy import Table
+from starlette.responses import Response
 
-from atoll.listing import Listing, Page
+from atoll.failures import InvalidError
 from atoll.policy import permits
-from atoll.sql.paging import read_page
-from atoll.web import Call, HttpError
+from atoll.web import Call, HttpError, Json, Microversion, Route, enclosed
+from atoll.web.route import FIRST
 from volume.service.work import Caller, Ref, Work
 from volume.volumes import Volumes
 
 VERSION = "/v3"
 OF_PROJECT = f"{VERSION}/{{project_id}}"
-_COLUMNS = {
-    "availability_zone": "zone",
-    "bootable": "is_bootable",
-    "display_name": "name",
-    "size": "size_gib",
-}
-"""Cinder's name of what can be asked for → ours."""
+_TRUE, _FALSE = ("true", "1", "yes", "on", "y", "t"), ("false", "0", "no", "off", "n", "f", "")
+
+Handler = Callable[[Volumes, Call[Any]], Awaitable[Json | Response]]
+Function = Callable[[Work, Call[Any]], Json | Response]
 
 
 def caller_of(call: Call[Any]) -> Caller:
@@ -33,7 +33,7 @@ def caller_of(call: Call[Any]) -> Caller:
         ForbiddenError: they may not.
         HttpError: their token is for another project than the address.
     """
-    project_id = call.path["project_id"]
+    project_id = call.path.get("project_id", call.caller.project_id)
     call.allow(project=project_id)
     if project_id != call.caller.project_id:
         raise HttpError(400, "Malformed request url")
@@ -45,9 +45,102 @@ def caller_of(call: Call[Any]) -> Caller:
     )
 
 
-async def with_quotas(volumes: Volumes, caller: Caller) -> Caller:
+async def with_quotas(state: Volumes, caller: Caller) -> Caller:
     """Return a caller whose quotas are held."""
-    return replace(caller, quotas=await volumes.quotas(caller.project_id))
+    return replace(caller, quotas=await state.quotas(caller.project_id))
+
+
+def transaction(function: Function) -> Handler:
+    """Make a handler of a function of one transaction, which only reads if the method is GET."""
+
+    @wraps(function)
+    async def handle(state: Volumes, call: Call[Any]) -> Json | Response:
+        run = state.read if call.request.method in ("GET", "HEAD") else state.write
+        return await run(caller_of(call), function, call)
+
+    return handle
+
+
+def charged(table: Table | None = None, key: str = "") -> Callable[[Function], Handler]:
+    """Make a handler of a transaction that quotas apply to: the caller's, or an owner's.
+
+    Args:
+        table: of the thing whose project is charged when an administrator acts on it.
+        key: the name of its id in the path or the body.
+    """
+
+    def decorate(function: Function) -> Handler:
+        @wraps(function)
+        async def handle(state: Volumes, call: Call[Any]) -> Json | Response:
+            caller = caller_of(call)
+            if caller.is_admin and table is not None:
+                id_ = call.path.get(key) or getattr(told(call), key)
+                if thing := await state.read(caller, Work.find, table, id_):
+                    caller = replace(caller, project_id=thing["project_id"])
+            return await state.write(await with_quotas(state, caller), function, call)
+
+        return handle
+
+    return decorate
+
+
+def operation(
+    name: str,
+    handler: Handler,
+    may: str,
+    body: type[BaseModel] | None = None,
+    status: int = 200,
+    since: int = 0,
+) -> Route[Volumes, Any]:
+    """Return the route "METHOD path", below the project's unless the path begins with a slash."""
+    method, path = name.split()
+    path = path if path.startswith("/") else f"{OF_PROJECT}/{path}"
+    first = Microversion(3, since) if since else FIRST
+    return Route(method, path, handler, f"volume:{may}", body=body, status=status, since=first)
+
+
+def action(
+    path: str, name: str, handler: Handler, may: str, body: Any, status: int = 202, since: int = 0
+) -> Route[Volumes, Any]:
+    """Return the route of an action of the thing at a path."""
+    route = operation(f"POST {path}/action", handler, may, enclosed(name, body), status, since)
+    return replace(route, action=name)
+
+
+def told(call: Call[Any]) -> Any:
+    """Return the one member of a request's body."""
+    (name,) = type(call.body).model_fields
+    return getattr(call.body, name)
+
+
+def since(call: Call[Any], minor: int) -> bool:
+    """Return whether a request has the microversion 3.`minor` or a later one."""
+    return call.version >= Microversion(3, minor)
+
+
+def added(call: Call[Any], minor: int, /, **attributes: object) -> Ref:
+    """Return attributes that a microversion added, if the request has it."""
+    return attributes if since(call, minor) else {}
+
+
+def needs(call: Call[Any], minor: int, /, **attributes: object) -> None:
+    """Refuse attributes that are set although the request is older than they are."""
+    for name, value in attributes.items():
+        if value and not since(call, minor):
+            raise InvalidError(f"Invalid input received: {name} needs microversion 3.{minor}.")
+
+
+def flag(call: Call[Any], name: str) -> bool:
+    """Return a truth of the query; raises InvalidError if it is none."""
+    value = call.request.query_params.get(name, "").lower()
+    if value not in (*_TRUE, *_FALSE):
+        raise InvalidError(f"Value '{value[:50]}' for '{name}' is not a boolean.")
+    return value in _TRUE
+
+
+def sees_all(work: Work, call: Call[Any]) -> bool:
+    """Return whether an administrator asks for what all projects have."""
+    return flag(call, "all_tenants") and work.caller.is_admin
 
 
 def links(call: Call[Any], path: str) -> list[Ref]:
@@ -57,54 +150,3 @@ def links(call: Call[Any], path: str) -> list[Ref]:
         {"rel": "self", "href": call.url(f"{VERSION}/{project_id}/{path}")},
         {"rel": "bookmark", "href": call.url(f"/{project_id}/{path}")},
     ]
-
-
-def page_of(call: Call[Any], listing: Listing) -> Page:
-    """Return what of a listing is asked for, in the names of our columns; the newest first.
-
-    Raises:
-        InvalidError: there is no such filter or order.
-    """
-    query = [_ours(name, value) for name, value in call.request.query_params.multi_items()]
-    if not {"sort", "sort_key"} & {name for name, _ in query}:
-        query.append(("sort", f"{listing.sort[0]}:desc,id:desc"))
-    return listing.read(query)
-
-
-def _ours(name: str, value: str) -> tuple[str, str]:
-    """Return a parameter in our words."""
-    if name == "sort_key":
-        return name, _COLUMNS.get(value, value)
-    if name == "sort":
-        parts = (part.partition(":") for part in value.split(","))
-        return name, ",".join(f"{_COLUMNS.get(key, key)}:{way or 'desc'}" for key, _, way in parts)
-    column, underscores, operator = name.partition("__")
-    return f"{_COLUMNS.get(column, column)}{underscores}{operator}", value
-
-
-def sees_all(call: Call[Any], caller: Caller) -> bool:
-    """Return whether an administrator asks for what all projects have."""
-    wanted = call.request.query_params.get("all_tenants", "")
-    return caller.is_admin and wanted.lower() in ("1", "true", "yes")
-
-
-def rows_of(
-    work: Work, query: Select[Any], table: Table, page: Page, *, sees_all: bool = False
-) -> list[Ref]:
-    """Return a page of what belongs to the caller's project, or to all."""
-    if not sees_all:
-        query = query.where(table.c.project_id == work.caller.project_id)
-    return [dict(row) for row in read_page(work.connection, query, table, page).entries]
-
-
-def next_links(call: Call[Any], name: str, rows: Sequence[Ref]) -> Ref:
-    """Return the way to the next page of a listing, if this one is as long as it was to be."""
-    limit = call.request.query_params.get("limit", "")
-    if not rows or not limit.isdigit() or len(rows) < int(limit):
-        return {}
-    return {f"{name}_links": [{"rel": "next", "href": call.next_url(str(rows[-1]["id"]))}]}
-
-
-def by_id(rows: Iterable[Ref], name: str) -> Mapping[str, Any]:
-    """Return one attribute of some rows by their ids."""
-    return {row["id"]: row[name] for row in rows}

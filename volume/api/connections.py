@@ -1,40 +1,137 @@
-"""What a host is told to connect to a volume, and who may have it.
-
-`driver_volume_type` is "nbd": `uri` is an export on a Unix socket of the volume's own host.
-"""
+"""The old way to attach a volume: reserve, initialize the connection, attach, and back."""
 
 from __future__ import annotations
 
-from atoll.failures import Failure, InvalidError
-from volume.api.bodies import Connector
-from volume.service import attachments
-from volume.service.work import Caller, Ref
+from typing import Any, Literal
+
+from atoll.failures import InvalidError
+from atoll.web import Call, Json
+from volume.api.attachments import Connection, connect, connection_info
+from volume.api.bodies import Nothing, Open, OptionalId, OptionalText
+from volume.api.calls import action, told, transaction
+from volume.api.volumes import ONE
+from volume.errors import StateError
+from volume.service import attachments, volumes
+from volume.service.work import Ref, Work
 from volume.volumes import Volumes
 
 
-async def connect(state: Volumes, caller: Caller, attachment_id: str, connector: Connector) -> Ref:
-    """Serve a volume for an attachment, and return how it is reached.
+class Attach(Open):
+    """That a volume was attached."""
 
-    Raises:
-        InvalidError: the connector names no host, or one that cannot have the volume.
-        UnavailableError: the volume cannot be served; nobody has it then.
-    """
-    if not connector.host:
-        raise InvalidError("Invalid input received: Connector must have a host.")
-    device = connector.mountpoint or ""
-    await state.write(caller, attachments.serve, attachment_id, connector.host, device)
-    try:
-        uri = await state.served(attachment_id)
-    except Failure:
-        await state.detach(attachment_id)
-        raise
-    return connection_info(attachment_id, uri)
+    instance_uuid: OptionalId = None
+    host_name: OptionalText = None
+    mountpoint: OptionalText = None
+    mode: Literal["rw", "ro"] | None = None
 
 
-def connection_info(attachment_id: str, uri: str) -> Ref:
-    """Return how a volume is reached, as Cinder's clients hand it on."""
-    return {
-        "driver_volume_type": "nbd",
-        "attachment_id": attachment_id,
-        "data": {"uri": uri, "access_mode": "rw", "encrypted": False},
-    }
+class Detach(Open):
+    """That a volume was detached."""
+
+    attachment_id: OptionalId = None
+
+
+@transaction
+def reserve(work: Work, call: Call[Any]) -> None:
+    """Keep a volume for a server that is about to have it."""
+    attachments.reserve(work, call.path["volume_id"])
+
+
+@transaction
+def unreserve(work: Work, call: Call[Any]) -> None:
+    """Let others have a volume that was reserved."""
+    attachments.unreserve(work, call.path["volume_id"])
+
+
+async def initialize(state: Volumes, call: Call[Any]) -> Json:
+    """Serve a volume to a host, and tell how it is reached."""
+
+    def find(work: Work) -> Ref:
+        attachments.unreserve(work, call.path["volume_id"])
+        served = _connected(work, call)
+        return served[0] if served else attachments.create(work, call.path["volume_id"])
+
+    return {"connection_info": connection_info(await connect(state, call, find))}
+
+
+@transaction
+def attach(work: Work, call: Call[Any]) -> None:
+    """Take note that a volume was attached."""
+    asked: Attach = told(call)
+    if not (asked.instance_uuid or asked.host_name):
+        raise InvalidError("Invalid request to attach volume: name an instance or a host.")
+    attachments.record(
+        work,
+        call.path["volume_id"],
+        server_id=asked.instance_uuid or "",
+        host=asked.host_name or "",
+        device=asked.mountpoint or "",
+        mode=asked.mode,
+    )
+
+
+@transaction
+def begin_detaching(work: Work, call: Call[Any]) -> None:
+    """Mark a volume as being detached."""
+    attachments.begin_detaching(work, call.path["volume_id"])
+
+
+@transaction
+def roll_detaching(work: Work, call: Call[Any]) -> None:
+    """Take back that a volume is being detached."""
+    attachments.roll_detaching(work, call.path["volume_id"])
+
+
+@transaction
+def terminate(work: Work, call: Call[Any]) -> None:
+    """Serve a volume to a host no longer."""
+    for one in _connected(work, call):
+        attachments.detach(work, one["id"])
+
+
+@transaction
+def detach(work: Work, call: Call[Any]) -> None:
+    """Take note that a volume was detached."""
+    if len(ids := _named(work, call)) > 1:
+        raise StateError("volume", "It has more than one attachment; name the attachment_id.")
+    for id_ in ids:
+        attachments.detach(work, id_)
+
+
+@transaction
+def force_detach(work: Work, call: Call[Any]) -> None:
+    """Take a volume from whoever has it."""
+    for id_ in _named(work, call):
+        attachments.detach(work, id_, is_owner=True)
+
+
+def _held(work: Work, call: Call[Any]) -> list[Ref]:
+    return attachments.of_volumes(work, volumes.get(work, call.path["volume_id"])["id"])
+
+
+def _connected(work: Work, call: Call[Any]) -> list[Ref]:
+    """Return the attachments that are served to the request's host, or to any if it names none."""
+    host = told(call).connector and told(call).connector.host
+    return [one for one in _held(work, call) if one["is_served"] and host in (None, one["host"])]
+
+
+def _named(work: Work, call: Call[Any]) -> list[str]:
+    """Return the attachment that a request names, or all. Its connection may have ended it."""
+    ids, wanted = [one["id"] for one in _held(work, call)], told(call).attachment_id
+    if ids and wanted and wanted not in ids:
+        raise StateError("volume", f"It has no attachment {wanted}.")
+    return [id_ for id_ in ids if wanted in (None, id_)]
+
+
+_MAY = "attach_volume"
+ROUTES = (
+    action(ONE, "os-reserve", reserve, _MAY, Nothing),
+    action(ONE, "os-unreserve", unreserve, _MAY, Nothing),
+    action(ONE, "os-initialize_connection", initialize, _MAY, Connection, 200),
+    action(ONE, "os-attach", attach, _MAY, Attach),
+    action(ONE, "os-begin_detaching", begin_detaching, _MAY, Nothing),
+    action(ONE, "os-roll_detaching", roll_detaching, _MAY, Nothing),
+    action(ONE, "os-terminate_connection", terminate, _MAY, Connection),
+    action(ONE, "os-detach", detach, _MAY, Detach),
+    action(ONE, "os-force_detach", force_detach, "force_detach", Detach),
+)

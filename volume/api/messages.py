@@ -2,70 +2,51 @@
 
 from __future__ import annotations
 
+from datetime import datetime, timedelta
 from typing import Any
 
-from sqlalchemy import select
-
-from atoll.listing import Listing
-from atoll.web import Call, Json, Microversion, Route
+from atoll.web import Call, Json
 from volume import model
-from volume.api.calls import OF_PROJECT, caller_of, links, next_links, page_of, rows_of
+from volume.api.calls import links, operation, transaction
+from volume.api.listing import Lister
+from volume.service.messages import DAYS_KEPT
 from volume.service.work import Ref, Work
-from volume.volumes import Volumes
 
 _TABLE = model.messages
-_LISTING = Listing(
-    filters=("resource_type", "resource_uuid", "event_id", "request_id"),
-    sort=("created_at", "id", "resource_type", "resource_uuid", "event_id", "request_id"),
-)
-_SINCE = Microversion(3, 3)
+LISTER = Lister("messages", _TABLE, ("resource_type", "resource_uuid", "event_id", "request_id"))
 
 
 def _show(call: Call[Any], row: Ref) -> Ref:
     return {
-        "id": row["id"],
-        "event_id": row["event_id"],
+        **{name: row[name] for name in ("id", "created_at", *LISTER.filters)},
         "user_message": row["text"],
         "message_level": "ERROR",
-        "resource_type": row["resource_type"],
-        "resource_uuid": row["resource_uuid"],
-        "request_id": row["request_id"],
-        "created_at": row["created_at"],
+        "guaranteed_until": datetime.fromisoformat(row["created_at"]) + timedelta(DAYS_KEPT),
         "links": links(call, f"messages/{row['id']}"),
     }
 
 
-async def list_messages(state: Volumes, call: Call[None]) -> Json:
+@transaction
+def list_messages(work: Work, call: Call[None]) -> Json:
     """List messages, the newest first."""
-    caller, page = caller_of(call), page_of(call, _LISTING)
-    rows = await state.read(caller, rows_of, select(_TABLE), _TABLE, page)
-    told = [_show(call, row) for row in rows]
-    return {"messages": told, **next_links(call, "messages", rows)}
+    return LISTER.answer(work, call, lambda row: _show(call, row))
 
 
-async def get_message(state: Volumes, call: Call[None]) -> Json:
+@transaction
+def get_message(work: Work, call: Call[None]) -> Json:
     """Show a message."""
-    id_ = call.path["message_id"]
-    row = await state.read(caller_of(call), Work.get, _TABLE, id_, "Message")
-    return {"message": _show(call, row)}
+    return {"message": _show(call, work.get(_TABLE, call.path["message_id"], "Message"))}
 
 
-async def delete_message(state: Volumes, call: Call[None]) -> Json:
+@transaction
+def delete_message(work: Work, call: Call[None]) -> None:
     """Delete a message."""
-    id_ = call.path["message_id"]
-
-    def work(transaction: Work) -> None:
-        transaction.get(_TABLE, id_, "Message")
-        transaction.remove(_TABLE, id_)
-
-    await state.write(caller_of(call), work)
-    return None
+    work.remove(_TABLE, work.get(_TABLE, call.path["message_id"], "Message")["id"])
 
 
-_ALL = f"{OF_PROJECT}/messages"
-_ONE = f"{_ALL}/{{message_id}}"
+_ONE = "messages/{message_id}"
 ROUTES = (
-    Route("GET", _ALL, list_messages, "volume:get_message", since=_SINCE),
-    Route("GET", _ONE, get_message, "volume:get_message", since=_SINCE),
-    Route("DELETE", _ONE, delete_message, "volume:delete_message", status=204, since=_SINCE),
+    operation("GET messages", list_messages, "get_message", since=3),
+    operation(f"GET {_ONE}", get_message, "get_message", since=3),
+    operation(f"DELETE {_ONE}", delete_message, "delete_message", status=204, since=3),
 )

@@ -1,98 +1,102 @@
-"""Metadata of volumes and of snapshots, which are the same but for whose they are."""
+"""Metadata of volumes, snapshots and backups, which is the same but for whose it is."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from hashlib import sha256
 from typing import Any
 
 from sqlalchemy import Table
-from starlette.responses import Response
+from starlette.responses import JSONResponse, Response
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, Route
+from atoll.web import Call, HttpError, Json, Route
 from volume import model
-from volume.api.bodies import MetaBody, MetadataBody
-from volume.api.calls import OF_PROJECT, caller_of
+from volume.api.bodies import Closed, Metadata, MetadataBody, merged
+from volume.api.calls import added, operation, told, transaction
 from volume.errors import MissingError
-from volume.service import snapshots, volumes
+from volume.service import backups, snapshots, volumes
 from volume.service.work import Ref, Work
 from volume.volumes import Volumes
 
-Get = Callable[[Work, str], Ref]
+
+class MetaBody(Closed):
+    """One piece of metadata."""
+
+    meta: Metadata
 
 
-def _routes(name: str, table: Table, get: Get) -> Iterator[Route[Any, Any]]:
-    """Yield the operations on the metadata of one kind of thing."""
+@dataclass(frozen=True, slots=True)
+class _Metadata:
+    name: str
+    table: Table
+    get: Callable[[Work, str], Ref]
 
-    async def change(
-        state: Volumes, call: Call[Any], function: Callable[[dict[str, str]], Mapping[str, str]]
-    ) -> Mapping[str, str]:
-        def work(transaction: Work) -> Mapping[str, str]:
-            id_ = call.path[f"{name}_id"]
-            found = function(dict(get(transaction, id_)["metadata"]))
-            transaction.change(table, id_, metadata=dict(found))
-            return found
+    def show(self, work: Work, call: Call[None]) -> Response:
+        """Show the metadata."""
+        found = self._read(work, call)
+        return JSONResponse({"metadata": found}, headers=added(call, 15, etag=_etag(found)))
 
-        return await state.write(caller_of(call), work)
+    def add(self, work: Work, call: Call[Any]) -> Json:
+        """Add to the metadata."""
+        return self._write(work, call, merged(self._read(work, call), told(call)))
 
-    async def show(state: Volumes, call: Call[None]) -> Json:
-        row = await state.read(caller_of(call), get, call.path[f"{name}_id"])
-        return {"metadata": row["metadata"]}
+    def replace(self, work: Work, call: Call[Any]) -> Json:
+        """Replace the metadata."""
+        return self._write(work, call, told(call))
 
-    async def add(state: Volumes, call: Call[MetadataBody]) -> Json:
-        told = call.body.metadata
-        return {"metadata": await change(state, call, lambda found: {**found, **told})}
+    def show_one(self, work: Work, call: Call[None]) -> Json:
+        """Show a piece of the metadata."""
+        return {"meta": {call.path["key"]: _take(self._read(work, call), call.path["key"])}}
 
-    async def replace(state: Volumes, call: Call[MetadataBody]) -> Json:
-        return {"metadata": await change(state, call, lambda _: call.body.metadata)}
-
-    async def show_one(state: Volumes, call: Call[None]) -> Json:
-        row = await state.read(caller_of(call), get, call.path[f"{name}_id"])
-        return {"meta": {call.path["key"]: _value(row["metadata"], call.path["key"])}}
-
-    async def set_one(state: Volumes, call: Call[MetaBody]) -> Json:
-        caller_of(call)
-        if list(call.body.meta) != [call.path["key"]]:
+    def set_one(self, work: Work, call: Call[Any]) -> Json:
+        """Set a piece of the metadata."""
+        if list(told(call)) != [call.path["key"]]:
             raise InvalidError("Request body and URI mismatch.")
-        await change(state, call, lambda found: {**found, **call.body.meta})
-        return {"meta": call.body.meta}
+        self.add(work, call)
+        return {"meta": told(call)}
 
-    async def delete_one(state: Volumes, call: Call[None]) -> Response:
-        key = call.path["key"]
-
-        def without(found: dict[str, str]) -> Mapping[str, str]:
-            _value(found, key)
-            return {one: value for one, value in found.items() if one != key}
-
-        await change(state, call, without)
+    def delete_one(self, work: Work, call: Call[None]) -> Response:
+        """Delete a piece of the metadata."""
+        _take(found := self._read(work, call), call.path["key"])
+        self._write(work, call, found)
         return Response()
 
-    reading, changing = f"volume:get_{name}", f"volume:update_{name}"
-    path = f"{OF_PROJECT}/{name}s/{{{name}_id}}/metadata"
-    for handler, does in (
-        (show, "Show the metadata"),
-        (add, "Add to the metadata"),
-        (replace, "Replace the metadata"),
-        (show_one, "Show a piece of the metadata"),
-        (set_one, "Set a piece of the metadata"),
-        (delete_one, "Delete a piece of the metadata"),
-    ):
-        handler.__doc__ = f"{does} of a {name}."
-    yield Route("GET", path, show, reading)
-    yield Route("POST", path, add, changing, body=MetadataBody)
-    yield Route("PUT", path, replace, changing, body=MetadataBody)
-    yield Route("GET", f"{path}/{{key}}", show_one, reading)
-    yield Route("PUT", f"{path}/{{key}}", set_one, changing, body=MetaBody)
-    yield Route("DELETE", f"{path}/{{key}}", delete_one, changing)
+    def routes(self) -> Iterator[Route[Volumes, Any]]:
+        reading, changing = f"get_{self.name}", f"update_{self.name}"
+        path = f"{self.name}s/{{{self.name}_id}}/metadata"
+        yield operation(f"GET {path}", transaction(self.show), reading)
+        yield operation(f"POST {path}", transaction(self.add), changing, MetadataBody)
+        yield operation(f"PUT {path}", transaction(self.replace), changing, MetadataBody)
+        yield operation(f"GET {path}/{{key}}", transaction(self.show_one), reading)
+        yield operation(f"PUT {path}/{{key}}", transaction(self.set_one), changing, MetaBody)
+        yield operation(f"DELETE {path}/{{key}}", transaction(self.delete_one), changing)
+
+    def _read(self, work: Work, call: Call[Any]) -> dict[str, str]:
+        return dict(self.get(work, call.path[f"{self.name}_id"])["metadata"])
+
+    def _write(self, work: Work, call: Call[Any], metadata: dict[str, str]) -> Json:
+        expected = {one.strip(' "') for one in call.request.headers.get("if-match", "*").split(",")}
+        if not expected & {"*", _etag(self._read(work, call))}:
+            raise HttpError(412, "The metadata has changed since it was read.")
+        work.change(self.table, call.path[f"{self.name}_id"], metadata=metadata)
+        return {"metadata": metadata}
 
 
-def _value(metadata: Mapping[str, str], key: str) -> str:
+def _etag(metadata: Mapping[str, str]) -> str:
+    return sha256(json.dumps(metadata, sort_keys=True).encode()).hexdigest()
+
+
+def _take(metadata: dict[str, str], key: str) -> str:
     if key not in metadata:
         raise MissingError("Metadata item", key)
-    return metadata[key]
+    return metadata.pop(key)
 
 
 ROUTES = (
-    *_routes("volume", model.volumes, volumes.get),
-    *_routes("snapshot", model.snapshots, snapshots.get),
+    *_Metadata("volume", model.volumes, volumes.get).routes(),
+    *_Metadata("snapshot", model.snapshots, snapshots.get).routes(),
+    *_Metadata("backup", model.backups, backups.get).routes(),
 )

@@ -2,89 +2,126 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from typing import Annotated, Any
 
+from pydantic import ConfigDict, Field
 from starlette.responses import Response
 
-from atoll.web import Call, Json, Route
+from atoll.failures import InvalidError
+from atoll.web import Call, Json, enclosed
 from identity.service import limits
-from volume.api.bodies import QuotaBody
-from volume.api.calls import OF_PROJECT, caller_of
-from volume.service import usage
-from volume.service.usage import QUOTAS
+from identity.service.work import Work as IdentityWork
+from volume.api.bodies import SIZE_GIB_MAX, Open, OptionalText
+from volume.api.calls import caller_of, flag, operation, since, told
+from volume.service import types, usage
+from volume.service.work import ITSELF, Ref
 from volume.volumes import Volumes
 
 KIND = "block-storage"
-_NONE: Mapping[str, int] = {"backups": 0, "backup_gigabytes": 0, "groups": 0}
-"""What clients expect to be told of, and what there is none of."""
+_ABSOLUTE = {
+    "volumes": ("maxTotalVolumes", "totalVolumesUsed"),
+    "snapshots": ("maxTotalSnapshots", "totalSnapshotsUsed"),
+    "gigabytes": ("maxTotalVolumeGigabytes", "totalGigabytesUsed"),
+    "backups": ("maxTotalBackups", "totalBackupsUsed"),
+    "backup_gigabytes": ("maxTotalBackupGigabytes", "totalBackupGigabytesUsed"),
+}
+
+
+class Quotas(Open):
+    """Limits by their names. Clients repeat whose they are."""
+
+    model_config = ConfigDict(extra="allow")
+    __pydantic_extra__: dict[str, Annotated[int, Field(ge=-1, le=SIZE_GIB_MAX)]]
+
+    id: OptionalText = None
+    tenant_id: OptionalText = None
+    class_name: OptionalText = None
+
+
+async def _of(state: Volumes, call: Call[Any], project_id: str) -> dict[str, int]:
+    """Return the limits of a project, or the defaults, with those of the types that are seen."""
+    kinds = await state.read(caller_of(call), types.list_types, is_public=None)
+    by_type = (f"{name}_{kind['name']}" for kind in kinds for name in usage.BY_TYPE)
+    quotas = await state.quotas(project_id)
+    return {name: quotas.get(name, -1) for name in (*usage.QUOTAS, *by_type)}
+
+
+async def _asked(state: Volumes, call: Call[Any]) -> dict[str, int]:
+    asked: dict[str, int] = told(call).model_extra
+    if unknown := asked.keys() - await _of(state, call, ""):
+        raise InvalidError(f"Bad key(s) in quota set: {', '.join(sorted(unknown))[:200]}")
+    return asked
+
+
+def _target(call: Call[Any]) -> str:
+    call.allow(project=call.path["target_id"])
+    return call.path["target_id"]
 
 
 async def get_limits(state: Volumes, call: Call[None]) -> Json:
     """Show what the project may have, and has."""
     caller = caller_of(call)
-    limit, has = (
-        await state.quotas(caller.project_id),
-        await state.read(caller, usage.used, caller.project_id),
-    )
-    absolute = {
-        "maxTotalVolumes": limit["volumes"],
-        "maxTotalSnapshots": limit["snapshots"],
-        "maxTotalVolumeGigabytes": limit["gigabytes"],
-        "maxTotalBackups": 0,
-        "maxTotalBackupGigabytes": 0,
-        "totalVolumesUsed": has["volumes"],
-        "totalSnapshotsUsed": has["snapshots"],
-        "totalGigabytesUsed": has["gigabytes"],
-        "totalBackupsUsed": 0,
-        "totalBackupGigabytesUsed": 0,
-    }
+    other = since(call, 39) and caller.is_admin and call.request.query_params.get("project_id")
+    project_id = other or caller.project_id
+    limit, has = await state.quotas(project_id), await state.read(caller, usage.used, project_id)
+    absolute = {}
+    for name, (most, used) in _ABSOLUTE.items():
+        absolute.update({most: limit[name], used: has[name]})
     return {"limits": {"rate": [], "absolute": absolute}}
 
 
 async def get_quotas(state: Volumes, call: Call[None]) -> Json:
     """Show the quotas of a project, and with `usage=true` what of them is used."""
-    caller, project_id = caller_of(call), call.path["target_id"]
-    call.allow(project=project_id)
-    quotas = {**_NONE, **await state.quotas(project_id)}
-    if call.request.query_params.get("usage", "").lower() not in ("true", "1"):
-        return {"quota_set": {"id": project_id, **quotas}}
-    has = await state.read(caller, usage.used, project_id)
-    shown = {
-        name: {"limit": limit, "in_use": has.get(name, 0), "reserved": 0, "allocated": 0}
-        for name, limit in quotas.items()
-    }
+    project_id = _target(call)
+    shown: Ref = await _of(state, call, project_id)
+    if flag(call, "usage"):
+        has = await state.read(ITSELF, usage.used, project_id)
+        shown = {one: {"limit": shown[one], "in_use": has[one], "reserved": 0} for one in shown}
     return {"quota_set": {"id": project_id, **shown}}
 
 
-async def get_default_quotas(state: Volumes, call: Call[None]) -> Json:
+async def get_defaults(state: Volumes, call: Call[None]) -> Json:
     """Show the quotas of projects that have none of their own."""
-    caller_of(call)
-    project_id = call.path["target_id"]
-    call.allow(project=project_id)
-    return {"quota_set": {"id": project_id, **_NONE, **await state.quotas("")}}
+    return {"quota_set": {"id": _target(call), **await _of(state, call, "")}}
 
 
-async def set_quotas(state: Volumes, call: Call[QuotaBody]) -> Json:
+async def set_quotas(state: Volumes, call: Call[Any]) -> Json:
     """Set quotas of a project."""
-    caller_of(call)
-    told, project_id = call.body.quota_set.model_dump(exclude_none=True), call.path["target_id"]
-    wanted = {name: told[name] for name in QUOTAS if name in told}
-    await state.identity.write(limits.set_of_project, KIND, project_id, wanted)
-    return {"quota_set": {**_NONE, **await state.quotas(project_id)}}
+    asked, project_id = await _asked(state, call), _target(call)
+
+    def work(identity: IdentityWork) -> None:
+        limits.declare(identity, KIND, dict.fromkeys(asked, -1))
+        limits.set_of_project(identity, KIND, project_id, asked)
+
+    await state.identity.write(work)
+    return {"quota_set": await _of(state, call, project_id)}
 
 
 async def reset_quotas(state: Volumes, call: Call[None]) -> Response:
     """Give a project the quotas of all others."""
     caller_of(call)
-    await state.identity.write(limits.reset_project, KIND, call.path["target_id"])
+    await state.identity.write(limits.reset_project, KIND, _target(call))
     return Response()
 
 
-_OF = f"{OF_PROJECT}/os-quota-sets/{{target_id}}"
+async def get_class(state: Volumes, call: Call[None]) -> Json:
+    """Show the default quotas."""
+    return {"quota_class_set": {"id": "default", **await _of(state, call, "")}}
+
+
+async def set_class(state: Volumes, call: Call[Any]) -> Json:
+    """Set the default quotas."""
+    await state.identity.write(limits.set_defaults, KIND, await _asked(state, call))
+    return {"quota_class_set": await _of(state, call, "")}
+
+
+_SET, _CLASS = "os-quota-sets/{target_id}", "os-quota-class-sets/default"
 ROUTES = (
-    Route("GET", f"{OF_PROJECT}/limits", get_limits, "volume:get_limits"),
-    Route("GET", _OF, get_quotas, "volume:get_quotas"),
-    Route("GET", f"{_OF}/defaults", get_default_quotas, "volume:get_quotas"),
-    Route("PUT", _OF, set_quotas, "volume:update_quotas", body=QuotaBody),
-    Route("DELETE", _OF, reset_quotas, "volume:update_quotas"),
+    operation("GET limits", get_limits, "get_limits"),
+    operation(f"GET {_SET}", get_quotas, "get_quotas"),
+    operation(f"GET {_SET}/defaults", get_defaults, "get_quotas"),
+    operation(f"PUT {_SET}", set_quotas, "update_quotas", enclosed("quota_set", Quotas)),
+    operation(f"DELETE {_SET}", reset_quotas, "update_quotas"),
+    operation(f"GET {_CLASS}", get_class, "get_quotas"),
+    operation(f"PUT {_CLASS}", set_class, "update_quotas", enclosed("quota_class_set", Quotas)),
 )

@@ -7,38 +7,44 @@ from contextlib import asynccontextmanager
 from itertools import chain
 
 import trio
-from sqlalchemy import select
 
 from atoll.bus import Body, Message
 from atoll.cluster import read_cluster
 from atoll.errors import RefusedError
 from atoll.failures import InvalidError
 from atoll.web import CatalogEntry, Duty, Problem, Service, ServiceContext
-from identity.service.identity import Identity
 from volume import model
 from volume.api import (
     actions,
     attachments,
-    hosts,
+    backups,
+    connections,
+    groups,
+    images,
     messages,
     metadata,
     quotas,
     snapshots,
-    types,
+    transfers,
     versions,
     volumes,
 )
-from volume.images import find_images
+from volume.api.backends import managing, pools, services
+from volume.api.types import access, encryption, qos, types
 from volume.model import SCHEMA
+from volume.pieces import PIECE_SIZE_BYTES, pack
+from volume.service import backups as backup_service
 from volume.service import snapshots as snapshot_service
 from volume.service import volumes as volume_service
 from volume.service.types import prepare
 from volume.service.usage import QUOTAS
 from volume.service.work import ITSELF, Work
 from volume.volumes import Volumes
-from volume.wanted import BYTES, REPORTS, parse_report
+from volume.wanted import BYTES, REPORTS, Report
 
-ENDING_INTERVAL_S = 5.0
+ENDING_INTERVAL_S = 3.0
+BASES_INTERVAL_S = 3.0
+REHEARSAL_INTERVAL_S = 60.0
 
 _READER, _MEMBER, _ADMIN = "admin or reader@project", "admin or member@project", "admin"
 PERMISSIONS = {
@@ -55,6 +61,10 @@ PERMISSIONS = {
             "volume:get_limits",
             "volume:get_quotas",
             "volume:get_message",
+            "volume:get_backup",
+            "volume:get_group",
+            "volume:get_transfer",
+            "volume:list_extensions",
         ),
         _READER,
     ),
@@ -70,6 +80,14 @@ PERMISSIONS = {
             "volume:update_snapshot",
             "volume:delete_snapshot",
             "volume:delete_message",
+            "volume:revert_volume",
+            "volume:retype_volume",
+            "volume:transfer_volume",
+            "volume:create_backup",
+            "volume:update_backup",
+            "volume:delete_backup",
+            "volume:restore_backup",
+            "volume:update_group",
         ),
         _MEMBER,
     ),
@@ -84,21 +102,29 @@ PERMISSIONS = {
             "volume:update_quotas",
             "volume:list_services",
             "volume:update_service",
+            "volume:migrate_volume",
+            "volume:export_backup",
+            "volume:manage_qos",
+            "volume:manage_disks",
         ),
         _ADMIN,
     ),
 }
 _SUBJECTS = (
-    versions,
-    volumes,
-    metadata,
-    actions,
-    snapshots,
-    attachments,
-    types,
-    quotas,
-    hosts,
-    messages,
+    *(versions, volumes, metadata, actions, images, attachments, connections, snapshots, backups),
+    *(
+        groups,
+        transfers,
+        types,
+        access,
+        encryption,
+        qos,
+        quotas,
+        services,
+        pools,
+        managing,
+        messages,
+    ),
 )
 ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 _ENVELOPES = {
@@ -123,31 +149,34 @@ def error_body(problem: Problem) -> Mapping[str, object]:
 async def hear(state: Volumes, message: Message) -> Body:
     """Hear how a host is, and tell its agent what is wanted there."""
     try:
-        report = parse_report(message.body)
+        report = Report.model_validate(message.body)
     except ValueError as error:
         raise InvalidError(f"This is no report of a host: {error}") from error
-    return await state.hear(report)
+    return (await state.hear(report)).model_dump(mode="json")
 
 
 async def read_image(state: Volumes, message: Message) -> Body:
     """Hand an agent some bytes of an image."""
     told = message.body
-    return await state.read_image(str(told["image_id"]), int(told["start"]), int(told["stop"]))
+    start, stop = int(told["start"]), int(told["stop"])
+    stop = min(stop, start + PIECE_SIZE_BYTES)
+    return pack(await state.images.read(str(told["image_id"]), start, stop))
 
 
 async def purge(state: Volumes, project_id: str) -> None:
-    """Delete the volumes and snapshots of a project."""
+    """Delete all that a project has."""
 
     def work(transaction: Work) -> None:
         for table, delete in (
+            (model.backups, backup_service.delete),
             (model.snapshots, snapshot_service.delete),
             (model.volumes, volume_service.delete),
         ):
-            for row in transaction.rows(select(table).where(table.c.project_id == project_id)):
+            for row in transaction.where(table, project_id=project_id):
                 delete(transaction, row["id"], is_forced=True)
-        of_project = model.messages.c.project_id == project_id
-        found = transaction.rows(select(model.messages).where(of_project))
-        transaction.remove(model.messages, *(row["id"] for row in found))
+        for table in (model.group_snapshots, model.groups, model.messages):
+            transaction.connection.execute(table.delete().where(table.c.project_id == project_id))
+        transaction.remove(model.default_types, project_id)
 
     await state.write(ITSELF, work)
 
@@ -159,16 +188,7 @@ async def open_volumes(context: ServiceContext) -> AsyncIterator[Volumes]:
     if cluster is None:
         raise RefusedError(f"{context.data}: there is no cloud here")
     async with trio.open_nursery() as nursery:
-        volumes = Volumes(
-            cluster.cluster_id,
-            context.epoch,
-            context.database,
-            context.service(Identity),
-            find_images(context),
-            context.bus,
-            context.world,
-            nursery,
-        )
+        volumes = Volumes(cluster.cluster_id, context, nursery)
         await volumes.write(ITSELF, prepare)
         yield volumes
         nursery.cancel_scope.cancel()
@@ -186,5 +206,9 @@ SERVICE: Service[Volumes] = Service(
     purge=purge,
     quotas=QUOTAS,
     agents={REPORTS: hear, BYTES: read_image},
-    duties=(Duty("end_states", Volumes.end_states, interval_s=ENDING_INTERVAL_S),),
+    duties=(
+        Duty("end_states", Volumes.end_states, interval_s=ENDING_INTERVAL_S),
+        Duty("keep_bases", Volumes.keep_bases, interval_s=BASES_INTERVAL_S),
+        Duty("rehearse", Volumes.rehearse, interval_s=REHEARSAL_INTERVAL_S),
+    ),
 )

@@ -2,142 +2,127 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Annotated, Any, Literal
 
-from sqlalchemy import select
+from pydantic import Field
 
-from atoll.listing import Listing
-from atoll.web import Call, Json, Microversion, Route, enclosed
+from atoll.web import Call, Json, enclosed
 from volume import model
-from volume.api.bodies import NewSnapshotBody, Nothing, SnapshotChanges
-from volume.api.calls import (
-    OF_PROJECT,
-    caller_of,
-    next_links,
-    page_of,
-    rows_of,
-    sees_all,
-    with_quotas,
-)
-from volume.service import snapshots
+from volume.api.bodies import Changes, Closed, Nothing, OptionalId
+from volume.api.calls import action, added, charged, operation, since, told, transaction
+from volume.api.listing import Lister, is_detailed
+from volume.errors import StateError
+from volume.service import settling, snapshots
 from volume.service.work import Ref, Work
-from volume.volumes import Volumes
 
 _TABLE = model.snapshots
-_LISTING = Listing(
-    filters=("name", "status", "volume_id", "project_id"),
-    also=("all_tenants",),
-    sort=("created_at", "id", "name", "status", "size_gib", "volume_id"),
+LISTER = Lister(
+    "snapshots", _TABLE, ("name", "status", "volume_id", "size", "metadata"), ("consumes_quota",)
 )
-_GROUPS = Microversion(3, 14)
 _EXTENDED = "os-extended-snapshot-attributes"
 
 
-def show(call: Call[Any], row: Ref, *, is_whole: bool = True) -> Ref:
+class NewSnapshot(Changes):
+    """A new snapshot."""
+
+    volume_id: OptionalId
+    force: bool | None = None
+
+
+class SnapshotStatus(Closed):
+    """A state that an administrator gives."""
+
+    status: Literal["creating", "available", "deleting", "error", "error_deleting"]
+
+
+class Progress(SnapshotStatus):
+    """How far a client is that works on a snapshot itself."""
+
+    progress: Annotated[str, Field(pattern=r"^(100|[0-9]{1,2})%$")] | None = None
+
+
+def show(call: Call[Any], row: Ref, *, is_whole: bool = False) -> Ref:
     """Return a snapshot as clients see it."""
-    shown = {
-        "id": row["id"],
-        "name": row["name"],
-        "description": row["description"],
-        "status": row["status"],
-        "size": row["size_gib"],
-        "volume_id": row["volume_id"],
-        "created_at": row["created_at"],
-        "updated_at": row["updated_at"],
-        "metadata": row["metadata"],
+    same = ("id", "name", "description", "status", "volume_id", "created_at", "updated_at")
+    shown = {name: row[name] for name in (*same, "metadata")} | {"size": row["size_gib"]}
+    if not is_whole:
+        return shown
+    is_made = row["status"] == "available"
+    return shown | {
+        f"{_EXTENDED}:progress": "100%" if is_made else row["progress"] or "0%",
+        f"{_EXTENDED}:project_id": row["project_id"],
+        **added(call, 14, group_snapshot_id=row["group_snapshot_id"] or None),
+        **added(call, 41, user_id=row["user_id"]),
+        **added(call, 65, consumes_quota=True),
     }
-    if is_whole:
-        progress = "100%" if row["status"] == "available" else "0%"
-        shown |= {f"{_EXTENDED}:progress": progress, f"{_EXTENDED}:project_id": row["project_id"]}
-    if call.version >= _GROUPS:
-        shown["group_snapshot_id"] = None
-    return shown
 
 
-async def _find(state: Volumes, call: Call[None], *, is_whole: bool) -> Json:
-    caller, page = caller_of(call), page_of(call, _LISTING)
-    is_for_all = sees_all(call, caller)
-    rows = await state.read(caller, rows_of, select(_TABLE), _TABLE, page, sees_all=is_for_all)
-    told = [show(call, row, is_whole=is_whole) for row in rows]
-    return {"snapshots": told, **next_links(call, "snapshots", rows)}
-
-
-async def list_snapshots(state: Volumes, call: Call[None]) -> Json:
+@transaction
+def list_snapshots(work: Work, call: Call[None]) -> Json:
     """List snapshots."""
-    return await _find(state, call, is_whole=False)
+    return LISTER.answer(work, call, lambda row: show(call, row, is_whole=is_detailed(call)))
 
 
-async def list_snapshots_in_full(state: Volumes, call: Call[None]) -> Json:
-    """List snapshots with all that is known of them."""
-    return await _find(state, call, is_whole=True)
-
-
-async def create_snapshot(state: Volumes, call: Call[NewSnapshotBody]) -> Json:
-    """Create a snapshot of a volume."""
-    caller, told = await with_quotas(state, caller_of(call)), call.body.snapshot
-    row = await state.write(
-        caller,
-        snapshots.create,
-        told.volume_id,
-        metadata=told.metadata,
-        is_forced=bool(told.force),
-        **told.names(),
-    )
-    return {"snapshot": show(call, row, is_whole=False)}
-
-
-async def get_snapshot(state: Volumes, call: Call[None]) -> Json:
-    """Show a snapshot."""
-    row = await state.read(caller_of(call), snapshots.get, call.path["snapshot_id"])
+@charged(model.volumes, "volume_id")
+def create_snapshot(work: Work, call: Call[Any]) -> Json:
+    """Create a snapshot of a volume; before 3.66 one in use needs `force`."""
+    asked: NewSnapshot = told(call)
+    is_forced = since(call, 66) if asked.force is None else asked.force
+    row = snapshots.create(work, str(asked.volume_id), is_forced=is_forced, **asked.values())
     return {"snapshot": show(call, row)}
 
 
-async def update_snapshot(state: Volumes, call: Call[SnapshotChanges]) -> Json:
+@transaction
+def get_snapshot(work: Work, call: Call[None]) -> Json:
+    """Show a snapshot."""
+    return {"snapshot": show(call, snapshots.get(work, call.path["snapshot_id"]), is_whole=True)}
+
+
+@transaction
+def update_snapshot(work: Work, call: Call[Any]) -> Json:
     """Change the name, description or metadata of a snapshot."""
-    told, snapshot_id = call.body.snapshot, call.path["snapshot_id"]
-    changes: Ref = dict(told.names())
-    if told.metadata is not None:
-        changes["metadata"] = told.metadata
-
-    def work(transaction: Work) -> Ref:
-        snapshots.get(transaction, snapshot_id)
-        transaction.change(_TABLE, snapshot_id, **changes)
-        return snapshots.get(transaction, snapshot_id)
-
-    return {"snapshot": show(call, await state.write(caller_of(call), work), is_whole=False)}
+    id_ = snapshots.get(work, call.path["snapshot_id"])["id"]
+    work.change(_TABLE, id_, **told(call).values())
+    return {"snapshot": show(call, snapshots.get(work, id_))}
 
 
-async def delete_snapshot(state: Volumes, call: Call[None]) -> Json:
+@transaction
+def delete_snapshot(work: Work, call: Call[None]) -> None:
     """Delete a snapshot."""
-    await state.write(caller_of(call), snapshots.delete, call.path["snapshot_id"])
-    return None
+    snapshots.delete(work, call.path["snapshot_id"])
 
 
-async def force_delete_snapshot(state: Volumes, call: Call[Any]) -> Json:
+@transaction
+def force_delete(work: Work, call: Call[Any]) -> None:
     """Delete a snapshot whatever its state."""
-    snapshot_id = call.path["snapshot_id"]
-    await state.write(caller_of(call), snapshots.delete, snapshot_id, is_forced=True)
-    return None
+    snapshots.delete(work, call.path["snapshot_id"], is_forced=True)
 
 
-_ALL = f"{OF_PROJECT}/snapshots"
-_ONE = f"{_ALL}/{{snapshot_id}}"
+@transaction
+def reset_status(work: Work, call: Call[Any]) -> None:
+    """Set the state of a snapshot by hand."""
+    settling.reset(work, _TABLE, snapshots.get(work, call.path["snapshot_id"]), told(call).status)
+
+
+@transaction
+def update_status(work: Work, call: Call[Any]) -> None:
+    """Tell how far a snapshot is whose state was set to `creating` or `deleting` by hand."""
+    row = snapshots.get(work, call.path["snapshot_id"])
+    if not row["deadline_ms"]:
+        raise StateError("snapshot", f"Its status {row['status']} is the back end's to change.")
+    settling.reset(work, _TABLE, row, told(call).status)
+    work.change(_TABLE, row["id"], progress=told(call).progress or "")
+
+
+ONE, _NEW = "snapshots/{snapshot_id}", enclosed("snapshot", NewSnapshot)
 ROUTES = (
-    Route("GET", _ALL, list_snapshots, "volume:list_snapshots"),
-    Route("GET", f"{_ALL}/detail", list_snapshots_in_full, "volume:list_snapshots"),
-    Route(
-        "POST", _ALL, create_snapshot, "volume:create_snapshot", body=NewSnapshotBody, status=202
-    ),
-    Route("GET", _ONE, get_snapshot, "volume:get_snapshot"),
-    Route("PUT", _ONE, update_snapshot, "volume:update_snapshot", body=SnapshotChanges),
-    Route("DELETE", _ONE, delete_snapshot, "volume:delete_snapshot", status=202),
-    Route(
-        "POST",
-        f"{_ONE}/action",
-        force_delete_snapshot,
-        "volume:force_delete",
-        body=enclosed("os-force_delete", Nothing),
-        action="os-force_delete",
-        status=202,
-    ),
+    operation("GET snapshots", list_snapshots, "list_snapshots"),
+    operation("GET snapshots/detail", list_snapshots, "list_snapshots"),
+    operation("POST snapshots", create_snapshot, "create_snapshot", _NEW, 202),
+    operation(f"GET {ONE}", get_snapshot, "get_snapshot"),
+    operation(f"PUT {ONE}", update_snapshot, "update_snapshot", enclosed("snapshot", Changes)),
+    operation(f"DELETE {ONE}", delete_snapshot, "delete_snapshot", status=202),
+    action(ONE, "os-force_delete", force_delete, "force_delete", Nothing),
+    action(ONE, "os-reset_status", reset_status, "reset_status", SnapshotStatus),
+    action(ONE, "os-update_snapshot_status", update_status, "update_snapshot", Progress),
 )

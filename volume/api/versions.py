@@ -1,15 +1,51 @@
-"""Versions, which clients ask for first."""
+"""Versions, extensions and filters, which clients ask for first."""
 
 from __future__ import annotations
 
 from atoll.web import Call, Json, Microversion, Microversions, Route
-from volume.api.calls import VERSION
-from volume.service.work import Ref
+from volume.api import attachments, backups, groups, messages, snapshots, volumes
+from volume.api.calls import VERSION, operation, transaction
+from volume.service.work import Ref, Work
 from volume.volumes import Volumes
 
-MICROVERSIONS = Microversions("volume", Microversion(3, 0), Microversion(3, 27))
-_UPDATED = "2017-02-25T12:00:00Z"
+MICROVERSIONS = Microversions("volume", Microversion(3, 0), Microversion(3, 66))
+_UPDATED = "2021-09-16T00:00:00Z"
 _MEDIA = {"base": "application/json", "type": "application/vnd.openstack.volume+json;version=3"}
+_EXTENSIONS = {
+    "OS-SCH-HNT": "SchedulerHints",
+    "backups": "Backups",
+    "capabilities": "Capabilities",
+    "os-admin-actions": "AdminActions",
+    "os-availability-zone": "AvailabilityZones",
+    "os-extended-services": "ExtendedServices",
+    "os-extended-snapshot-attributes": "ExtendedSnapshotAttributes",
+    "os-hosts": "Hosts",
+    "os-image-create": "CreateVolumeExtension",
+    "os-quota-class-sets": "QuotaClasses",
+    "os-quota-sets": "Quotas",
+    "os-services": "Services",
+    "os-snapshot-actions": "SnapshotActions",
+    "os-snapshot-manage": "SnapshotManage",
+    "os-snapshot-unmanage": "SnapshotUnmanage",
+    "os-types-extra-specs": "TypesExtraSpecs",
+    "os-types-manage": "TypesManage",
+    "os-used-limits": "UsedLimits",
+    "os-vol-host-attr": "VolumeHostAttribute",
+    "os-vol-image-meta": "VolumeImageMetadata",
+    "os-vol-mig-status-attr": "VolumeMigStatusAttribute",
+    "os-vol-tenant-attr": "VolumeTenantAttribute",
+    "os-volume-actions": "VolumeActions",
+    "os-volume-manage": "VolumeManage",
+    "os-volume-transfer": "VolumeTransfer",
+    "os-volume-type-access": "VolumeTypeAccess",
+    "os-volume-unmanage": "VolumeUnmanage",
+    "qos-specs": "Qos_specs_manage",
+    "scheduler-stats": "Scheduler_stats",
+}
+_LISTERS = (
+    *(subject.LISTER for subject in (volumes, snapshots, backups, attachments, messages, groups)),
+    groups.SNAPSHOTS,
+)
 
 
 def _version(call: Call[None]) -> Ref:
@@ -29,7 +65,27 @@ async def list_versions(_volumes: Volumes, call: Call[None]) -> Json:
     return {"versions": [_version(call)]}
 
 
+@transaction
+def list_extensions(_work: Work, _call: Call[None]) -> Json:
+    """List the extensions of the API."""
+    shown = [
+        {"alias": alias, "name": name, "description": name, "updated": _UPDATED, "links": []}
+        for alias, name in _EXTENSIONS.items()
+    ]
+    return {"extensions": shown}
+
+
+@transaction
+def list_filters(_work: Work, call: Call[None]) -> Json:
+    """List what listings can be filtered by."""
+    wanted = call.request.query_params.get("resource")
+    shown = [{"resource": one.plural[:-1], "filters": one.filters} for one in _LISTERS]
+    return {"resource_filters": [one for one in shown if wanted in (None, one["resource"])]}
+
+
 ROUTES = (
     Route("GET", "/", list_versions, "volume:look", status=300),
     Route("GET", VERSION, list_versions, "volume:look"),
+    operation("GET extensions", list_extensions, "list_extensions"),
+    operation("GET resource_filters", list_filters, "list_extensions", since=33),
 )

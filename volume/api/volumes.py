@@ -2,101 +2,152 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
-from typing import Any
+from contextlib import suppress
+from dataclasses import replace
+from typing import Annotated, Any
+from uuid import NAMESPACE_DNS, uuid5
 
-from sqlalchemy import func, select
+from pydantic import BeforeValidator, ConfigDict, Field
+from sqlalchemy import select
 
-from atoll.failures import InvalidError
-from atoll.listing import Listing, Page
-from atoll.web import Call, Json, Microversion, Route
+from atoll.failures import ForbiddenError, InvalidError
+from atoll.listing import Listing
+from atoll.web import Call, Json, enclosed
 from volume import model
-from volume.api.bodies import NewVolumeBody, VolumeChanges
+from volume.api.bodies import Changes, Closed, Id, Open, OptionalId, OptionalText, Size
 from volume.api.calls import (
-    OF_PROJECT,
-    by_id,
+    added,
     caller_of,
+    flag,
     links,
-    next_links,
-    page_of,
-    rows_of,
+    needs,
+    operation,
     sees_all,
+    since,
+    told,
+    transaction,
     with_quotas,
 )
-from volume.service import attachments, volumes
-from volume.service.volumes import NewVolume
-from volume.service.work import Caller, Ref, Work
+from volume.api.listing import Lister, is_detailed
+from volume.errors import MissingError
+from volume.service import attachments, backends, snapshots, types, volumes
+from volume.service.work import Ref, Work
 from volume.volumes import Volumes
 
 _TABLE = model.volumes
-_LISTING = Listing(
-    filters=("name", "status", "zone", "is_bootable", "size_gib", "project_id", "user_id"),
-    also=("all_tenants",),
-    sort=("created_at", "id", "name", "status", "size_gib", "zone", "is_bootable", "updated_at"),
+LISTER = Lister(
+    "volumes",
+    _TABLE,
+    (
+        *("name", "description", "status", "availability_zone", "bootable", "size", "user_id"),
+        *("group_id", "migration_status", "metadata", "glance_metadata"),
+    ),
+    also=("consumes_quota",),
 )
-_COUNTED = Listing(also=("all_tenants",))
-_GROUPS, _SUMMARY = Microversion(3, 13), Microversion(3, 12)
 _ONLY_SEEN = ("os-vol-", "volume_image_metadata")
 """Begins the names of what Cinder shows of a volume only when it is asked for it."""
+_Ids = Annotated[list[Id], BeforeValidator(lambda one: [one] if isinstance(one, str) else one)]
+
+
+class NewVolume(Changes):
+    """A new volume."""
+
+    model_config = ConfigDict(extra="allow")
+
+    size: Size | None = None
+    availability_zone: OptionalText = None
+    volume_type: OptionalText = None
+    snapshot_id: OptionalId = None
+    source_volid: OptionalId = None
+    backup_id: OptionalId = None
+    image_ref: OptionalId = Field(default=None, alias="imageRef")
+    image_id: OptionalId = None
+    multiattach: bool | None = None
+    consistencygroup_id: OptionalId = None
+    group_id: OptionalId = None
+
+
+class Hints(Closed):
+    """Volumes that a new one must share a back end with, or must not; or a server to be near."""
+
+    same_host: _Ids = Field(default=[])
+    different_host: _Ids = Field(default=[])
+    local_to_instance: OptionalId = None
+
+
+class NewVolumeBody(Open):
+    """A request for a volume."""
+
+    volume: NewVolume
+    hints: Hints | None = Field(default=None, alias="OS-SCH-HNT:scheduler_hints")
 
 
 def show(work: Work, call: Call[Any], rows: Sequence[Ref]) -> list[Ref]:
     """Return volumes as clients see them."""
-    ids = [row["id"] for row in rows]
-    attached: dict[str, list[Ref]] = {id_: [] for id_ in ids}
-    for one in attachments.of_volumes(work, *ids):
+    attached = defaultdict(list)
+    for one in attachments.of_volumes(work, *(row["id"] for row in rows)):
         if one["status"] == "attached":
             attached[one["volume_id"]].append(_attachment(one))
-    types = by_id(work.rows(select(model.types)), "name")
-    hosts = by_id(work.rows(select(model.disks).where(model.disks.c.id.in_(ids))), "host")
-    told = []
-    for row in rows:
-        shown = _volume(call, row, types.get(row["type_id"]))
-        shown["attachments"] = attached[row["id"]]
-        if work.caller.is_admin:
-            shown |= {
-                "os-vol-host-attr:host": hosts.get(row["id"]),
-                "os-vol-mig-status-attr:migstat": None,
-                "os-vol-mig-status-attr:name_id": None,
-            }
-        told.append(shown)
-    return told
+    kinds = {one["id"]: one for one in work.where(model.types)}
+    shown = [
+        _volume(call, row, kinds[row["type_id"]]) | {"attachments": attached[row["id"]]}
+        for row in rows
+    ]
+    if work.caller.is_admin:
+        clusters = {name: one.cluster for name, one in backends.known(work).items()}
+        for row, volume in zip(rows, shown, strict=True):
+            volume |= _for_admins(call, row, clusters.get(row["host"]))
+    return shown
 
 
-def show_changed(work: Work, call: Call[Any], row: Ref) -> Ref:
-    """Return a volume as the answers to changes show it, with less than there is to see."""
+def show_changed(work: Work, call: Call[Any], row: Ref) -> Json:
+    """Return the answer to a change, which shows less of a volume than there is to see."""
     (shown,) = show(work, call, [row])
-    return {name: value for name, value in shown.items() if not name.startswith(_ONLY_SEEN)}
+    return {"volume": {name: shown[name] for name in shown if not name.startswith(_ONLY_SEEN)}}
 
 
-def _volume(call: Call[Any], row: Ref, type_name: str | None) -> Ref:
-    shown = {
-        "id": row["id"],
-        "name": row["name"],
-        "description": row["description"],
-        "status": row["status"],
+def _brief(call: Call[Any], row: Ref) -> Ref:
+    return {"id": row["id"], "name": row["name"], "links": links(call, f"volumes/{row['id']}")}
+
+
+def _volume(call: Call[Any], row: Ref, kind: Ref) -> Ref:
+    same = ("description", "status", "created_at", "updated_at", "user_id")
+    read_only = {} if row["is_read_only"] is None else {"readonly": str(row["is_read_only"])}
+    return {
+        **_brief(call, row),
+        **{name: row[name] for name in same},
         "size": row["size_gib"],
-        "availability_zone": row["zone"],
-        "created_at": row["created_at"],
-        "updated_at": row["updated_at"],
-        "user_id": row["user_id"],
-        "metadata": row["metadata"],
-        "volume_type": type_name,
+        "availability_zone": row["zone"] or None,
+        "metadata": row["metadata"] | read_only,
+        "volume_type": kind["name"],
         "snapshot_id": row["snapshot_id"] or None,
         "source_volid": row["source_id"] or None,
         "bootable": str(row["is_bootable"]).lower(),
         "encrypted": False,
-        "multiattach": False,
+        "multiattach": types.is_multiattach(kind),
         "replication_status": None,
         "consistencygroup_id": None,
         "os-vol-tenant-attr:tenant_id": row["project_id"],
-        "links": links(call, f"volumes/{row['id']}"),
+        **({"volume_image_metadata": row["image_metadata"]} if row["image_metadata"] else {}),
+        **added(call, 13, group_id=row["group_id"] or None),
+        **added(call, 48, shared_targets=False, service_uuid=uuid5(NAMESPACE_DNS, row["host"])),
+        **added(call, 63, volume_type_id=kind["id"]),
+        **added(call, 65, consumes_quota=True),
     }
-    if row["image_metadata"]:
-        shown["volume_image_metadata"] = row["image_metadata"]
-    if call.version >= _GROUPS:
-        shown["group_id"] = None
-    return shown
+
+
+def _for_admins(call: Call[Any], row: Ref, cluster: str | None) -> Ref:
+    is_replaced = row["disk_id"] not in ("", row["id"])
+    return {
+        "migration_status": row["migration_status"] or None,
+        "os-vol-host-attr:host": row["host"] or None,
+        "os-vol-mig-status-attr:migstat": row["migration_status"] or None,
+        "os-vol-mig-status-attr:name_id": row["disk_id"] if is_replaced else None,
+        **added(call, 21, provider_id=row["disk_id"] or None),
+        **added(call, 61, cluster_name=cluster or None),
+    }
 
 
 def _attachment(one: Ref) -> Ref:
@@ -111,121 +162,124 @@ def _attachment(one: Ref) -> Ref:
     }
 
 
-def _list(work: Work, page: Page, *, is_for_all: bool) -> list[Ref]:
-    seen = select(_TABLE).where(_TABLE.c.is_hidden.is_(False))
-    return rows_of(work, seen, _TABLE, page, sees_all=is_for_all)
+@transaction
+def list_volumes(work: Work, call: Call[None]) -> Json:
+    """List volumes."""
+    if call.request.scope["path"].endswith("/volumes/"):  # a client's id was empty
+        raise MissingError(volumes.KIND, "without an id")
+    answer = LISTER.answer(work, call, dict, ~_TABLE.c.is_hidden)
+    rows = answer["volumes"]
+    shown = show(work, call, rows) if is_detailed(call) else [_brief(call, row) for row in rows]
+    return answer | {"volumes": shown}
 
 
-async def list_volumes(state: Volumes, call: Call[None]) -> Json:
-    """List volumes by their names."""
-    caller, page = caller_of(call), page_of(call, _LISTING)
-    rows = await state.read(caller, _list, page, is_for_all=sees_all(call, caller))
-    told = [
-        {"id": row["id"], "name": row["name"], "links": links(call, f"volumes/{row['id']}")}
-        for row in rows
-    ]
-    return {"volumes": told, **next_links(call, "volumes", rows)}
+@transaction
+def miss_volume(_work: Work, _call: Call[None]) -> Json:
+    """Answer 404 to a client whose id of a volume is empty."""
+    raise MissingError(volumes.KIND, "without an id")
 
 
-async def list_volumes_in_full(state: Volumes, call: Call[None]) -> Json:
-    """List volumes with all that is known of them."""
-    caller, page = caller_of(call), page_of(call, _LISTING)
-
-    def work(transaction: Work) -> list[Ref]:
-        rows = _list(transaction, page, is_for_all=sees_all(call, caller))
-        return show(transaction, call, rows)
-
-    found = await state.read(caller, work)
-    return {"volumes": found, **next_links(call, "volumes", found)}
-
-
-async def summarize_volumes(state: Volumes, call: Call[None]) -> Json:
-    """Count volumes, and their size."""
-    caller = caller_of(call)
-    _COUNTED.read(call.request.query_params.multi_items())
-
-    def work(transaction: Work) -> Ref:
-        size = func.coalesce(func.sum(_TABLE.c.size_gib), 0)
-        counted = select(func.count(), size).where(_TABLE.c.is_hidden.is_(False))
-        if not sees_all(call, caller):
-            counted = counted.where(_TABLE.c.project_id == caller.project_id)
-        number, size_gib = transaction.connection.execute(counted).one()
-        return {"total_size": int(size_gib), "total_count": number}
-
-    return {"volume-summary": await state.read(caller, work)}
+@transaction
+def summarize_volumes(work: Work, call: Call[None]) -> Json:
+    """Count volumes, their size, and the values of their metadata."""
+    Listing(also=("all_tenants",)).read(call.request.query_params.multi_items())
+    seen = select(_TABLE.c.size_gib, _TABLE.c.metadata).where(~_TABLE.c.is_hidden)
+    if not sees_all(work, call):
+        seen = seen.where(_TABLE.c.project_id == work.caller.project_id)
+    rows, values = work.rows(seen), defaultdict(list)
+    for key, value in sorted({pair for row in rows for pair in row["metadata"].items()}):
+        values[key].append(value)
+    totals = {"total_size": sum(row["size_gib"] for row in rows), "total_count": len(rows)}
+    return {"volume-summary": totals | added(call, 36, metadata=values)}
 
 
 async def create_volume(state: Volumes, call: Call[NewVolumeBody]) -> Json:
-    """Create a volume: empty, or from an image, a snapshot or another volume."""
-    caller, told = await with_quotas(state, caller_of(call)), call.body.volume
-    image_id, names = told.image_ref or told.image_id, told.names()
-    if sum(map(bool, (image_id, told.snapshot_id, told.source_volid))) > 1:
-        raise InvalidError(
-            "Invalid input received: a volume begins as one image, snapshot or volume."
-        )
-    if told.multiattach:
-        raise InvalidError("Invalid input received: no backend lets servers share a volume.")
-    if told.consistencygroup_id or told.group_id:
-        raise InvalidError("Invalid input received: there are no groups of volumes.")
-    new = NewVolume(
-        size_gib=told.size,
-        metadata=told.metadata or {},
-        type=told.volume_type,
-        zone=told.availability_zone or "",
-        snapshot_id=told.snapshot_id or "",
-        source_id=told.source_volid or "",
-        image=await state.images.get(caller.project_id, image_id) if image_id else None,
-        name=names.get("name"),
-        description=names.get("description"),
+    """Create a volume: empty, or from an image, a snapshot, a backup or another volume."""
+    caller, asked = await with_quotas(state, caller_of(call)), call.body.volume
+    image_id, hints = asked.image_ref or asked.image_id, call.body.hints or Hints()
+    _check(call, asked)
+    image = await state.images.get(caller.project_id, image_id) if image_id else None
+    root_id = image.root_snapshot_id() if image else ""
+    new = volumes.NewVolume(
+        size_gib=asked.size,
+        type=asked.volume_type,
+        zone=asked.availability_zone or "",
+        snapshot_id=asked.snapshot_id or root_id,
+        source_id=asked.source_volid or "",
+        backup_id=asked.backup_id or "",
+        image=None if root_id else image,
+        group_id=asked.group_id or "",
+        near=hints.same_host,
+        far=hints.different_host,
+        **asked.values(),
     )
 
-    def work(transaction: Work) -> Ref:
-        return show_changed(transaction, call, volumes.create(transaction, new))
+    def create(work: Work) -> Json:
+        host = _host_of(work, hints.local_to_instance) if hints.local_to_instance else ""
+        return show_changed(work, call, volumes.create(work, replace(new, host=host)))
 
-    return {"volume": await state.write(caller, work)}
+    return await state.write(caller, create)
 
 
-async def get_volume(state: Volumes, call: Call[None]) -> Json:
+def _check(call: Call[Any], asked: NewVolume) -> None:
+    needs(call, 47, backup_id=asked.backup_id)
+    unknown = [name for name, value in (asked.model_extra or {}).items() if value]
+    if unknown and since(call, 53):
+        raise InvalidError(f"Additional properties are not allowed ({unknown[0][:50]!r}).")
+    sources = (asked.image_ref or asked.image_id, asked.snapshot_id, asked.source_volid)
+    if sum(map(bool, (*sources, asked.backup_id))) > 1:
+        raise InvalidError("Invalid input received: a volume has one source at most.")
+    if asked.multiattach:
+        raise InvalidError("To let servers share a volume, give it a type with multiattach.")
+    if asked.consistencygroup_id:
+        raise MissingError("ConsistencyGroup", asked.consistencygroup_id)
+
+
+def _host_of(work: Work, server_id: str) -> str:
+    """Return where a server runs, which is where its disks are served."""
+    for one in work.where(model.attachments, server_id=server_id, is_served=True):
+        with suppress(MissingError):
+            return str(attachments.get(work, one["id"])["host"])
+    raise MissingError("Instance", server_id)
+
+
+@transaction
+def get_volume(work: Work, call: Call[None]) -> Json:
     """Show a volume."""
-    return {"volume": await state.read(caller_of(call), _show_one, call)}
+    return {"volume": show(work, call, [volumes.get(work, call.path["volume_id"])])[0]}
 
 
-def _show_one(work: Work, call: Call[Any]) -> Ref:
-    (shown,) = show(work, call, [volumes.get(work, call.path["volume_id"])])
-    return shown
-
-
-async def update_volume(state: Volumes, call: Call[VolumeChanges]) -> Json:
+@transaction
+def update_volume(work: Work, call: Call[Any]) -> Json:
     """Change the name, description or metadata of a volume."""
-    told = call.body.volume
-    changes: Ref = dict(told.names())
-    if told.metadata is not None:
-        changes["metadata"] = told.metadata
-
-    def work(transaction: Work) -> Ref:
-        volumes.get(transaction, call.path["volume_id"])
-        transaction.change(_TABLE, call.path["volume_id"], **changes)
-        return show_changed(transaction, call, volumes.get(transaction, call.path["volume_id"]))
-
-    return {"volume": await state.write(caller_of(call), work)}
+    volume_id, values = volumes.get(work, call.path["volume_id"])["id"], told(call).values()
+    if not values and since(call, 53):
+        raise InvalidError("Specify a name, a description or metadata.")
+    work.change(_TABLE, volume_id, **values)
+    return show_changed(work, call, volumes.get(work, volume_id))
 
 
-async def delete_volume(state: Volumes, call: Call[None]) -> Json:
-    """Delete a volume."""
-    caller: Caller = caller_of(call)
-    is_forced = caller.is_admin and call.request.query_params.get("force", "").lower() == "true"
-    await state.write(caller, volumes.delete, call.path["volume_id"], is_forced=is_forced)
-    return None
+@transaction
+def delete_volume(work: Work, call: Call[None]) -> None:
+    """Delete a volume, and with `cascade=true` its snapshots."""
+    volume_id, is_forced = volumes.get(work, call.path["volume_id"])["id"], flag(call, "force")
+    if is_forced and not work.caller.is_admin:
+        raise ForbiddenError("Only administrators may delete by force.")
+    if flag(call, "cascade"):
+        for one in work.where(model.snapshots, volume_id=volume_id):
+            snapshots.delete(work, one["id"], is_forced=is_forced)
+    volumes.delete(work, volume_id, is_forced=is_forced)
 
 
-_ALL = f"{OF_PROJECT}/volumes"
-_ONE = f"{_ALL}/{{volume_id}}"
+ONE = "volumes/{volume_id}"
 ROUTES = (
-    Route("GET", _ALL, list_volumes, "volume:list_volumes"),
-    Route("GET", f"{_ALL}/detail", list_volumes_in_full, "volume:list_volumes"),
-    Route("GET", f"{_ALL}/summary", summarize_volumes, "volume:list_volumes", since=_SUMMARY),
-    Route("POST", _ALL, create_volume, "volume:create_volume", body=NewVolumeBody, status=202),
-    Route("GET", _ONE, get_volume, "volume:get_volume"),
-    Route("PUT", _ONE, update_volume, "volume:update_volume", body=VolumeChanges),
-    Route("DELETE", _ONE, delete_volume, "volume:delete_volume", status=202),
+    operation("GET volumes", list_volumes, "list_volumes"),
+    operation("GET volumes/detail", list_volumes, "list_volumes"),
+    operation("GET volumes/summary", summarize_volumes, "list_volumes", since=12),
+    operation("POST volumes", create_volume, "create_volume", NewVolumeBody, 202),
+    operation("PUT volumes", miss_volume, "update_volume"),
+    operation("DELETE volumes", miss_volume, "delete_volume"),
+    operation(f"GET {ONE}", get_volume, "get_volume"),
+    operation(f"PUT {ONE}", update_volume, "update_volume", enclosed("volume", Changes)),
+    operation(f"DELETE {ONE}", delete_volume, "delete_volume", status=202),
 )

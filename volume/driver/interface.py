@@ -1,14 +1,18 @@
 """What an agent can do with disks, whatever keeps them; one suite of tests holds all drivers to it.
 
-Each verb may be repeated. None looks after another: the agent does one thing with a disk at a time.
+Each verb may be repeated, and raises DriverError if it cannot be done. While the agent changes a
+disk, it does nothing else with it.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Mapping
+from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
-from volume.wanted import Found, Room
+from storage.volume.model import Limits
+from volume.driver.blocks import Blocks
+from volume.wanted import Open, Room
 
 
 class DriverError(Exception):
@@ -16,76 +20,57 @@ class DriverError(Exception):
 
 
 class Driver(Protocol):
-    """Keeps the disks of one host."""
+    """Keeps disks, and serves them on one host.
+
+    Attributes:
+        name: as volume types ask for it.
+        is_shared: whether the drivers of this name on all hosts have the same disks.
+    """
+
+    name: str
+    is_shared: bool
 
     async def room(self) -> Room:
         """Return how much there can be."""
 
-    async def find(self) -> Mapping[str, Found]:
-        """Return all disks, by id. What is half made is none."""
+    async def find(self) -> Mapping[str, int]:
+        """Return the sizes of all disks, by id. What is half made is none."""
 
     async def create(self, disk_id: str, size_bytes: int) -> None:
-        """Have a disk of zeroes, unless it is there.
+        """Have a disk of zeroes, unless it is there."""
 
-        Raises:
-            DriverError: there can be none.
-        """
-
-    async def copy(self, disk_id: str, size_bytes: int, source_id: str) -> None:
+    async def clone(self, disk_id: str, size_bytes: int, source_id: str) -> None:
         """Have a disk that begins as another one is now, also while that is written to.
 
-        On cancel: there is none.
-
-        Raises:
-            DriverError: there can be none.
+        On cancel: it is whole, or there is none.
         """
 
-    async def take_image(
-        self, disk_id: str, size_bytes: int, image_size_bytes: int, chunks: AsyncIterator[bytes]
-    ) -> None:
-        """Have a disk that begins as an image says. On cancel: there is none.
+    def filling(self, disk_id: str, size_bytes: int) -> AbstractAsyncContextManager[Blocks]:
+        """Yield zeroes to write to. They become a disk if the block ends well and there is none."""
 
-        Args:
-            disk_id: of the new disk.
-            size_bytes: of it.
-            image_size_bytes: of the image.
-            chunks: the image, in a format that its own first bytes tell.
-
-        Raises:
-            DriverError: the image cannot be used, or is larger than the disk.
-        """
-
-    async def read(self, disk_id: str, start: int, stop: int) -> bytes:
-        """Return some bytes of a disk that nobody is served.
-
-        Raises:
-            DriverError: it cannot be read.
-        """
+    def reading(self, disk_id: str) -> AbstractAsyncContextManager[Blocks]:
+        """Yield the bytes of a disk that is not served."""
 
     async def grow(self, disk_id: str, size_bytes: int) -> None:
-        """Have a disk at least so large; nobody is served it.
-
-        Raises:
-            DriverError: it cannot grow.
-        """
+        """Have a disk at least so large. Its clients see that when they connect anew."""
 
     async def delete(self, disk_id: str) -> None:
-        """Have no such disk; nobody is served it.
+        """Have no such disk, whole or half made, and no export of it."""
 
-        Raises:
-            DriverError: it cannot be removed.
-        """
+    async def export(self, order: Open) -> str:
+        """Serve a disk, which outlives the caller; return the NBD URI."""
 
-    async def export(self, disk_id: str, export_id: str) -> None:
-        """Serve a disk, which outlives the caller; one that nobody serves any more is served again.
-
-        Raises:
-            DriverError: it cannot be served.
-        """
+    async def throttle(self, disk_id: str, limits: Limits) -> None:
+        """Change the limits of a disk that is served."""
 
     async def unexport(self, disk_id: str, export_id: str) -> None:
-        """Serve a disk no longer: when this returns, nothing more is written through that export.
+        """End an export of any host: when this returns, nothing more is written through it."""
 
-        Raises:
-            DriverError: it cannot be ended.
-        """
+    async def revive(self) -> None:
+        """Serve again the exports whose process has died."""
+
+
+def check_fit(source_bytes: int, size_bytes: int) -> None:
+    """See that a clone is as large as its source, which only the base of an image may not be."""
+    if source_bytes > size_bytes:
+        raise DriverError(f"The image is larger than the volume: a disk of {source_bytes} bytes.")

@@ -1,7 +1,9 @@
 """Volumes in servers.
 
-An attachment is served once it has a host: that host then serves the volume for it and for nobody
-else. One that is only recorded, as clients of the old way may ask, is served to nobody.
+An attachment is served once it has a host: that host then has an export for it. One that is only
+recorded, as clients of the old way may ask, is served to nobody.
+
+A volume has several attachments only while its server moves, or if its type is `multiattach`.
 """
 
 from __future__ import annotations
@@ -11,14 +13,19 @@ from sqlalchemy import select
 from atoll.failures import ConflictError, InvalidError
 from volume.errors import MissingError, StateError
 from volume.model import attachments, volumes
-from volume.service.disks import close
+from volume.service import backends, orders, qos, types
+from volume.service.orders import Purpose
+from volume.service.volumes import backend_on, close, require
 from volume.service.volumes import get as get_volume
-from volume.service.volumes import host_of
 from volume.service.work import Ref, Work
+from volume.wanted import Close, Open
 
 KIND = "Volume attachment"
-MOVING_MS_MAX = 15 * 60 * 1000
+CLIENT_MS_MAX = 15 * 60 * 1000
 """What a client began and did not finish by then is taken back."""
+CLOUD_MS_MAX = 26_000
+"""The same for what waits for a process of the cloud."""
+MOVING = ("attaching", "reserved", "detaching")
 
 
 def of_volumes(work: Work, *volume_ids: str) -> list[Ref]:
@@ -33,35 +40,28 @@ def get(work: Work, attachment_id: str) -> Ref:
     Raises:
         MissingError: there is none.
     """
-    found = work.row(select(attachments).where(attachments.c.id == attachment_id))
-    volume = found and work.row(select(volumes).where(volumes.c.id == found["volume_id"]))
+    found = work.find(attachments, attachment_id)
+    volume = found and work.find(volumes, found["volume_id"])
     if not found or not volume or not work.sees(volume):
         raise MissingError(KIND, attachment_id)
     return found
 
 
-def reserve(work: Work, volume_id: str, status: str = "attaching") -> Ref:
+def reserve(work: Work, volume_id: str) -> None:
     """Keep a volume for whoever is about to attach it.
 
     Raises:
         MissingError: there is none.
         StateError: it is not available.
     """
-    volume = get_volume(work, volume_id)
-    if volume["status"] != "available":
-        raise StateError(
-            "volume",
-            f"Volume {volume_id} status must be available to reserve, but the current status is "
-            f"{volume['status']}.",
-        )
-    _move(work, volume_id, status)
-    return volume
+    require("volume", get_volume(work, volume_id), "reserve", "available")
+    work.change(volumes, volume_id, status="attaching", deadline_ms=work.now_ms + CLIENT_MS_MAX)
 
 
 def unreserve(work: Work, volume_id: str) -> None:
     """Let others have a volume that was reserved, and was not attached."""
     if get_volume(work, volume_id)["status"] == "attaching":
-        _settle(work, volume_id)
+        settle(work, volume_id)
 
 
 def create(
@@ -70,33 +70,47 @@ def create(
     attachment_id: str = "",
     *,
     server_id: str = "",
-    host: str = "",
-    device: str = "",
-    mode: str = "rw",
+    mode: str | None = None,
     is_guarded: bool = False,
+    is_beside: bool = False,
 ) -> Ref:
-    """Begin to attach a volume that is available; without a host it is reserved.
+    """Reserve a volume for a server.
+
+    Args:
+        work: the transaction.
+        volume_id: of the volume.
+        attachment_id: that it is to have; empty for any.
+        server_id: of the server.
+        mode: "rw" or "ro"; None for what the volume allows.
+        is_guarded: whether the service of servers asks, which alone may end it.
+        is_beside: whether that server may have the volume already.
 
     Raises:
         MissingError: there is no such volume.
-        StateError: it is not available.
-        InvalidError: the host cannot have it.
+        InvalidError: somebody else has it, or it is read-only.
     """
-    reserve(work, volume_id, "reserved")
-    attachment_id = attachment_id or work.new_id()
-    work.add(
+    volume, others = get_volume(work, volume_id), of_volumes(work, volume_id)
+    mode = mode or ("ro" if volume["is_read_only"] else "rw")
+    if volume["is_read_only"] and mode != "ro":
+        raise InvalidError(f"Invalid attaching mode '{mode}' for volume {volume_id}.")
+    holders = {(one["server_id"], one["is_guarded"]) for one in others}
+    is_moving = is_beside and server_id and holders == {(server_id, is_guarded)}
+    may_share = others and (is_moving or types.is_multiattach(types.of(work, volume)))
+    require("volume", volume, "reserve", *(("in-use", *MOVING) if may_share else ("available",)))
+    if others and not may_share:
+        raise StateError("volume", f"Volume {volume_id} has the attachment {others[0]['id']}.")
+    made = work.create(
         attachments,
-        id=attachment_id,
+        id=attachment_id or work.new_id(),
         volume_id=volume_id,
         status="reserved",
         server_id=server_id,
-        device=device,
         mode=mode,
         is_guarded=is_guarded,
+        deadline_ms=work.now_ms + CLIENT_MS_MAX,
     )
-    if host:
-        serve(work, attachment_id, host, device)
-    return get(work, attachment_id)
+    settle(work, volume_id)
+    return made
 
 
 def serve(work: Work, attachment_id: str, host: str, device: str = "") -> None:
@@ -104,52 +118,74 @@ def serve(work: Work, attachment_id: str, host: str, device: str = "") -> None:
 
     Raises:
         MissingError: there is no such attachment.
-        InvalidError: the volume lies elsewhere.
+        InvalidError: that host cannot serve the volume.
     """
     one = get(work, attachment_id)
     if one["is_served"]:
+        if one["host"] != host:
+            raise InvalidError(f"Attachment {attachment_id} is connected to {one['host']}.")
         return
-    home = host_of(work, one["volume_id"])
-    if host != home:
+    volume, known = get_volume(work, one["volume_id"]), backends.known(work)
+    home, there = known[volume["host"]], known.get(backend_on(host, volume))
+    if there is None and home.cluster:
+        raise InvalidError(f"The host {host} serves no volumes of the back end {home.cluster}.")
+    if there is None or there.pool != home.pool:
         raise InvalidError(
-            f"Volume {one['volume_id']} lies on the host {home}, and only servers there can have "
+            f"Volume {volume['id']} lies on the host {home.host}, and only servers there can have "
             f"it; this one is on {host}."
         )
-    values = {"host": host, "device": device or one["device"], "is_served": True}
-    deadline_ms = work.now_ms + MOVING_MS_MAX
-    work.change(attachments, attachment_id, status="attaching", deadline_ms=deadline_ms, **values)
-    _move(work, one["volume_id"], "attaching")
-    work.wakes_hosts = True
+    values = {"host": host, "device": device, "is_served": True, "status": "attaching"}
+    work.change(attachments, attachment_id, deadline_ms=work.now_ms + CLOUD_MS_MAX, **values)
+    open_export(work, volume, one | values)
+    _follow(work, volume["id"])
+
+
+def open_export(work: Work, volume: Ref, one: Ref) -> None:
+    """Have the host of an attachment serve the volume's disk, and tell where."""
+    order = Open(
+        disk_id=volume["disk_id"],
+        export_id=one["id"],
+        is_read_only=one["mode"] == "ro",
+        is_beside=len(of_volumes(work, volume["id"])) > 1,
+        limits=qos.limits_of(work, volume),
+    )
+    work.change(attachments, one["id"], uri="", problem="")
+    orders.give(work, backend_on(one["host"], volume), order, one["id"], Purpose.ATTACH)
+
+
+def await_client(work: Work, attachment_id: str) -> None:
+    """Give a client that was told its export the time to attach it."""
+    if get(work, attachment_id)["status"] != "attached":
+        work.change(attachments, attachment_id, deadline_ms=work.now_ms + CLIENT_MS_MAX)
+
+
+def fence(work: Work, volume_id: str, server_id: str, host: str) -> None:
+    """End a server's attachments of a volume from another host, without waiting for theirs."""
+    volume = get_volume(work, volume_id)
+    for one in work.where(attachments, volume_id=volume_id, server_id=server_id):
+        detach(work, one["id"], is_owner=True)
+    for row in orders.waiting(work):
+        if isinstance(row["order"], Close) and row["order"].disk_id == volume["disk_id"]:
+            orders.move(work, row, backend_on(host, volume))
 
 
 def record(
-    work: Work, volume_id: str, *, server_id: str, host: str, device: str, mode: str
+    work: Work, volume_id: str, *, server_id: str, host: str, device: str, mode: str | None
 ) -> None:
     """Take note that a client has attached a volume: one that is served, or by its own means.
 
     Raises:
         MissingError: there is no such volume.
-        StateError: somebody else has it.
+        InvalidError: somebody else has it, or it is served in another mode.
     """
-    volume = get_volume(work, volume_id)
-    if volume["status"] not in ("available", "attaching"):
-        raise StateError("volume", f"Volume status must be available, not {volume['status']}.")
-    served = [one for one in of_volumes(work, volume_id) if one["status"] == "attaching"]
-    if served:
-        work.change(attachments, served[0]["id"], server_id=server_id, device=device, mode=mode)
-        complete(work, served[0]["id"])
-        return
-    attachment_id = work.new_id()
-    work.add(
-        attachments,
-        id=attachment_id,
-        volume_id=volume_id,
-        server_id=server_id,
-        host=host,
-        device=device,
-        mode=mode,
-    )
-    complete(work, attachment_id)
+    unreserve(work, volume_id)
+    served = work.where(attachments, volume_id=volume_id, status="attaching", is_guarded=False)
+    one = served[0] if served else create(work, volume_id, mode=mode)
+    if mode not in (None, one["mode"]):
+        raise InvalidError(f"Invalid attaching mode '{mode}' for volume {volume_id}.")
+    told = {"server_id": server_id, "device": device, "host": one["host"] or host}
+    work.change(attachments, one["id"], **told)
+    complete(work, one["id"])
 
 
 def complete(work: Work, attachment_id: str) -> None:
@@ -158,7 +194,7 @@ def complete(work: Work, attachment_id: str) -> None:
     if one["status"] != "attached":
         now = work.now()
         work.change(attachments, attachment_id, status="attached", attached_at=now, deadline_ms=0)
-        _settle(work, one["volume_id"])
+        _follow(work, one["volume_id"])
 
 
 def begin_detaching(work: Work, volume_id: str) -> None:
@@ -167,24 +203,18 @@ def begin_detaching(work: Work, volume_id: str) -> None:
     Raises:
         StateError: it is not attached.
     """
-    volume = get_volume(work, volume_id)
-    if volume["status"] != "in-use":
-        raise StateError(
-            "volume",
-            f"Unable to detach volume. Volume status must be 'in-use' and attach_status must be "
-            f"'attached' to detach. Currently: status: '{volume['status']}'.",
-        )
-    _move(work, volume_id, "detaching")
+    require("volume", get_volume(work, volume_id), "detach", "in-use")
+    work.change(volumes, volume_id, status="detaching", deadline_ms=work.now_ms + CLOUD_MS_MAX)
 
 
 def roll_detaching(work: Work, volume_id: str) -> None:
     """Take that mark back."""
     if get_volume(work, volume_id)["status"] == "detaching":
-        _settle(work, volume_id)
+        settle(work, volume_id)
 
 
 def detach(work: Work, attachment_id: str, *, is_owner: bool = False) -> None:
-    """End an attachment. Its host closes it before it serves the volume to anybody else.
+    """End an attachment. Its export is closed before the volume is served to anybody else.
 
     Args:
         work: the transaction.
@@ -198,35 +228,35 @@ def detach(work: Work, attachment_id: str, *, is_owner: bool = False) -> None:
     one = get(work, attachment_id)
     if one["is_guarded"] and not is_owner:
         raise ConflictError(f"Detach volume from instance {one['server_id']} using the Compute API")
-    if one["is_served"]:
-        close(work, one["volume_id"], attachment_id)
+    close(work, get_volume(work, one["volume_id"]), one)
     work.remove(attachments, attachment_id)
-    _settle(work, one["volume_id"])
+    _follow(work, one["volume_id"])
 
 
-def _move(work: Work, volume_id: str, status: str) -> None:
-    """Give a volume a state that cannot last."""
-    work.change(volumes, volume_id, status=status, deadline_ms=work.now_ms + MOVING_MS_MAX)
+def _follow(work: Work, volume_id: str) -> None:
+    """Settle a volume whose attachments changed, unless it is getting another disk."""
+    if not any(row["order"].makes for row in orders.of_subject(work, volume_id)):
+        settle(work, volume_id)
 
 
-def _settle(work: Work, volume_id: str) -> None:
-    """Give a volume the state that its attachments say."""
-    states = {one["status"] for one in of_volumes(work, volume_id)}
+def settle(work: Work, volume_id: str) -> None:
+    """Give a volume the state that its attachments say, and to the back end that serves it."""
+    volume, held = work.get(volumes, volume_id, "Volume"), of_volumes(work, volume_id)
+    states = {one["status"] for one in held}
     order = (("attached", "in-use"), ("attaching", "attaching"), ("reserved", "reserved"))
-    status = next((told for state, told in order if state in states), "available")
-    work.change(volumes, volume_id, status=status, deadline_ms=0)
-    if status in ("attaching", "reserved"):
-        _move(work, volume_id, status)
+    idle = "available" if volume["disk_id"] else "error"
+    status = next((told for state, told in order if state in states), idle)
+    serving = [backend_on(one["host"], volume) for one in held if one["is_served"]]
+    host = serving[0] if serving and volume["host"] not in serving else volume["host"]
+    work.change(volumes, volume_id, status=status, host=host, deadline_ms=0)
 
 
-def give_up(work: Work, volume: Ref) -> None:
-    """End what was begun with a volume and never finished.
+def give_up(work: Work, one: Ref) -> None:
+    """End an attachment that was never completed.
 
     What is served to a server of this cloud is that server's until somebody detaches it.
     """
-    for one in of_volumes(work, volume["id"]):
-        if one["is_guarded"]:
-            complete(work, one["id"])
-        elif one["status"] != "attached":
-            detach(work, one["id"])
-    _settle(work, volume["id"])
+    if one["is_guarded"]:
+        complete(work, one["id"])
+    else:
+        detach(work, one["id"])

@@ -11,21 +11,22 @@ DAYS_KEPT = 30
 _DAY_MS = 24 * 3600 * 1000
 
 
-def tell(work: Work, kind: str, thing: Ref, action: str, reason: str) -> None:
+def tell(work: Work, kind: str, thing: Ref, action: str, reason: str, request_id: str = "") -> None:
     """Keep a message.
 
     Args:
         work: the transaction.
-        kind: of the thing: "VOLUME" or "VOLUME_SNAPSHOT".
+        kind: of the thing: "VOLUME", "VOLUME_SNAPSHOT" or "VOLUME_BACKUP".
         thing: a row with its id and project.
         action: what was tried: "create volume".
         reason: why it failed.
+        request_id: that began it, if that is not the caller's.
     """
     work.add(
         messages,
         id=work.new_id(),
         project_id=thing["project_id"],
-        request_id=work.caller.request_id,
+        request_id=request_id or work.caller.request_id,
         resource_type=kind,
         resource_uuid=thing["id"],
         event_id=f"VOLUME_{kind}_001_001",
@@ -36,7 +37,13 @@ def tell(work: Work, kind: str, thing: Ref, action: str, reason: str) -> None:
 
 def forget_old(work: Work) -> None:
     """Delete messages after a while."""
-    before = Work(
-        connection=work.connection, random=work.random, now_ms=work.now_ms - DAYS_KEPT * _DAY_MS
+    before = work.now(-DAYS_KEPT * _DAY_MS)
+    work.connection.execute(delete(messages).where(messages.c.created_at < before))
+
+
+def latest(work: Work, resource_id: str) -> str:
+    """Return why something failed last."""
+    told = sorted(
+        work.where(messages, resource_uuid=resource_id), key=lambda one: one["created_at"]
     )
-    work.connection.execute(delete(messages).where(messages.c.created_at < before.now()))
+    return told[-1]["text"] if told else "It failed, and the message was deleted."

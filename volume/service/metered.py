@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from sqlalchemy import select
 
 from atoll.usage import Usage, tell_usage
-from volume.model import disks, volumes
+from volume.model import volumes
 from volume.service.work import Ref, Work
 
 
@@ -19,8 +19,7 @@ def tell(work: Work, volume: Ref, *, is_gone: bool = False) -> None:
 
 def list_usage(work: Work) -> list[Usage]:
     """Return what volumes use."""
-    there = select(volumes).join(disks, disks.c.id == volumes.c.id)
-    counted = there.where(volumes.c.is_hidden.is_(False), disks.c.is_ended.is_(False))
+    counted = select(volumes).where(volumes.c.is_hidden.is_(False), volumes.c.disk_id != "")
     return [usage_of(row) for row in work.rows(counted)]
 
 

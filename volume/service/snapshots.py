@@ -1,4 +1,4 @@
-"""Snapshots: each is a disk of its own, a copy of the volume as it was."""
+"""Snapshots: each is a disk of its own, a clone of the volume as it was."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from sqlalchemy import select
 
 from volume.errors import StateError
 from volume.model import snapshots
-from volume.service import usage, volumes
-from volume.service.disks import end, make, place
+from volume.service import backends, orders, usage, volumes
+from volume.service.orders import Purpose
 from volume.service.work import Ref, Work
-from volume.wanted import Source
+from volume.wanted import GIB, Clone
 
 KIND = "Snapshot"
 
@@ -39,6 +39,7 @@ def create(
     metadata: Mapping[str, str] | None = None,
     *,
     is_forced: bool = False,
+    snapshot_id: str = "",
 ) -> Ref:
     """Begin to make a snapshot of a volume.
 
@@ -49,51 +50,55 @@ def create(
         description: for people.
         metadata: for people and programs.
         is_forced: whether the volume may be in use.
+        snapshot_id: that it is to have; empty for any.
 
     Raises:
         MissingError: there is no such volume.
         StateError: it is in use, or not made yet.
         TooLargeError: the project may have no more.
-        NoHostError: its host has no room.
+        NoHostError: its back end has no room.
     """
-    volume = volumes.get(work, volume_id)
-    if volume["status"] not in (("available", "in-use") if is_forced else ("available",)):
-        raise StateError(
-            "volume",
-            f"Volume {volume_id} status must be available, but current status is: "
-            f"{volume['status']}.",
-        )
-    usage.check(work, "snapshots", volume["size_gib"])
-    host = place(work, volume["size_gib"], volumes.host_of(work, volume_id))
-    snapshot_id, now = work.new_id(), work.now()
-    work.add(
+    states = ("available", "in-use") if is_forced else ("available",)
+    volume = volumes.require("volume", volumes.get(work, volume_id), "take a snapshot", *states)
+    size_gib, host = volume["size_gib"], backends.worker(work, volume["host"])
+    usage.check(work, volume["type_id"], snapshots=1, gigabytes=size_gib)
+    shares_blocks = backends.get(work, host).cluster
+    backends.check_room(work, host, 0 if shares_blocks else size_gib)
+    id_ = snapshot_id or work.new_id()
+    clone = Clone(disk_id=id_, size_bytes=size_gib * GIB, source_id=volume["disk_id"])
+    orders.give(work, host, clone, id_, Purpose.SNAPSHOT)
+    return work.create(
         snapshots,
-        id=snapshot_id,
+        id=id_,
         project_id=volume["project_id"],
-        user_id=work.caller.user_id,
         name=name,
         description=description,
         status="creating",
-        size_gib=volume["size_gib"],
+        size_gib=size_gib,
         metadata=dict(metadata or {}),
-        created_at=now,
-        updated_at=now,
-        deadline_ms=work.now_ms + volumes.MAKING_MS_MAX,
         volume_id=volume_id,
+        disk_id=id_,
+        host=host,
     )
-    make(work, snapshot_id, host, volume["size_gib"], Source(disk_id=volume_id))
-    return get(work, snapshot_id)
 
 
-def delete(work: Work, snapshot_id: str, *, is_forced: bool = False) -> None:
+def delete(
+    work: Work, snapshot_id: str, *, is_forced: bool = False, keeps_disk: bool = False
+) -> None:
     """Delete a snapshot; volumes that were made of it stay.
 
     Raises:
         MissingError: there is none.
-        StateError: it is not made yet.
+        InvalidError: it is not made yet, is part of a group's, or its back end is frozen.
     """
     snapshot = get(work, snapshot_id)
-    if snapshot["status"] not in ("available", "error") and not is_forced:
-        raise StateError("snapshot", "Snapshot status must be available or error.")
-    end(work, snapshot_id)
+    if not is_forced:
+        if snapshot["status"] not in ("available", "error") or snapshot["group_snapshot_id"]:
+            raise StateError(
+                "snapshot",
+                "Snapshot status must be available or error and must not be part of a group.",
+            )
+        backends.check_thawed(work, snapshot["host"])
+    if not keeps_disk:
+        orders.end_disk(work, snapshot)
     work.remove(snapshots, snapshot_id)

@@ -1,119 +1,139 @@
-"""Types of volumes. Every volume has one; there is one from the beginning."""
+"""Types of volumes and of groups. Every volume has one; there is one from the beginning."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any
 
-from sqlalchemy import func, select
-from sqlalchemy.exc import IntegrityError
+from sqlalchemy import Table, select
 
 from atoll.failures import ConflictError, InvalidError
+from volume import model
 from volume.errors import MissingError
-from volume.model import types, volumes
+from volume.scheduler import matches
+from volume.service import orders
 from volume.service.work import Ref, Work
 
 DEFAULT = "__DEFAULT__"
-KIND = "Volume type"
+TABLE = model.types
+
+
+@dataclass(frozen=True, slots=True)
+class Types:
+    """The types of one kind of thing. Methods raise MissingError for those the caller cannot see.
+
+    Attributes:
+        kind: as errors call one.
+        table: has them.
+        users: has the things that are of a type.
+    """
+
+    kind: str
+    table: Table
+    users: Table
+
+    def seen(self, work: Work, *, is_public: bool | None = True) -> list[Ref]:
+        """Return the types that the caller sees; administrators choose by `is_public`."""
+        found = work.rows(select(self.table).order_by(self.table.c.created_at.desc()))
+        if work.caller.is_admin:
+            return [one for one in found if is_public in (None, one["is_public"])]
+        return [one for one in found if _sees(work, one)]
+
+    def get(self, work: Work, type_id: str) -> Ref:
+        """Return the type of an id."""
+        found = work.find(self.table, type_id)
+        if found is None or not _sees(work, found):
+            raise MissingError(self.kind, type_id)
+        return found
+
+    def named(self, work: Work, name: str) -> Ref:
+        """Return the type of a name or id."""
+        found = [one for one in work.where(self.table, name=name) if _sees(work, one)]
+        return found[0] if found else self.get(work, name)
+
+    def create(self, work: Work, ref: Ref) -> Ref:
+        """Make a type; raises ConflictError if its name is taken."""
+        self._check_free(work, ref["name"])
+        return work.create(self.table, **ref)
+
+    def change(self, work: Work, type_id: str, /, **values: Any) -> Ref:
+        """Change a type; raises ConflictError if its new name is taken."""
+        old = self.get(work, type_id)
+        if values.get("name", old["name"]) != old["name"]:
+            self._check_free(work, values["name"])
+        work.change(self.table, type_id, **values)
+        return old | values
+
+    def check_unused(self, work: Work, type_id: str) -> None:
+        """See that nothing has a type, or is about to; raises InvalidError otherwise."""
+        self.get(work, type_id)
+        if (
+            work.row(select(self.users.c.id).where(self.users.c.type_id == type_id).limit(1))
+            or any(type_id in one["volume_types"] for one in work.where(model.groups))
+            or any(one["changes"].get("type_id") == type_id for one in orders.waiting(work))
+        ):
+            raise InvalidError(
+                f"{self.kind} {type_id} is in use: there are groups or volumes present with it."
+            )
+
+    def delete(self, work: Work, type_id: str) -> None:
+        """Delete a type; raises InvalidError if it is needed."""
+        self.check_unused(work, type_id)
+        if type_id == _first(work)["id"] or work.where(model.default_types, type_id=type_id):
+            raise InvalidError(
+                f"The volume type {type_id} is a default volume type and cannot be deleted."
+            )
+        work.remove(self.table, type_id)
+
+    def _check_free(self, work: Work, name: str) -> None:
+        if work.where(self.table, name=name):
+            raise ConflictError(f"{self.kind.title()} {name} already exists.")
+
+
+OF_VOLUMES = Types("Volume type", TABLE, model.volumes)
+OF_GROUPS = Types("Group type", model.group_types, model.groups)
+list_types, get = OF_VOLUMES.seen, OF_VOLUMES.get
 
 
 def prepare(work: Work) -> None:
     """Have a type for volumes that ask for none."""
-    if work.row(select(types.c.id)) is None:
-        create(work, {"name": DEFAULT, "description": "Default Volume Type"})
-
-
-def list_types(work: Work, *, is_public: bool | None = True) -> list[Ref]:
-    """Return the types that the caller sees.
-
-    Args:
-        work: the transaction.
-        is_public: for administrators, who see all of them if it is None.
-    """
-    found = work.rows(select(types).order_by(types.c.created_at.desc(), types.c.id))
-    if work.caller.is_admin:
-        return [one for one in found if is_public in (None, one["is_public"])]
-    return [one for one in found if _sees(work, one)]
-
-
-def get(work: Work, type_id: str) -> Ref:
-    """Return a type that the caller sees.
-
-    Raises:
-        MissingError: there is none.
-    """
-    found = work.row(select(types).where(types.c.id == type_id))
-    if found is None or not _sees(work, found):
-        raise MissingError(KIND, type_id)
-    return found
+    if work.row(select(TABLE.c.id)) is None:
+        OF_VOLUMES.create(work, {"name": DEFAULT, "description": "Default Volume Type"})
 
 
 def named(work: Work, name: str | None) -> Ref:
-    """Return the type of a name or id, by default the one for those that ask for none.
+    """Return the volume type of a name or id, or else the project's default, or the cloud's."""
+    if name:
+        return OF_VOLUMES.named(work, name)
+    own = work.find(model.default_types, work.caller.project_id)
+    return of(work, own) if own else _first(work)
+
+
+def of(work: Work, volume: Ref) -> Ref:
+    """Return the type of a volume, whether or not the caller still has access to it."""
+    return work.get(TABLE, volume["type_id"], OF_VOLUMES.kind)
+
+
+def usable(kind: Ref) -> Ref:
+    """Return a type that volumes can have.
 
     Raises:
-        MissingError: there is none.
+        InvalidError: it promises encryption.
     """
-    wanted = name or DEFAULT
-    is_it = (types.c.name == wanted) | (types.c.id == wanted)
-    found = work.row(select(types).where(is_it))
-    if found is None and not name:
-        found = work.row(select(types).order_by(types.c.created_at))
-    if found is None or not _sees(work, found):
-        raise MissingError(KIND, wanted)
-    return found
+    if kind["encryption"]:
+        raise InvalidError(f"Volume type {kind['name']} is encrypted, and no back end encrypts.")
+    return kind
 
 
-def create(work: Work, ref: Ref) -> Ref:
-    """Make a type.
-
-    Raises:
-        ConflictError: its name is taken.
-    """
-    type_id = work.new_id()
-    try:
-        with work.connection.begin_nested():
-            work.add(types, id=type_id, created_at=work.now(), **ref)
-    except IntegrityError as error:
-        raise ConflictError(f"Volume Type {ref['name']} already exists.") from error
-    return get(work, type_id)
+def is_multiattach(kind: Ref) -> bool:
+    """Return whether servers can share the volumes of a type."""
+    return matches(True, kind["extra_specs"].get("multiattach") or "")
 
 
-def change(work: Work, type_id: str, /, **values: Any) -> Ref:
-    """Change a type.
-
-    Raises:
-        MissingError: there is none.
-        ConflictError: its new name is taken.
-    """
-    get(work, type_id)
-    try:
-        with work.connection.begin_nested():
-            work.change(types, type_id, **values)
-    except IntegrityError as error:
-        raise ConflictError(f"Volume Type {values['name']} already exists.") from error
-    return get(work, type_id)
-
-
-def delete(work: Work, type_id: str) -> None:
-    """Delete a type that no volume has.
-
-    Raises:
-        MissingError: there is none.
-        InvalidError: it is needed.
-    """
-    get(work, type_id)
-    if work.row(select(volumes.c.id).where(volumes.c.type_id == type_id)):
-        raise InvalidError(
-            f"Volume Type {type_id} deletion is not allowed with volumes present with the type."
-        )
-    if work.connection.scalar(select(func.count()).select_from(types)) == 1:
-        raise InvalidError(
-            f"The volume type {type_id} is the only currently defined volume type and cannot be "
-            "deleted."
-        )
-    work.remove(types, type_id)
+def _first(work: Work) -> Ref:
+    return work.rows(select(TABLE).order_by(TABLE.c.created_at).limit(1))[0]
 
 
 def _sees(work: Work, one: Ref) -> bool:
     caller = work.caller
-    return caller.is_admin or one["is_public"] or caller.project_id in one["projects"]
+    return caller.is_admin or one["is_public"] or caller.project_id in one.get("projects", ())

@@ -2,62 +2,88 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from types import MappingProxyType
 
 from sqlalchemy import func, select
 
 from volume.errors import NoSpaceLeftError, TooLargeVolumeError, TooManyThingsError
-from volume.model import snapshots, volumes
-from volume.service.work import Work
+from volume.model import backups, groups, snapshots, types, volumes
+from volume.service.work import Ref, Work
 
 QUOTAS: Mapping[str, int] = MappingProxyType(
-    {"volumes": 10, "snapshots": 10, "gigabytes": 1000, "per_volume_gigabytes": -1}
+    {
+        "volumes": 10,
+        "snapshots": 10,
+        "gigabytes": 1000,
+        "per_volume_gigabytes": -1,
+        "backups": 10,
+        "backup_gigabytes": 1000,
+        "groups": 10,
+    }
 )
 """What a project may have until an operator says else: what Cinder gives."""
+BY_TYPE = ("volumes", "snapshots", "gigabytes")
+"""Also counted for each volume type, as "volumes_NAME"."""
 
 
-def used(work: Work, project_id: str) -> dict[str, int]:
+def used(work: Work, project_id: str) -> Counter[str]:
     """Return what a project has of what counts; the disks of its servers are the servers'."""
-    found, gibibytes = {}, 0
-    for name, table in (("volumes", volumes), ("snapshots", snapshots)):
-        counted = select(func.count(), func.coalesce(func.sum(table.c.size_gib), 0))
-        mine = counted.where(table.c.project_id == project_id)
-        if table is volumes:
-            mine = mine.where(volumes.c.is_hidden.is_(False))
-        number, size_gib = work.connection.execute(mine).one()
-        found[name] = int(number)
-        gibibytes += int(size_gib)
-    return {**found, "gigabytes": gibibytes}
+    found: Counter[str] = Counter()
+    typed = volumes.join(types)
+    for name, table, rows in (
+        ("volumes", volumes, typed),
+        ("snapshots", snapshots, typed.join(snapshots)),
+    ):
+        counted = select(types.c.name, func.count(), func.sum(table.c.size_gib)).select_from(rows)
+        mine = counted.where(table.c.project_id == project_id, volumes.c.is_hidden.is_(False))
+        for kind, number, size_gib in work.connection.execute(mine.group_by(types.c.name)):
+            for suffix in ("", f"_{kind}"):
+                found.update({f"{name}{suffix}": number, f"gigabytes{suffix}": int(size_gib)})
+    sizes = select(backups.c.size_gib).where(backups.c.project_id == project_id)
+    for size_gib in work.connection.scalars(sizes):
+        found.update(backups=1, backup_gigabytes=size_gib)
+    found["groups"] = len(work.where(groups, project_id=project_id))
+    return found
 
 
-def check(work: Work, name: str, size_gib: int) -> None:
-    """See that the caller's project may have one thing more.
+def of_volume(work: Work, volume: Ref) -> dict[str, int]:
+    """Return what a volume counts for, with its snapshots."""
+    sizes = [one["size_gib"] for one in work.where(snapshots, volume_id=volume["id"])]
+    return {"volumes": 1, "snapshots": len(sizes), "gigabytes": volume["size_gib"] + sum(sizes)}
 
-    Args:
-        work: the transaction.
-        name: "volumes" or "snapshots"; nothing where only the size grows.
-        size_gib: of the thing, or by which it grows.
+
+def check(work: Work, type_id: str = "", /, **more: int) -> None:
+    """See that the caller's project may have more, in all and of a volume type.
 
     Raises:
         TooLargeError: it may not.
     """
+    _check(work, more)
+    if type_id:
+        check_type(work, type_id, more)
+
+
+def check_type(work: Work, type_id: str, more: Mapping[str, int]) -> None:
+    """See that the caller's project may have more of a volume type; raises as `check`."""
+    (kind,) = work.where(types, id=type_id)
+    _check(work, {f"{name}_{kind['name']}": amount for name, amount in more.items()})
+
+
+def _check(work: Work, more: Mapping[str, int]) -> None:
     limits = work.caller.quotas
-    has = used(work, work.caller.project_id)
-    most = limits.get(name, -1)
-    if 0 <= most <= has.get(name, 0):
-        raise TooManyThingsError(name, most)
-    room = limits.get("gigabytes", -1)
-    if 0 <= room < has["gigabytes"] + size_gib:
-        raise NoSpaceLeftError(size_gib, has["gigabytes"], room)
+    limited = [name for name in more if more[name] and limits.get(name, -1) >= 0]
+    has = used(work, work.caller.project_id) if limited else Counter()
+    for name in limited:
+        if has[name] + more[name] > limits[name]:
+            if name.startswith(("gigabytes", "backup_gigabytes")):
+                raise NoSpaceLeftError(name, more[name], has[name], limits[name])
+            raise TooManyThingsError(name, limits[name])
 
 
 def check_size(work: Work, size_gib: int) -> None:
-    """See that a volume may be so large.
-
-    Raises:
-        TooLargeError: it may not.
-    """
+    """See that a volume may be so large; raises as `check`."""
     most = work.caller.quotas.get("per_volume_gigabytes", -1)
     if 0 <= most < size_gib:
         raise TooLargeVolumeError(size_gib, most)

@@ -1,31 +1,28 @@
-"""Volumes: what their owners do with them.
+"""Volumes: created, extended and deleted.
 
-A volume that is made waits for its host; whatever else is done to one is done when this commits,
-and its host follows. So nothing that a host must do can leave a volume half extended or half gone.
+A new volume waits for its back end. Extending and deleting are done when the transaction commits,
+and the back end follows before it does anything else with the disk.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from sqlalchemy import select
 
 from atoll.failures import InvalidError
-from volume.errors import MissingError, StateError
+from volume.errors import MissingError, StateError, UnfitTypeError
 from volume.images import Image
-from volume.model import attachments, disks, snapshots, volumes
-from volume.service import metered, types, usage
-from volume.service.disks import close, end, make, place
-from volume.service.placing import SILENCE_MS_MAX
+from volume.model import attachments, backups, groups, snapshots, transfers, volumes
+from volume.scheduler import Backend, Request
+from volume.service import backends, bases, messages, metered, orders, types, usage
+from volume.service.orders import Purpose
 from volume.service.work import ITSELF, Ref, Work
-from volume.wanted import Source
+from volume.wanted import GIB, Archive, Clone, Close, Create, Grow, Order, Restore
 
 KIND = "Volume"
-ZONE = "nova"
-MAKING_MS_MAX = 2 * 3600 * 1000
-"""A disk that is not made by then is given up."""
-HOST_DEAD_MS = SILENCE_MS_MAX
+FAILED = ("error", "error_restoring", "error_extending", "error_deleting")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,11 +35,16 @@ class NewVolume:
         name: for people.
         description: for people.
         metadata: for people and programs.
-        type: name or id of its type.
+        type: name or id of its type; None for that of its source, or the default.
         zone: that it is to be in; empty for any.
         snapshot_id: that it begins with, or
         source_id: the volume that it begins with, or
+        backup_id: that it begins with, or
         image: that it begins with.
+        group_id: that it joins.
+        host: that must be able to serve it.
+        near: ids of volumes that it must share a back end with.
+        far: ids of volumes that it must not.
         is_hidden: whether it is a server's own, which counts as a part of that.
     """
 
@@ -55,7 +57,12 @@ class NewVolume:
     zone: str = ""
     snapshot_id: str = ""
     source_id: str = ""
+    backup_id: str = ""
     image: Image | None = None
+    group_id: str = ""
+    host: str = ""
+    near: Sequence[str] = ()
+    far: Sequence[str] = ()
     is_hidden: bool = False
 
 
@@ -71,6 +78,23 @@ def get(work: Work, volume_id: str) -> Ref:
     return found
 
 
+def require(kind: str, row: Ref, doing: str, *states: str) -> Ref:
+    """Return a volume, snapshot, backup or group that is in one of some states.
+
+    Raises:
+        StateError: it is not, or its state was reset although it has no disk.
+    """
+    if row["status"] not in states:
+        raise StateError(
+            kind,
+            f"{kind.capitalize()} {row['id']} status must be {' or '.join(states)} to {doing}, but "
+            f"the current status is {row['status']}.",
+        )
+    if row.get("disk_id") == "":
+        raise StateError(kind, f"{kind.capitalize()} {row['id']} was never created.")
+    return row
+
+
 def of_project(work: Work) -> list[Ref]:
     """Return the volumes of the caller's project, without those that are parts of servers."""
     mine = select(volumes).where(volumes.c.project_id == work.caller.project_id)
@@ -81,124 +105,132 @@ def of_project(work: Work) -> list[Ref]:
 def create(work: Work, new: NewVolume) -> Ref:
     """Begin to make a volume for the caller's project.
 
+    As in Cinder, one whose type fits no back end is in state "error", with a message.
+
     Raises:
-        MissingError: its source or type is not there.
+        MissingError: its source, type or group is not there.
         InvalidError: its size or zone cannot be.
         TooLargeError: the project may have no more.
-        NoHostError: no host has room for it.
+        NoHostError: no back end has room for it.
     """
-    if new.zone not in ("", ZONE):
-        raise InvalidError(f"Availability zone '{new.zone}' is invalid.")
-    kind = types.named(work, new.type)
-    origin, source, host = _source(work, new)
+    origin = _origin(work, new)
+    inherited = None if new.type else work.find(types.TABLE, origin.get("type_id", ""))
+    kind = types.usable(inherited or types.named(work, new.type))
     size_gib = _size(new, origin)
     usage.check_size(work, size_gib)
     if not new.is_hidden:
-        usage.check(work, "volumes", size_gib)
-    volume_id = new.id or work.new_id()
-    host = place(work, size_gib, host)
-    now = work.now()
-    work.add(
+        usage.check(work, kind["id"], volumes=1, gigabytes=size_gib)
+    request = _request(work, new, origin, kind, size_gib)
+    volume = work.create(
         volumes,
-        id=volume_id,
-        project_id=work.caller.project_id,
-        user_id=work.caller.user_id,
+        id=new.id or work.new_id(),
         name=new.name,
         description=new.description,
-        status="creating",
+        status="error",
         size_gib=size_gib,
-        metadata=dict(new.metadata),
-        created_at=now,
-        updated_at=now,
-        deadline_ms=work.now_ms + MAKING_MS_MAX,
+        metadata={**origin.get("volume_metadata", {}), **new.metadata},
         type_id=kind["id"],
-        zone=ZONE,
-        is_bootable=new.image is not None or bool(origin and origin.get("is_bootable")),
+        is_bootable=origin.get("is_bootable", False),
         is_hidden=new.is_hidden,
-        image_metadata=dict(new.image.facts)
-        if new.image
-        else (origin or {}).get("image_metadata", {}),
+        image_metadata=origin.get("image_metadata", {}),
         snapshot_id=new.snapshot_id,
         source_id=new.source_id,
+        group_id=new.group_id,
     )
-    make(work, volume_id, host, size_gib, source)
-    made = work.get(volumes, volume_id, KIND)
-    metered.tell(work, made)
-    return made
+    try:
+        backend = backends.place(work, request)
+    except UnfitTypeError as error:
+        messages.tell(work, "VOLUME", volume, "schedule allocate volume", str(error))
+        return volume
+    id_ = volume["id"]
+    host = backends.worker(work, origin["host"]) if "disk_id" in origin else backend.name
+    orders.give(work, host, _order(work, new, origin, volume, backend), id_, Purpose.VOLUME)
+    placed = {"status": "creating", "disk_id": id_, "host": host, "zone": backend.zone}
+    work.change(volumes, id_, **placed)
+    metered.tell(work, volume)
+    return volume | placed
 
 
-def _source(work: Work, new: NewVolume) -> tuple[Ref | None, Source, str]:
-    """Return the row that a volume begins with, the disk or image, and the host where it lies."""
+def _origin(work: Work, new: NewVolume) -> Ref:
+    """Return what a new volume takes from its source."""
     if new.image is not None:
-        image = new.image
-        return None, Source(image_id=image.id, image_size_bytes=image.size_bytes), ""
+        return {"is_bootable": True, "image_metadata": dict(new.image.facts)}
     if new.snapshot_id:
         snapshot = work.get(snapshots, new.snapshot_id, "Snapshot")
-        if snapshot["status"] != "available":
-            raise StateError(
-                "snapshot",
-                f"Originating snapshot status must be one of 'available' values, and it is "
-                f"{snapshot['status']}.",
-            )
-        volume = work.get(volumes, snapshot["volume_id"], KIND)
-        origin = {**volume, "size_gib": snapshot["size_gib"]}
-    elif new.source_id:
+        require("snapshot", snapshot, "create a volume", "available")
+        return {**work.where(volumes, id=snapshot["volume_id"])[0], **snapshot}
+    if new.source_id:
         hidden_too = new.is_hidden  # another service copies a server's own
-        origin = work.get(volumes, new.source_id, KIND) if hidden_too else get(work, new.source_id)
-        if origin["status"] not in ("available", "in-use"):
-            raise StateError("volume", f"Volume status must be available, not {origin['status']}.")
-    else:
-        return None, Source(), ""
-    disk_id = new.snapshot_id or new.source_id
-    return origin, Source(disk_id=disk_id), host_of(work, disk_id)
+        source = work.get(volumes, new.source_id, KIND) if hidden_too else get(work, new.source_id)
+        return require("volume", source, "be cloned", "available", "in-use")
+    if new.backup_id:
+        return require("backup", work.get(backups, new.backup_id, "Backup"), "restore", "available")
+    return {}
 
 
-def _size(new: NewVolume, origin: Ref | None) -> int:
-    """Return the size of a new volume.
-
-    Raises:
-        InvalidError: it cannot have that.
-    """
-    least = origin["size_gib"] if origin else 0
+def _size(new: NewVolume, origin: Ref) -> int:
+    least: int = origin.get("size_gib", 0)
     size_gib = least if new.size_gib is None else new.size_gib
     if size_gib < 1:
         raise InvalidError("Invalid input received: volume size must be at least 1 GB.")
     if size_gib < least:
-        kind = "snapshot" if new.snapshot_id else "source volume"
+        kind = "snapshot" if new.snapshot_id else "backup" if new.backup_id else "source volume"
         raise InvalidError(
             f"Invalid input received: Volume size '{size_gib}'GB cannot be smaller than original "
             f"{kind} size {least}GB. They must be >= original {kind} size."
         )
-    image = new.image
-    if image and size_gib < image.size_gib_min:
-        raise InvalidError(
-            f"Invalid input received: Image {image.id} needs a disk of {image.size_gib_min} GB, "
-            f"which is larger than the volume size {size_gib} GB."
-        )
+    if new.image:
+        new.image.check_fit(size_gib)
     return size_gib
 
 
-def host_of(work: Work, disk_id: str) -> str:
-    """Return where a volume or snapshot lies; nothing where it has no disk any more."""
-    found = work.row(select(disks.c.host).where(disks.c.id == disk_id))
-    return found["host"] if found else ""
+def _request(work: Work, new: NewVolume, origin: Ref, kind: Ref, size_gib: int) -> Request:
+    known = backends.known(work)
+    if new.zone and new.zone not in {one.zone for one in known.values()}:
+        raise InvalidError(f"Availability zone '{new.zone}' is invalid.")
+    near = [origin, *(get(work, one) for one in new.near)]
+    far = [get(work, one) for one in new.far]
+    if new.group_id:
+        group = work.get(groups, new.group_id, "Group")
+        if kind["id"] not in group["volume_types"]:
+            raise InvalidError(f"Volume type {kind['id']} is not supported by group {group['id']}.")
+        near.append(group)
+    return Request(
+        size_bytes=size_gib * GIB,
+        specs=kind["extra_specs"],
+        zone=new.zone,
+        host=new.host,
+        within={known[one["host"]].pool for one in near if one.get("host")},
+        outside={known[one["host"]].pool for one in far if one["host"]},
+    )
 
 
-def extend(work: Work, volume_id: str, size_gib: int) -> None:
+def _order(work: Work, new: NewVolume, origin: Ref, volume: Ref, backend: Backend) -> Order:
+    disk = {"disk_id": volume["id"], "size_bytes": volume["size_gib"] * GIB}
+    if new.image:
+        base = bases.ensure(work, backend, new.image, volume["size_gib"])
+        return Clone(**disk, source_id=base["id"])
+    if new.backup_id:
+        return Restore(**disk, archive=archive_of(origin))
+    return Clone(**disk, source_id=origin["disk_id"]) if origin else Create(**disk)
+
+
+def archive_of(backup: Ref) -> Archive:
+    """Return where a backup lies."""
+    return Archive(project_id=backup["archive_project_id"], id=backup["archive_id"])
+
+
+def extend(work: Work, volume_id: str, size_gib: int, *, may_be_used: bool = True) -> None:
     """Let a volume grow.
 
     Raises:
         MissingError: there is none.
-        InvalidError: it is in use, or as large already.
+        InvalidError: it is busy, or as large already.
         TooLargeError: the project may have no more.
+        NoHostError: its back end has no room.
     """
-    volume = get(work, volume_id)
-    if volume["status"] != "available":
-        raise StateError(
-            "volume",
-            f"Volume {volume_id} status must be available to extend, current status is "
-            f"{volume['status']}.",
-        )
+    states = ("available", "in-use") if may_be_used else ("available",)
+    volume = require("volume", get(work, volume_id), "extend", *states)
     more = size_gib - volume["size_gib"]
     if more <= 0:
         raise InvalidError(
@@ -206,12 +238,13 @@ def extend(work: Work, volume_id: str, size_gib: int) -> None:
             f"(current: {volume['size_gib']}, extended: {size_gib})."
         )
     usage.check_size(work, size_gib)
-    usage.check(work, "", more)
-    place(work, more, host_of(work, volume_id))
+    usage.check(work, volume["type_id"], gigabytes=more)
+    backends.check_room(work, volume["host"], more)
     work.change(volumes, volume_id, size_gib=size_gib)
-    work.change(disks, volume_id, size_gib=size_gib)
+    grow = Grow(disk_id=volume["disk_id"], size_bytes=size_gib * GIB)
+    host = backends.worker(work, volume["host"])
+    orders.give(work, host, grow, volume_id, Purpose.EXTEND, size_gib=volume["size_gib"])
     metered.tell(work, {**volume, "size_gib": size_gib})
-    work.wakes_hosts = True
 
 
 def has_snapshots(work: Work, volume_id: str) -> bool:
@@ -220,16 +253,18 @@ def has_snapshots(work: Work, volume_id: str) -> bool:
     return work.row(of_it) is not None
 
 
-def delete(work: Work, volume_id: str, *, is_forced: bool = False) -> None:
-    """Delete a volume; its host removes the disk as soon as nobody needs that.
+def delete(
+    work: Work, volume_id: str, *, is_forced: bool = False, keeps_disk: bool = False
+) -> None:
+    """Delete a volume; its back end removes the disk as soon as nobody needs that.
 
     Raises:
         MissingError: there is none.
-        StateError: it is in use, or has snapshots.
+        InvalidError: it is in use, has snapshots, or its back end is frozen.
     """
     volume = get(work, volume_id)
-    rows = work.rows(select(attachments).where(attachments.c.volume_id == volume_id))
-    is_free = volume["status"] in ("available", "error") and not rows
+    held = work.where(attachments, volume_id=volume_id)
+    is_free = volume["status"] in ("available", *FAILED) and not held and not volume["group_id"]
     if has_snapshots(work, volume_id) or not (is_free or is_forced):
         raise StateError(
             "volume",
@@ -238,9 +273,25 @@ def delete(work: Work, volume_id: str, *, is_forced: bool = False) -> None:
             "snapshots, awaiting a transfer, or be disassociated from snapshots after volume "
             "transfer.",
         )
-    for row in rows:
-        if row["is_served"]:
-            close(work, volume_id, row["id"])
-    end(work, volume_id)
+    if not is_forced and not volume["is_hidden"]:
+        backends.check_thawed(work, volume["host"])
+    for one in held:
+        close(work, volume, one)
+    if not keeps_disk:
+        orders.end_disk(work, volume)
+    work.remove(transfers, *(one["id"] for one in work.where(transfers, volume_id=volume_id)))
     work.remove(volumes, volume_id)
     metered.tell(work, volume, is_gone=True)
+
+
+def close(work: Work, volume: Ref, attachment: Ref) -> None:
+    """End the export of an attachment, if it has one; until it is gone nobody gets the disk."""
+    orders.withdraw(work, attachment["id"])
+    if attachment["is_served"]:
+        order = Close(disk_id=volume["disk_id"], export_id=attachment["id"])
+        orders.give(work, backends.worker(work, backend_on(attachment["host"], volume)), order)
+
+
+def backend_on(host: str, volume: Ref) -> str:
+    """Return the name of the back end that would serve a volume on a host."""
+    return f"{host}@{volume['host'].partition('@')[2]}"

@@ -41,6 +41,11 @@ ITSELF = Caller()
 """The cloud, which may do everything."""
 
 
+def timestamp(time_ms: int) -> str:
+    """Return a time since 1970 as it is kept and shown."""
+    return f"{datetime.fromtimestamp(time_ms / 1000, UTC):%Y-%m-%dT%H:%M:%S.%f}"
+
+
 @dataclass(slots=True, kw_only=True)
 class Work:
     """A transaction.
@@ -50,22 +55,22 @@ class Work:
         random: new ids.
         now_ms: when this happens, since 1970.
         caller: who asks.
-        wakes_hosts: whether something changed that they must hear of.
+        woken: the back ends whose orders changed.
     """
 
     connection: Connection
     random: Random
     now_ms: int
     caller: Caller = ITSELF
-    wakes_hosts: bool = False
+    woken: set[str] = field(default_factory=set)
 
     def new_id(self) -> str:
         """Return an id that nothing has."""
         return str(UUID(bytes=self.random.randbytes(16), version=4))
 
-    def now(self) -> str:
+    def now(self, later_ms: int = 0) -> str:
         """Return the time as it is kept and shown."""
-        return f"{datetime.fromtimestamp(self.now_ms / 1000, UTC):%Y-%m-%dT%H:%M:%S.%f}"
+        return timestamp(self.now_ms + later_ms)
 
     def rows(self, statement: Select[Any]) -> list[Ref]:
         """Return what a query finds."""
@@ -76,13 +81,21 @@ class Work:
         found = self.connection.execute(statement).mappings().first()
         return None if found is None else dict(found)
 
+    def where(self, table: Table, /, **values: Any) -> list[Ref]:
+        """Return the rows that have some values, whoever they belong to."""
+        return self.rows(select(table).filter_by(**values))
+
+    def find(self, table: Table, id_: str) -> Ref | None:
+        """Return the row of an id, whoever it belongs to."""
+        return self.row(select(table).where(table.c.id == id_)) if id_ else None
+
     def get(self, table: Table, id_: str, kind: str) -> Ref:
         """Return the row of an id that the caller sees.
 
         Raises:
             MissingError: there is none.
         """
-        found = self.row(select(table).where(table.c.id == id_))
+        found = self.find(table, id_)
         if found is None or not self.sees(found):
             raise MissingError(kind, id_)
         return found
@@ -94,7 +107,15 @@ class Work:
 
     def add(self, table: Table, **values: Any) -> None:
         """Keep a new row."""
-        self.connection.execute(insert(table).values(values))
+        self.connection.execute(insert(table), values)
+
+    def create(self, table: Table, /, **values: Any) -> Ref:
+        """Keep a new row, by default with a new id, the time and the caller; return it."""
+        usual = {"project_id": self.caller.project_id, "user_id": self.caller.user_id}
+        usual |= {"id": self.new_id(), "created_at": self.now(), "updated_at": self.now()}
+        values = {name: usual[name] for name in usual if name in table.c} | values
+        self.add(table, **values)
+        return self.where(table, id=values["id"])[0]
 
     def change(self, table: Table, id_: str, **values: Any) -> None:
         """Change the row of an id."""
@@ -109,5 +130,5 @@ class Work:
 
     def finish(self) -> None:
         """Wake the hosts if something changed for them, once this is committed."""
-        if self.wakes_hosts:
-            notify(self.connection, CHANGED, {})
+        if self.woken:
+            notify(self.connection, CHANGED, {"hosts": sorted(self.woken)})

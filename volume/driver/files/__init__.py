@@ -1,1 +1,1 @@
-"""Disks that are raw files in a folder, served by `qemu-storage-daemon` over NBD."""
+"""Disks that are files in a folder, served by `qemu-storage-daemon` over NBD."""

@@ -1,171 +1,223 @@
-"""Keeps disks as sparse files in a folder.
+"""Keeps disks as files in a folder: `disks/ID.raw` or `disks/ID.qcow2`.
 
-    disks/ID.raw      the disks; what has another name is half made
-    making/ID/        where one is made of an image, see `converting`
+What has another name there is half made. A disk's name tells its format, never its content, which
+a guest wrote. What serves a disk has a folder elsewhere, see `export`.
 
-What serves one has a folder elsewhere, see `export`.
-
-Where the file system shares blocks (XFS, Btrfs), a copy takes no time and no room at first.
+Where the file system shares blocks (XFS, Btrfs), a clone takes no time and no room at first.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 import trio
 
 from atoll.world import DiskError, World
-from volume.driver.files.converting import Converter
+from storage.volume.model import Limits
+from volume.driver.blocks import Blocks, create_file, open_file
 from volume.driver.files.export import Export, sockets_folder
 from volume.driver.files.monitor import MonitorError
 from volume.driver.files.program import run
-from volume.driver.interface import DriverError
-from volume.wanted import Found, Room
+from volume.driver.interface import DriverError, check_fit
+from volume.wanted import Open, Room
 
-COPY_DEADLINE_S = 3600.0
-_DISK = ".raw"
-_COPY = ".copy"
+DEADLINE_S = 3600.0
+_RAW, _QCOW2 = ".raw", ".qcow2"
+_QCOW2_SIZE = slice(24, 32)
 
 
 class FilesDriver:
     """See `volume.driver.interface.Driver`."""
 
-    def __init__(self, folder: Path, exports: Path, world: World) -> None:
+    name = "files"
+    is_shared = False
+
+    def __init__(self, folder: Path, exports: Path, world: World, disk_format: str = "raw") -> None:
         """Take a folder; disks that are there are found, and those that were half made removed.
 
         Args:
             folder: of this driver alone.
             exports: the folder of what serves disks.
             world: files, sockets and threads.
+            disk_format: of new disks, "raw" or "qcow2".
         """
         self._disks, self._exports = folder / "disks", exports
+        self._suffix = f".{disk_format}"
         self._world = world
         self._files = world.disk
-        self._files.make_folder(folder, ("disks", "making"))
-        self._files.make_folder(exports)
-        self._files.make_folder(sockets_folder(exports))
+        self._serving = trio.Lock()
+        self._copying: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
+        for path in (self._disks, exports, sockets_folder(exports)):
+            self._files.make_folder(path)
         for path in (folder, exports):
             path.chmod(0o700)
         sockets_folder(exports).chmod(0o711)
-        self._converter = Converter(folder / "making", world)
-        self._converter.clean()
         for name in self._files.entries(self._disks):
-            if not name.endswith(_DISK):
+            if not name.endswith((_RAW, _QCOW2)):
                 self._files.unlink(self._disks / name)
 
     async def room(self) -> Room:
         """Return how much there can be."""
-        found = await self._world.threads.run(os.statvfs, self._disks)
+        with _told():
+            found = await self._world.threads.run(os.statvfs, self._disks)
         return Room(
             size_bytes=found.f_blocks * found.f_frsize, free_bytes=found.f_bavail * found.f_frsize
         )
 
-    async def find(self) -> Mapping[str, Found]:
-        """Return all disks."""
-        return await self._world.threads.run(self._find)
+    async def find(self) -> Mapping[str, int]:
+        """Return the sizes of all disks."""
 
-    async def create(self, disk_id: str, size_bytes: int) -> None:
-        """Have a disk of zeroes."""
-        with self._making(disk_id) as path:
-            await self._world.threads.run(self._files.replace, path, b"")
-            os.truncate(path, size_bytes)
-
-    async def copy(self, disk_id: str, size_bytes: int, source_id: str) -> None:
-        """Have a disk that begins as another one; what serves that one copies it, if anything."""
-        source = self._path(source_id)
-        with self._making(disk_id) as path:
-            exports = [one for one in self._exports_of(source_id) if one.is_served()]
-            if exports:
-                await self._world.threads.run(self._files.replace, path, b"")
-                os.truncate(path, source.stat().st_size)
-                await exports[0].copy(path)
-            else:
-                words = ("cp", "--reflink=auto", "--sparse=always", "--")
-                await run(*words, source, path, deadline_s=COPY_DEADLINE_S)
-            await run("sync", "--", path, deadline_s=COPY_DEADLINE_S)
-            os.truncate(path, max(size_bytes, path.stat().st_size))
-
-    async def take_image(
-        self, disk_id: str, size_bytes: int, image_size_bytes: int, chunks: AsyncIterator[bytes]
-    ) -> None:
-        """Have a disk that begins as an image says."""
-        with self._making(disk_id) as path:
-            await self._converter.convert(path, size_bytes, image_size_bytes, chunks)
-            await run("sync", "--", path, deadline_s=COPY_DEADLINE_S)
-            os.truncate(path, size_bytes)
-
-    async def read(self, disk_id: str, start: int, stop: int) -> bytes:
-        """Return some bytes of a disk."""
-
-        def work() -> bytes:
-            file = self._files.open(self._path(disk_id))
-            try:
-                data = bytearray(stop - start)
-                return bytes(data[: file.read_into(data, start)])
-            finally:
-                file.close()
+        def work() -> dict[str, int]:
+            paths = (self._disks / name for name in self._files.entries(self._disks))
+            return {path.stem: _size(path) for path in paths if path.suffix in (_RAW, _QCOW2)}
 
         with _told():
             return await self._world.threads.run(work)
 
+    async def create(self, disk_id: str, size_bytes: int) -> None:
+        """Have a disk of zeroes."""
+        async with self.filling(disk_id, size_bytes):
+            pass
+
+    async def clone(self, disk_id: str, size_bytes: int, source_id: str) -> None:
+        """Have a disk that begins as another one; what serves that one copies it, if anything."""
+        source = self._path(source_id)
+        async with self._making(disk_id) as raw:
+            check_fit(_size(source), size_bytes)
+            if exports := self._exports_of(source_id):
+                await create_file(raw, _size(source), self._world)
+                async with self._serving:
+                    await exports[0].start(source)
+                async with self._copying.setdefault(source_id, trio.Lock()):
+                    await exports[0].copy(raw)
+            elif source.suffix == _RAW:
+                words = ("cp", "--reflink=auto", "--sparse=always", "--")
+                await run(*words, source, raw, deadline_s=DEADLINE_S)
+            else:
+                await _convert(source, "qcow2", raw, "raw")
+            os.truncate(raw, size_bytes)
+
+    @asynccontextmanager
+    async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:
+        """Yield zeroes that become a disk."""
+        async with self._making(disk_id) as raw:
+            await create_file(raw, size_bytes, self._world)
+            with open_file(raw, self._world) as blocks:
+                yield blocks
+
+    @asynccontextmanager
+    async def reading(self, disk_id: str) -> AsyncIterator[Blocks]:
+        """Yield the bytes of a disk."""
+        path = self._path(disk_id)
+        with self._scratch() as raw:
+            if path.suffix == _QCOW2:
+                await _convert(path, "qcow2", raw, "raw")
+            with open_file(path if path.suffix == _RAW else raw, self._world) as blocks:
+                yield blocks
+
     async def grow(self, disk_id: str, size_bytes: int) -> None:
         """Have a disk at least so large."""
+        path = self._path(disk_id)
         with _told():
-            path = self._path(disk_id)
-            if path.stat().st_size < size_bytes:
-                os.truncate(path, size_bytes)
-        await trio.lowlevel.checkpoint()
+            is_smaller = await self._world.threads.run(_size, path) < size_bytes
+        if is_smaller:
+            async with self._paused(disk_id):
+                words = ("qemu-img", "resize", "-q", "-f", path.suffix[1:], path, str(size_bytes))
+                await run(*words, deadline_s=DEADLINE_S)
+                await self._sync(path)
 
     async def delete(self, disk_id: str) -> None:
         """Have no such disk."""
+        for export in self._exports_of(disk_id):
+            await self.unexport(disk_id, export.id)
         with _told():
             await self._world.threads.run(self._files.unlink, self._path(disk_id))
 
-    async def export(self, disk_id: str, export_id: str) -> None:
+    async def export(self, order: Open) -> str:
         """Serve a disk by a process of its own, which is nobody's child."""
-        others = [one for one in self._exports_of(disk_id) if one.id != export_id]
-        if others:
-            raise DriverError(f"The disk is served for the attachment {others[0].id}.")
-        with _told():
-            await self._export(export_id).start(self._path(disk_id))
+        export, path = self._export(order.export_id), self._path(order.disk_id)
+        async with self._serving:
+            if others := [one for one in self._exports_of(order.disk_id) if one.id != export.id]:
+                raise DriverError(f"The disk is served for the attachment {others[0].id}.")
+            with _told():
+                path.stat()
+                if export.disk_id() != order.disk_id:  # it had the disk that this one replaces
+                    await export.end()
+                export.record(order)
+                await export.start(path)
+        return export.uri
+
+    async def throttle(self, disk_id: str, limits: Limits) -> None:
+        """Change the limits of a disk that is served."""
+        for export in self._exports_of(disk_id):
+            if (order := export.order()).limits != limits:
+                async with self._paused(disk_id):
+                    export.record(order.model_copy(update={"limits": limits}))
 
     async def unexport(self, disk_id: str, export_id: str) -> None:
         """Serve a disk no longer."""
-        with _told():
-            await self._export(export_id).end()
+        export = self._export(export_id)
+        async with self._serving:
+            with _told():
+                if export.disk_id() in ("", disk_id):
+                    await export.end()
 
-    def _find(self) -> dict[str, Found]:
-        uris: dict[str, dict[str, str]] = {}
-        for name in self._files.entries(self._exports):
-            export = self._export(name)
-            uris.setdefault(export.disk_id(), {})[name] = export.uri if export.is_served() else ""
-        found = {}
-        for name in self._files.entries(self._disks):
-            if name.endswith(_DISK):
-                disk_id = name.removesuffix(_DISK)
-                size_bytes = (self._disks / name).stat().st_size
-                found[disk_id] = Found(size_bytes=size_bytes, exports=uris.get(disk_id, {}))
-        return found
+    async def revive(self) -> None:
+        """Serve again the exports whose process has died."""
+        problems = []
+        async with self._serving:
+            for export in map(self._export, self._files.entries(self._exports)):
+                try:
+                    with _told():
+                        if disk_id := export.disk_id():
+                            await export.start(self._path(disk_id))
+                except DriverError as error:
+                    problems.append(f"{export.id}: {error}")
+        if problems:
+            raise DriverError("; ".join(problems))
+
+    @asynccontextmanager
+    async def _paused(self, disk_id: str) -> AsyncIterator[None]:
+        """Stop what serves a disk for a moment; guests wait, and connect anew."""
+        async with self._serving:
+            with _told():
+                for export in self._exports_of(disk_id):
+                    await export.stop()
+                yield
+                for export in self._exports_of(disk_id):
+                    await export.start(self._path(disk_id))
+
+    @asynccontextmanager
+    async def _making(self, disk_id: str) -> AsyncIterator[Path]:
+        """Yield a path for a raw file, which becomes a disk when all went well."""
+        path = self._path(disk_id)
+        with self._scratch() as raw, self._scratch() as packed:
+            yield raw
+            if path.exists():
+                return
+            if path.suffix == _QCOW2:
+                await _convert(raw, "raw", packed, "qcow2")
+            made = raw if path.suffix == _RAW else packed
+            await self._sync(made)
+            self._files.rename(made, path)
+            self._files.sync_folder(self._disks)
 
     @contextmanager
-    def _making(self, disk_id: str) -> Iterator[Path]:
-        """Have a path for a new disk, which becomes one when all went well.
-
-        Raises:
-            DriverError: it did not.
-        """
-        path, unfinished = self._path(disk_id), self._disks / f"{disk_id}{_COPY}"
+    def _scratch(self) -> Iterator[Path]:
+        path = self._disks / f"{self._world.random.randbytes(8).hex()}.part"
         with _told():
             try:
-                yield unfinished
-                if not path.exists():
-                    self._files.rename(unfinished, path)
-                    self._files.sync_folder(self._disks)
+                yield path
             finally:
-                self._files.unlink(unfinished)
+                self._files.unlink(path)
+
+    async def _sync(self, path: Path) -> None:
+        with open_file(path, self._world) as blocks:
+            await blocks.flush()
 
     def _exports_of(self, disk_id: str) -> list[Export]:
         exports = map(self._export, self._files.entries(self._exports))
@@ -175,7 +227,20 @@ class FilesDriver:
         return Export(self._exports / export_id, self._world)
 
     def _path(self, disk_id: str) -> Path:
-        return self._disks / f"{disk_id}{_DISK}"
+        paths = [self._disks / f"{disk_id}{suffix}" for suffix in (self._suffix, _RAW, _QCOW2)]
+        return next((path for path in paths if path.exists()), paths[0])
+
+
+def _size(path: Path) -> int:
+    if path.suffix == _RAW:
+        return path.stat().st_size
+    with path.open("rb") as file:
+        return int.from_bytes(file.read(_QCOW2_SIZE.stop)[_QCOW2_SIZE], "big")
+
+
+async def _convert(source: Path, source_format: str, target: Path, target_format: str) -> None:
+    formats = ("-f", source_format, "-O", target_format)
+    await run("qemu-img", "convert", *formats, source, target, deadline_s=DEADLINE_S)
 
 
 @contextmanager

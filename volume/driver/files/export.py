@@ -1,6 +1,7 @@
 """One disk served for one attachment, by a process that is nobody's child.
 
     disk     the disk's id
+    order    how it is served, as JSON; without it, writable and without limits
     pid      of the process, written by itself
     qmp      the socket that it is told things by
 
@@ -15,22 +16,25 @@ from __future__ import annotations
 
 import os
 import signal
+from dataclasses import asdict
 from pathlib import Path
 from urllib.parse import quote
 
 import trio
 
 from atoll.world import World, read_file
+from storage.volume.model import Limits
 from volume.driver.files.monitor import Monitor, MonitorError, open_monitor
 from volume.driver.files.program import run
 from volume.driver.interface import DriverError
+from volume.wanted import Open
 
 PROGRAM = "qemu-storage-daemon"
 START_DEADLINE_S = 20.0
 STOP_DEADLINE_S = 5.0
 """After which a process that does not end by itself is killed."""
 LOOK_S = 0.1
-_SIZE_BYTES_MAX = 64
+_SIZE_BYTES_MAX = 4096
 _NODE, _TARGET, _JOB = "disk", "copy", "copy"
 
 
@@ -60,6 +64,18 @@ class Export:
         """Return whose bytes are served; nothing where there is no such export."""
         return self._read("disk")
 
+    def order(self) -> Open:
+        """Return how the disk is served."""
+        if recorded := self._read("order"):
+            return Open.model_validate_json(recorded)
+        return Open(disk_id=self.disk_id(), export_id=self.id)
+
+    def record(self, order: Open) -> None:
+        """Write down what is served and how, for each start from now on."""
+        self._files.make_folder(self._folder)
+        self._files.replace(self._folder / "order", order.model_dump_json().encode())
+        self._files.replace(self._folder / "disk", order.disk_id.encode())
+
     def is_served(self) -> bool:
         """Return whether the process lives."""
         pid = self._pid()
@@ -76,16 +92,15 @@ class Export:
             DriverError: it cannot be served.
         """
         if self.is_served():
+            await trio.lowlevel.checkpoint()
             return
-        self._files.make_folder(self._folder)
-        self._files.replace(self._folder / "disk", disk.stem.encode())
         for path in (self._socket, self._folder / "qmp", self._folder / "pid"):
             self._files.unlink(path)
         await run(*self._command(disk), folder=self._folder, deadline_s=START_DEADLINE_S)
         self._socket.chmod(0o666)
 
-    async def end(self) -> None:
-        """Have no such export. On cancel: it may be there yet.
+    async def stop(self) -> None:
+        """End the process. On cancel: it may be there yet.
 
         Raises:
             DriverError: the kernel does not let its process end.
@@ -95,6 +110,10 @@ class Export:
                 await self._signal(number)
         if self.is_served():
             raise DriverError(f"The process {self._pid()}, which serves the disk, does not end.")
+
+    async def end(self) -> None:
+        """Have no such export; raises as `stop`."""
+        await self.stop()
         self._files.unlink(self._socket)
         for name in self._files.entries(self._folder):
             self._files.unlink(self._folder / name)
@@ -126,13 +145,16 @@ class Export:
 
     def _command(self, disk: Path) -> list[str]:
         socket = Path(os.path.relpath(self._socket, self._folder))  # short enough for an address
-        file = f"driver=file,node-name={_NODE},discard=unmap,filename={_comma(disk)}"
+        file, order = f"file.driver=file,file.filename={_comma(disk)}", self.order()
+        throttles, top = _throttles(order.limits)
+        writable = "off" if order.is_read_only else "on"
         return [
             *(PROGRAM, "--daemonize", "--pidfile", "pid"),
             *("--chardev", "socket,id=qmp,path=qmp,server=on,wait=off", "--monitor", "chardev=qmp"),
-            *("--blockdev", file),
+            *("--blockdev", f"driver={disk.suffix[1:]},node-name={_NODE},discard=unmap,{file}"),
+            *throttles,
             *("--nbd-server", f"addr.type=unix,addr.path={socket},max-connections=0"),
-            *("--export", f"type=nbd,id=disk,node-name={_NODE},name={self.id},writable=on"),
+            *("--export", f"type=nbd,id=disk,node-name={top},name={self.id},writable={writable}"),
         ]
 
     async def _signal(self, number: signal.Signals) -> None:
@@ -169,6 +191,24 @@ async def _clear(monitor: Monitor) -> None:
             await trio.sleep(LOOK_S)
     if any(node["node-name"] == _TARGET for node in await monitor.do("query-named-block-nodes")):
         await monitor.do("blockdev-del", **{"node-name": _TARGET})
+
+
+def _throttles(limits: Limits) -> tuple[list[str], str]:
+    """Return the options of a filter for each limit, and the node on top of them.
+
+    One filter takes no limit on the total together with one on reads or writes.
+    """
+    words, below = [], _NODE
+    for name, rate in asdict(limits).items():
+        if rate["per_s"]:
+            way, unit = name.split("_")
+            key = f"limits.{'bps' if unit == 'bytes' else unit}-{way}"
+            bucket = f"{key}={rate['per_s']},{key}-max={max(rate.values())}"
+            node = f"node-name={name},throttle-group={name},file={below},discard=unmap"
+            words += ["--object", f"throttle-group,id={name},{bucket}"]
+            words += ["--blockdev", f"driver=throttle,{node}"]
+            below = name
+    return words, below
 
 
 def _comma(path: Path) -> str:

@@ -1,0 +1,92 @@
+"""Runs `qemu-img` on images, which strangers wrote.
+
+It has limits on time, memory and size, no rights, no network, and sees only the system's programs
+and one folder. Where the agent is root, it runs as a user who owns nothing else.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+
+from atoll.log import get_logger
+from volume.driver.files.program import run
+from volume.driver.interface import DriverError
+
+DEADLINE_S = 3600.0
+CPU_S_MAX = 1800
+MEMORY_BYTES_MAX = 2**31
+OPEN_FILES_MAX = 64
+USER = 1_900_100_000
+"""Nobody's: systemd leaves what lies above 1879048191 to others, and guests have those below."""
+
+QEMU_FORMATS = {"qcow2": "qcow2", "vmdk": "vmdk", "vhd": "vpc", "vhdx": "vhdx", "vdi": "vdi"}
+"""Format of an image → QEMU's name for it; all others are raw."""
+_BASED = frozenset(("qcow2", "vmdk"))
+"""Formats that can have a file behind them."""
+_JAIL = """set -e
+mount -t tmpfs -o mode=755 none /dev
+cd /dev
+for name in usr bin lib lib64; do
+    if [ -d /$name ]; then mkdir $name; mount --bind -o ro /$name $name; fi
+done
+mkdir job
+mount --no-canonicalize --bind /proc/self/fd/3 job
+exec unshare --root=. --wd=/job -- "$@" 3<&-
+"""
+"""Builds a root in a mount namespace of its own; descriptor 3 is the folder to work in."""
+
+log = get_logger()
+
+
+async def to_raw(image: Path, disk_format: str, disk: Path, size_bytes_max: int) -> None:
+    """Write the content of an inspected image to a raw file beside it.
+
+    Raises:
+        DriverError: it is damaged, or exceeds a limit.
+    """
+    file = {"driver": "file", "filename": image.name, "locking": "off"}
+    source: dict[str, object] = {"driver": QEMU_FORMATS[disk_format], "file": file}
+    if disk_format in _BASED:
+        source["backing"] = None
+    words = ("qemu-img", "convert", "-O", "raw", f"json:{json.dumps(source)}", disk.name)
+    try:
+        await run_confined(*words, folder=image.parent, size_bytes_max=size_bytes_max)
+    except DriverError as error:
+        reason = str(error).rpartition(": ")[2]
+        raise DriverError(f"The image cannot be read: {reason}") from error
+    if disk.is_symlink() or not disk.is_file():
+        raise DriverError("The image's conversion left no plain file.")
+
+
+async def from_raw(disk: Path, disk_format: str, image: Path) -> None:
+    """Write a raw file as an image; nothing in it is interpreted. Raises DriverError."""
+    exact = ("-o", "force_size=on") if disk_format == "vhd" else ()
+    formats = ("-f", "raw", "-O", QEMU_FORMATS[disk_format], *exact)
+    await run("qemu-img", "convert", *formats, disk, image, deadline_s=DEADLINE_S)
+
+
+async def run_confined(*words: str, folder: Path, size_bytes_max: int) -> None:
+    """Run a program that can reach nothing but a folder; raises DriverError if it fails."""
+    is_root = os.geteuid() == 0
+    namespaces = ("unshare", "--net", "--ipc", "--mount", *(() if is_root else ("-r",)))
+    jail: tuple[str, ...] = (*namespaces, "sh", "-c", f"exec 3<.\n{_JAIL}", "sh")
+    try:
+        await run(*jail, "true", folder=folder, deadline_s=DEADLINE_S)
+    except DriverError as error:
+        log.warning("an image is converted without namespaces", reason=str(error))
+        jail = ()
+    rights = ["--no-new-privs", *(["--bounding-set=-all"] if is_root or jail else [])]
+    if is_root:
+        _hand_over(folder)
+        rights += [f"--reuid={USER}", f"--regid={USER}", "--clear-groups"]
+    limits = ("--core=0", f"--as={MEMORY_BYTES_MAX}", f"--cpu={CPU_S_MAX}")
+    sizes = (f"--fsize={size_bytes_max}", f"--nofile={OPEN_FILES_MAX}")
+    command = (*jail, "prlimit", *limits, *sizes, "--", "setpriv", *rights, "--", *words)
+    await run(*command, folder=folder, deadline_s=DEADLINE_S)
+
+
+def _hand_over(folder: Path) -> None:
+    for path in (folder, *folder.iterdir()):
+        os.chown(path, USER, USER)

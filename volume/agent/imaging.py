@@ -1,0 +1,167 @@
+"""Makes disks of images, and image files of disks.
+
+A raw image streams into its disk. Any other one is fetched into a scratch folder and inspected, so
+that one that names other files is refused before `qemu-img` opens it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import trio
+
+from atoll.bus import Bus
+from atoll.object_store import ObjectStore
+from atoll.world import World
+from image.content import HEAD_SIZE_BYTES, Content, examine_file, look_into, unwrap
+from volume.agent.converting import QEMU_FORMATS, from_raw, to_raw
+from volume.driver.blocks import Blocks, copy, create_file, open_file, write_sparse
+from volume.driver.interface import Driver, DriverError, check_fit
+from volume.pieces import PIECE_SIZE_BYTES, unpack
+from volume.wanted import BYTES, Import, Pack
+
+READ_DEADLINE_S = 60.0
+_MIB = 2**20
+_PACKED = ".packed"
+
+
+class Imaging:
+    """Carries images to and from the disks of one back end."""
+
+    def __init__(
+        self, driver: Driver, bus: Bus, store: ObjectStore | None, folder: Path, world: World
+    ) -> None:
+        """Take a scratch folder, and remove what was left half made there."""
+        self._driver, self._bus, self._store = driver, bus, store
+        self._folder, self._world, self._files = folder, world, world.disk
+        for name in self._files.entries(folder):
+            if not name.endswith(_PACKED):
+                self._remove(folder / name)
+
+    async def take(self, order: Import) -> None:
+        """Make a disk of an image. On cancel: there is none.
+
+        Raises:
+            DriverError, Failure: the image is damaged, unsafe, too large, or cannot be read.
+        """
+        if order.is_raw:
+            _check_plain(await self._read(order, 0, HEAD_SIZE_BYTES))
+            size_bytes = _disk_size(order.image_size_bytes, order)
+            async with self._driver.filling(order.disk_id, size_bytes) as target:
+                await self._fetch(order, target)
+            return
+        with self._scratch(order.disk_id) as folder:
+            raw = await self._convert(order, folder)
+            size_bytes = _disk_size(raw.stat().st_size, order)
+            with open_file(raw, self._world) as source:
+                _check_plain(bytes(await source.read(0, HEAD_SIZE_BYTES)))
+                async with self._driver.filling(order.disk_id, size_bytes) as target:
+                    await copy(source, target, size_bytes)
+
+    async def pack(self, order: Pack) -> int:
+        """Write a disk to an image file; return its size. On cancel: there is none."""
+        with self._scratch(order.image_id) as folder:
+            image = raw = folder / "disk"
+            await create_file(raw, order.size_bytes, self._world)
+            async with self._driver.reading(order.disk_id) as source:
+                with open_file(raw, self._world) as target:
+                    await copy(source, target, order.size_bytes)
+            if order.disk_format in QEMU_FORMATS:
+                await from_raw(raw, order.disk_format, image := folder / "image")
+            with open_file(image, self._world) as packed:
+                await packed.flush()
+            self._files.rename(image, self._packed(order.image_id))
+        return self._packed(order.image_id).stat().st_size
+
+    async def read_packed(self, image_id: str, start: int, stop: int) -> bytes:
+        """Return some bytes of such a file; nothing if they are a hole."""
+        with open_file(self._packed(image_id), self._world) as packed:
+            if await packed.extents(start, stop - start) == [(stop - start, True)]:
+                return b""
+            return bytes(await packed.read(start, stop - start))
+
+    async def discard(self, image_id: str) -> None:
+        """Remove such a file."""
+        await self._world.threads.run(self._files.unlink, self._packed(image_id))
+
+    async def _convert(self, order: Import, folder: Path) -> Path:
+        """Return a raw file with the content of an image."""
+        image, raw, wait = folder / "image", folder / "disk", self._world.threads.run
+        fetched = folder / "wrapped" if order.is_wrapped else image
+        await create_file(fetched, order.image_size_bytes, self._world)
+        with open_file(fetched, self._world) as target:
+            await self._fetch(order, target)
+        if order.is_wrapped:  # a format's own tables may make it larger than its disk
+            content = await wait(_unwrap, fetched, image, 2 * order.size_bytes)
+            self._files.unlink(fetched)
+        else:
+            content = await wait(examine_file, image)
+        check_fit(content.virtual_size or 0, order.size_bytes)
+        if content.disk_format not in QEMU_FORMATS:
+            return image
+        await to_raw(image, content.disk_format, raw, order.size_bytes)
+        self._files.unlink(image)
+        return raw
+
+    async def _fetch(self, order: Import, target: Blocks) -> None:
+        for start in range(0, order.image_size_bytes, PIECE_SIZE_BYTES):
+            await write_sparse(target, start, await self._read(order, start, PIECE_SIZE_BYTES))
+
+    async def _read(self, order: Import, start: int, size_bytes: int) -> bytes:
+        """Return a piece of an image: from the store, or through control from any other place."""
+        stop = min(start + size_bytes, order.image_size_bytes)
+        if self._store and order.place:
+            async with self._store.service("image").read(*order.place, start, stop) as opened:
+                data = b"".join([bytes(chunk) async for chunk in opened.chunks])
+        else:
+            question = {"image_id": order.image_id, "start": start, "stop": stop}
+            data = unpack(await self._bus.call(BYTES, question, deadline_s=READ_DEADLINE_S))
+        if start + len(data) != stop:
+            told = f"{start + len(data)} of {order.image_size_bytes}"
+            raise DriverError(f"The image ended after {told} bytes.")
+        return data
+
+    @contextmanager
+    def _scratch(self, name: str) -> Iterator[Path]:
+        self._files.make_folder(self._folder, (name,))
+        self._folder.chmod(0o700)
+        try:
+            yield self._folder / name
+        finally:
+            self._remove(self._folder / name)
+
+    def _remove(self, folder: Path) -> None:
+        for name in self._files.entries(folder):
+            self._files.unlink(folder / name)
+        folder.rmdir()
+
+    def _packed(self, image_id: str) -> Path:
+        return self._folder / f"{image_id}{_PACKED}"
+
+
+def _unwrap(wrapped: Path, image: Path, size_bytes_max: int) -> Content:
+    with wrapped.open("rb") as source, image.open("wb") as target:
+
+        def write(data: bytes) -> None:
+            trio.from_thread.check_cancelled()
+            if data == bytes(len(data)):
+                target.seek(target.tell() + len(data))
+            else:
+                target.write(data)
+
+        content = unwrap(source, write, size_bytes_max)
+        target.truncate()
+        return content
+
+
+def _disk_size(content_bytes: int, order: Import) -> int:
+    check_fit(content_bytes, order.size_bytes)
+    return max(1, -(-content_bytes // _MIB)) * _MIB
+
+
+def _check_plain(head: bytes) -> None:
+    """Refuse a disk that a program which guesses formats would take for an image."""
+    if (found := look_into(head).disk_format) in QEMU_FORMATS:
+        raise DriverError(f"The image has another format inside: {found}.")

@@ -1,0 +1,104 @@
+"""Where volumes can be: zones, pools with their room and capabilities, and what hosts hold."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+
+from atoll.web import Call, Json
+from volume import model
+from volume.api.backends.services import BINARY
+from volume.api.calls import flag, operation, transaction
+from volume.scheduler import BACKEND_NAME, mismatch
+from volume.service import backends, types
+from volume.service.work import Ref, Work, timestamp
+
+_HELD = ("volume_count", "total_volume_gb", "snapshot_count", "total_snapshot_gb")
+
+
+@transaction
+def list_zones(work: Work, _call: Call[None]) -> Json:
+    """List availability zones."""
+    known = backends.known(work).values()
+    living = {one.zone for one in known if one.is_up and one.is_enabled}
+    zones = sorted({one.zone for one in known})
+    shown = [{"zoneName": zone, "zoneState": {"available": zone in living}} for zone in zones]
+    return {"availabilityZoneInfo": shown}
+
+
+@transaction
+def list_pools(work: Work, call: Call[None]) -> Json:
+    """List pools by name, capability or `volume_type`; with `detail=true` their room, too."""
+    specs: Ref = {key: value for key, value in call.request.query_params.items() if key != "detail"}
+    name = specs.pop("name", None)
+    if kind := specs.pop("volume_type", None):
+        specs |= types.named(work, kind)["extra_specs"]
+    shown = {}
+    for one in sorted(backends.measured(work), key=lambda one: one.is_up):
+        if name in (None, one.name) and not mismatch(one, specs):
+            detail: Ref = {
+                "capabilities": one.capabilities | {"timestamp": timestamp(one.heard_ms)}
+            }
+            shown[one.pool] = {"name": one.name} | (detail if flag(call, "detail") else {})
+    return {"pools": list(shown.values())}
+
+
+@transaction
+def get_capabilities(work: Work, call: Call[None]) -> Json:
+    """Show what extra specs can ask of a back end."""
+    backend = backends.get(work, call.path["host"])
+    has, same = backend.capabilities, (BACKEND_NAME, "vendor_name", "driver_version")
+    return {
+        **{name: has[name] for name in (*same, "storage_protocol")},
+        **dict.fromkeys(("description", "display_name", "visibility")),
+        "namespace": f"OS::Storage::Capabilities::{backend.name}",
+        "pool_name": backend.pool,
+        "replication_targets": [],
+        "properties": {
+            name: {"title": name, "description": f"It is {value}.", "type": "boolean"}
+            for name, value in has.items()
+            if isinstance(value, bool)
+        },
+    }
+
+
+@transaction
+def list_hosts(work: Work, call: Call[None]) -> Json:
+    """List the back ends as hosts."""
+    shown = [
+        {
+            "host_name": one.name,
+            "service": BINARY,
+            "zone": one.zone,
+            "service-status": "available" if one.is_up else "unavailable",
+            "service-state": "enabled" if one.is_enabled else "disabled",
+            "last-update": timestamp(one.heard_ms),
+        }
+        for one in backends.known(work).values()
+        if call.request.query_params.get("zone", one.zone) == one.zone
+    ]
+    return {"hosts": shown}
+
+
+@transaction
+def get_host(work: Work, call: Call[None]) -> Json:
+    """Show how much a back end holds, in all and for each project."""
+    name = backends.get(work, call.path["host"]).name
+    held: defaultdict[str, Counter[str]] = defaultdict(Counter, {"(total)": Counter()})
+    for kind, table in (("volume", model.volumes), ("snapshot", model.snapshots)):
+        for row in work.where(table, host=name):
+            for owner in ("(total)", row["project_id"]):
+                held[owner].update({f"{kind}_count": 1, f"total_{kind}_gb": row["size_gib"]})
+    shown = [
+        {"resource": {"host": name, "project": owner, **{key: str(sums[key]) for key in _HELD}}}
+        for owner, sums in held.items()
+    ]
+    return {"host": shown}
+
+
+ROUTES = (
+    operation("GET os-availability-zone", list_zones, "list_zones"),
+    operation("GET scheduler-stats/get_pools", list_pools, "list_services"),
+    operation("GET capabilities/{host}", get_capabilities, "list_services"),
+    operation("GET os-hosts", list_hosts, "list_services"),
+    operation("GET os-hosts/{host}", get_host, "list_services"),
+)

@@ -1,0 +1,234 @@
+"""Backups: made, restored, rehearsed, and their records exported and imported."""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from typing import Annotated, Any, Literal
+
+from pydantic import Field
+
+from atoll.failures import InvalidError
+from atoll.web import Call, Json, enclosed
+from volume import model, wanted
+from volume.api.bodies import (
+    Changes,
+    Closed,
+    Id,
+    Metadata,
+    Nothing,
+    Open,
+    OptionalId,
+    OptionalText,
+    Size,
+    Text,
+)
+from volume.api.calls import action, added, charged, flag, links, operation, told, transaction
+from volume.api.listing import Lister, is_detailed
+from volume.service import backups, replacing, settling, volumes
+from volume.service.work import Ref, Work
+
+_TABLE = model.backups
+LISTER = Lister(
+    "backups",
+    _TABLE,
+    ("name", "status", "volume_id", "size", "data_timestamp"),
+    ("with_rehearsal",),
+)
+SERVICE = "cinder.backup.drivers.atoll"
+CONTAINER = "volume-backups"
+
+
+class NewBackup(Changes):
+    """A new backup."""
+
+    volume_id: Id
+    snapshot_id: OptionalId = None
+    container: OptionalText = None
+    availability_zone: OptionalText = None
+    incremental: bool | None = None
+    force: bool | None = None
+
+
+class Restore(Closed):
+    """The volume that a backup overwrites, or the name of a new one."""
+
+    volume_id: OptionalId = None
+    name: OptionalText = None
+
+
+class BackupStatus(Closed):
+    """A state that an administrator gives."""
+
+    status: Literal["available", "error"]
+
+
+class BackupRecord(Closed):
+    """What was exported of a backup."""
+
+    backup_service: Text
+    backup_url: str
+
+
+class _Record(Open):
+    """What a `backup_url` holds, as JSON in base64: columns of the backup."""
+
+    version: Literal[1] = 1
+    id: wanted.Id
+    name: OptionalText
+    description: OptionalText
+    size_gib: Size
+    volume_id: Id
+    data_at: Annotated[str, Field(max_length=model.TIME_LENGTH)]
+    object_count: wanted.Count
+    archive_project_id: wanted.ProjectId
+    archive_id: wanted.Id
+    is_bootable: bool
+    metadata: Metadata
+    volume_metadata: Metadata
+    image_metadata: dict[str, str]
+
+
+def _brief(call: Call[Any], row: Ref) -> Ref:
+    return {"id": row["id"], "name": row["name"], "links": links(call, f"backups/{row['id']}")}
+
+
+def _show(call: Call[Any], row: Ref) -> Ref:
+    same = ("status", "description", "created_at", "updated_at", "volume_id", "object_count")
+    shown = {
+        **_brief(call, row),
+        **{name: row[name] for name in (*same, "is_incremental")},
+        "size": row["size_gib"],
+        "container": CONTAINER,
+        "availability_zone": row["zone"] or None,
+        "fail_reason": row["problem"] or None,
+        "has_dependent_backups": False,
+        "data_timestamp": row["data_at"],
+        "snapshot_id": row["snapshot_id"] or None,
+        **added(call, 18, **{"os-backup-project-attr:project_id": row["project_id"]}),
+        **added(call, 43, metadata=row["metadata"]),
+        **added(call, 56, user_id=row["user_id"]),
+    }
+    if flag(call, "with_rehearsal"):  # strict clients refuse attributes that they do not know
+        shown["rehearsal"] = {
+            "status": row["rehearsal"] or "never",
+            "finished_at": row["rehearsed_at"] or None,
+            "reason": row["rehearsal_problem"] or None,
+        }
+    return shown
+
+
+@transaction
+def list_backups(work: Work, call: Call[None]) -> Json:
+    """List backups."""
+    show = _show if is_detailed(call) else _brief
+    return LISTER.answer(work, call, lambda row: show(call, row))
+
+
+@charged(model.volumes, "volume_id")
+def create_backup(work: Work, call: Call[Any]) -> Json:
+    """Back up a volume or a snapshot."""
+    asked: NewBackup = told(call)
+    if asked.container not in (None, "", CONTAINER):
+        raise InvalidError(f"All backups of a project share the container {CONTAINER}.")
+    if asked.availability_zone not in (None, "", volumes.get(work, asked.volume_id)["zone"]):
+        raise InvalidError("A backup is made in its volume's zone; all zones can restore it.")
+    row = backups.create(
+        work,
+        asked.volume_id,
+        asked.snapshot_id or "",
+        is_forced=bool(asked.force),
+        is_incremental=bool(asked.incremental),
+        **asked.values(),
+    )
+    return {"backup": _brief(call, row)}
+
+
+@transaction
+def get_backup(work: Work, call: Call[None]) -> Json:
+    """Show a backup, and with `with_rehearsal=true` its last rehearsal."""
+    return {"backup": _show(call, backups.get(work, call.path["backup_id"]))}
+
+
+@transaction
+def update_backup(work: Work, call: Call[Any]) -> Json:
+    """Change the name, description or metadata of a backup."""
+    row, values = backups.get(work, call.path["backup_id"]), told(call).values()
+    work.change(_TABLE, row["id"], **values)
+    return {"backup": _brief(call, row | values)}
+
+
+@transaction
+def delete_backup(work: Work, call: Call[None]) -> None:
+    """Delete a backup."""
+    backups.delete(work, call.path["backup_id"])
+
+
+@transaction
+def force_delete(work: Work, call: Call[Any]) -> None:
+    """Delete a backup whatever its state."""
+    backups.delete(work, call.path["backup_id"], is_forced=True)
+
+
+@transaction
+def reset_status(work: Work, call: Call[Any]) -> None:
+    """Set the state of a backup by hand."""
+    settling.reset(work, _TABLE, backups.get(work, call.path["backup_id"]), told(call).status)
+
+
+@transaction
+def rehearse(work: Work, call: Call[Any]) -> None:
+    """Restore a backup to a scratch volume, and compare hashes."""
+    backups.rehearse(work, call.path["backup_id"])
+
+
+@charged()
+def restore(work: Work, call: Call[Any]) -> Json:
+    """Restore a backup to a new volume, or over one that is there."""
+    backup, asked = backups.get(work, call.path["backup_id"]), told(call) or Restore()
+    if asked.volume_id:
+        volume = replacing.restore(work, asked.volume_id, backup)
+    else:
+        name = asked.name or f"restore_backup_{backup['id']}"
+        volume = volumes.create(work, volumes.NewVolume(backup_id=backup["id"], name=name))
+    shown = {"volume_id": volume["id"], "volume_name": volume["name"] or ""}
+    return {"restore": {"backup_id": backup["id"], **shown}}
+
+
+@transaction
+def export_record(work: Work, call: Call[None]) -> Json:
+    """Show what brings a backup back after the database was lost."""
+    row = volumes.require(
+        "backup", backups.get(work, call.path["backup_id"]), "export", "available"
+    )
+    url = b64encode(_Record(**row).model_dump_json().encode()).decode()
+    return {"backup-record": {"backup_service": SERVICE, "backup_url": url}}
+
+
+@charged()
+def import_record(work: Work, call: Call[Any]) -> Json:
+    """Have a backup again whose record was exported."""
+    if told(call).backup_service != SERVICE:
+        raise InvalidError(f"The only backup service is {SERVICE}.")
+    try:
+        record = _Record.model_validate_json(b64decode(told(call).backup_url))
+    except ValueError as error:
+        raise InvalidError("Invalid input received: Can't parse backup record.") from error
+    return {"backup": _brief(call, backups.adopt(work, record.model_dump(exclude={"version"})))}
+
+
+_ONE = "backups/{backup_id}"
+_RESTORE, _RECORD = enclosed("restore", Restore | None), enclosed("backup-record", BackupRecord)
+ROUTES = (
+    operation("GET backups", list_backups, "get_backup"),
+    operation("GET backups/detail", list_backups, "get_backup"),
+    operation("POST backups", create_backup, "create_backup", enclosed("backup", NewBackup), 202),
+    operation("POST backups/import_record", import_record, "export_backup", _RECORD, 201),
+    operation(f"GET {_ONE}", get_backup, "get_backup"),
+    operation(f"PUT {_ONE}", update_backup, "update_backup", enclosed("backup", Changes), since=9),
+    operation(f"DELETE {_ONE}", delete_backup, "delete_backup", status=202),
+    operation(f"POST {_ONE}/restore", restore, "restore_backup", _RESTORE, 202),
+    operation(f"GET {_ONE}/export_record", export_record, "export_backup"),
+    action(_ONE, "rehearse", rehearse, "restore_backup", Nothing),
+    action(_ONE, "os-force_delete", force_delete, "force_delete", Nothing),
+    action(_ONE, "os-reset_status", reset_status, "reset_status", BackupStatus),
+)

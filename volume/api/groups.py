@@ -1,0 +1,233 @@
+"""Groups of volumes, and their snapshots. No back end replicates, or has consistency groups."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from typing import Annotated, Any, Literal
+
+from pydantic import Field
+
+from atoll.failures import InvalidError
+from atoll.web import Call, Json, Route, enclosed
+from volume import model
+from volume.api.bodies import Closed, Id, Name, Named, Nothing, OptionalId, OptionalText
+from volume.api.calls import action, added, charged, flag, operation, since, told, transaction
+from volume.api.listing import Lister, is_detailed
+from volume.errors import StateError
+from volume.service import groups, settling
+from volume.service.work import Ref, Work
+from volume.volumes import Volumes
+
+LISTER = Lister("groups", model.groups, ("name", "status"), ("list_volume",))
+SNAPSHOTS = Lister("group_snapshots", model.group_snapshots, ("name", "status", "group_id"))
+_SAME = ("id", "name", "description", "status", "created_at")
+
+
+class NewGroup(Named):
+    """A new group."""
+
+    group_type: Name
+    volume_types: Annotated[list[Name], Field(min_length=1, max_length=100)]
+    availability_zone: OptionalText = None
+
+
+class GroupSource(Named):
+    """What a new group is a clone of."""
+
+    source_group_id: OptionalId = None
+    group_snapshot_id: OptionalId = None
+
+
+class GroupChanges(Named):
+    """Changes of a group; ids are separated by commas."""
+
+    add_volumes: str | None = None
+    remove_volumes: str | None = None
+
+
+class GroupDeletion(Closed):
+    """Whether a group's volumes are deleted with it."""
+
+    with_volumes: bool = Field(default=False, alias="delete-volumes")
+
+
+class GroupStatus(Closed):
+    """A state that an administrator gives."""
+
+    status: Literal["creating", "available", "in-use", "deleting", "error", "error_deleting"]
+
+
+class NewGroupSnapshot(Named):
+    """A new snapshot of a group."""
+
+    group_id: Id
+
+
+def _brief(row: Ref) -> Ref:
+    return {"id": row["id"], "name": row["name"]}
+
+
+def _show(work: Work, call: Call[Any], row: Ref) -> Ref:
+    shown = {
+        **{name: row[name] for name in (*_SAME, "volume_types")},
+        "availability_zone": row["zone"],
+        "group_type": row["type_id"],
+        **added(call, 14, group_snapshot_id=row["snapshot_id"] or None),
+        **added(call, 14, source_group_id=row["source_id"] or None),
+        **added(call, 38, replication_status="disabled"),
+        **added(call, 58, project_id=row["project_id"]),
+    }
+    if since(call, 25) and flag(call, "list_volume"):
+        shown["volumes"] = [one["id"] for one in groups.members(work, row["id"])]
+    return shown
+
+
+def _show_snapshot(call: Call[Any], row: Ref) -> Ref:
+    shown = {name: row[name] for name in (*_SAME, "group_id")} | {"group_type_id": row["type_id"]}
+    return shown | added(call, 58, project_id=row["project_id"])
+
+
+@transaction
+def list_groups(work: Work, call: Call[None]) -> Json:
+    """List groups."""
+    return LISTER.answer(work, call, partial(_show, work, call) if is_detailed(call) else _brief)
+
+
+@charged()
+def create_group(work: Work, call: Call[Any]) -> Json:
+    """Create an empty group."""
+    asked: NewGroup = told(call)
+    zone = asked.availability_zone or ""
+    row = groups.create(work, asked.group_type, asked.volume_types, zone, **asked.names())
+    return {"group": _brief(row)}
+
+
+@charged()
+def clone_group(work: Work, call: Call[Any]) -> Json:
+    """Create a group from another one, or from a group's snapshot."""
+    asked: GroupSource = told(call)
+    source_id, snapshot_id = asked.source_group_id or "", asked.group_snapshot_id or ""
+    if bool(source_id) == bool(snapshot_id):
+        raise InvalidError("Either 'group_snapshot_id' or 'source_group_id' must be provided.")
+    return {"group": _brief(groups.clone(work, source_id, snapshot_id, **asked.names()))}
+
+
+@transaction
+def get_group(work: Work, call: Call[None]) -> Json:
+    """Show a group."""
+    return {"group": _show(work, call, groups.get(work, call.path["group_id"]))}
+
+
+@transaction
+def update_group(work: Work, call: Call[Any]) -> None:
+    """Rename a group, or add and remove volumes."""
+    asked: GroupChanges = told(call)
+    if not asked.model_dump(exclude_none=True):
+        raise InvalidError("Name, description, add_volumes and remove_volumes are all empty.")
+    joining, leaving = (
+        set((ids or "").replace(",", " ").split())
+        for ids in (asked.add_volumes, asked.remove_volumes)
+    )
+    names = {name: value for name, value in asked.names().items() if value is not None}
+    groups.change(work, call.path["group_id"], joining, leaving, **names)
+
+
+@transaction
+def delete_group(work: Work, call: Call[Any]) -> None:
+    """Delete a group."""
+    groups.delete(work, call.path["group_id"], with_volumes=told(call).with_volumes)
+
+
+@transaction
+def reset_group(work: Work, call: Call[Any]) -> None:
+    """Set the state of a group by hand."""
+    settling.reset(work, model.groups, groups.get(work, call.path["group_id"]), told(call).status)
+
+
+@transaction
+def refuse_replication(work: Work, call: Call[Any]) -> None:
+    """Refuse, as for any group whose type is not replicated."""
+    group = groups.get(work, call.path["group_id"])
+    raise StateError("group type", f"Group {group['id']} does not support replication.")
+
+
+@transaction
+def list_snapshots(work: Work, call: Call[None]) -> Json:
+    """List the snapshots of groups."""
+    show = partial(_show_snapshot, call) if is_detailed(call) else _brief
+    return SNAPSHOTS.answer(work, call, show)
+
+
+@charged(model.groups, "group_id")
+def create_snapshot(work: Work, call: Call[Any]) -> Json:
+    """Create a snapshot of each volume of a group."""
+    row = groups.snapshot(work, told(call).group_id, **told(call).names())
+    return {"group_snapshot": _brief(row) | {"group_type_id": row["type_id"]}}
+
+
+@transaction
+def get_snapshot(work: Work, call: Call[None]) -> Json:
+    """Show a snapshot of a group."""
+    row = groups.get_snapshot(work, call.path["group_snapshot_id"])
+    return {"group_snapshot": _show_snapshot(call, row)}
+
+
+@transaction
+def delete_snapshot(work: Work, call: Call[None]) -> None:
+    """Delete a snapshot of a group."""
+    groups.delete_snapshot(work, call.path["group_snapshot_id"])
+
+
+@transaction
+def reset_snapshot(work: Work, call: Call[Any]) -> None:
+    """Set the state of a group's snapshot by hand."""
+    row = groups.get_snapshot(work, call.path["group_snapshot_id"])
+    settling.reset(work, model.group_snapshots, row, told(call).status)
+
+
+def _deprecated(plural: str) -> Iterator[Route[Volumes, Any]]:
+    """Yield what clients ask of consistency groups, which Cinder replaced by groups."""
+
+    @transaction
+    def list_none(_work: Work, _call: Call[None]) -> Json:
+        """List nothing: no back end has consistency groups."""
+        return {plural: []}
+
+    @transaction
+    def refuse(_work: Work, _call: Call[None]) -> None:
+        """Refuse: no back end has consistency groups."""
+        raise InvalidError("No back end has consistency groups. Use groups, from 3.13 on.")
+
+    yield operation(f"GET {plural}", list_none, "get_group")
+    yield operation(f"GET {plural}/detail", list_none, "get_group")
+    yield operation(f"POST {plural}", refuse, "update_group")
+
+
+_ONE, _SNAPSHOT, _MAY = "groups/{group_id}", "group_snapshots/{group_snapshot_id}", "update_group"
+_REPLICATION = (
+    "enable_replication",
+    "disable_replication",
+    "failover_replication",
+    "list_replication_targets",
+)
+_NEW_SNAPSHOT = enclosed("group_snapshot", NewGroupSnapshot)
+ROUTES = (
+    operation("GET groups", list_groups, "get_group", since=13),
+    operation("GET groups/detail", list_groups, "get_group", since=13),
+    operation("POST groups", create_group, _MAY, enclosed("group", NewGroup), 202, since=13),
+    action("groups", "create-from-src", clone_group, _MAY, GroupSource, since=14),
+    operation(f"GET {_ONE}", get_group, "get_group", since=13),
+    operation(f"PUT {_ONE}", update_group, _MAY, enclosed("group", GroupChanges), 202, since=13),
+    action(_ONE, "delete", delete_group, _MAY, GroupDeletion, since=13),
+    action(_ONE, "reset_status", reset_group, "reset_status", GroupStatus, since=20),
+    *(action(_ONE, name, refuse_replication, _MAY, Nothing, since=38) for name in _REPLICATION),
+    operation("GET group_snapshots", list_snapshots, "get_group", since=14),
+    operation("GET group_snapshots/detail", list_snapshots, "get_group", since=14),
+    operation("POST group_snapshots", create_snapshot, _MAY, _NEW_SNAPSHOT, 202, since=14),
+    operation(f"GET {_SNAPSHOT}", get_snapshot, "get_group", since=14),
+    operation(f"DELETE {_SNAPSHOT}", delete_snapshot, _MAY, status=202, since=14),
+    action(_SNAPSHOT, "reset_status", reset_snapshot, "reset_status", GroupStatus, since=19),
+    *_deprecated("consistencygroups"),
+    *_deprecated("cgsnapshots"),
+)

@@ -1,0 +1,126 @@
+"""Volumes that become images, what they remember of theirs, and the bases of images."""
+
+from __future__ import annotations
+
+from typing import Any, Literal
+
+from starlette.responses import Response
+
+from atoll.failures import ForbiddenError
+from atoll.web import Call, Json, enclosed
+from volume import model
+from volume.api.bodies import Closed, Id, Key, MetadataBody, Name, Nothing, merged
+from volume.api.calls import action, added, caller_of, operation, told, transaction
+from volume.api.volumes import ONE
+from volume.errors import MissingError
+from volume.images import inherited
+from volume.service import bases, types, uploading, volumes
+from volume.service.work import Ref, Work
+from volume.volumes import Volumes
+from volume.wanted import DiskFormat
+
+
+class Upload(Closed):
+    """What a volume becomes as an image."""
+
+    image_name: Name
+    disk_format: DiskFormat | None = None
+    container_format: Literal["bare"] | None = None
+    force: bool | None = None
+    visibility: Literal["private", "shared", "community", "public"] | None = None
+    protected: bool | None = None
+
+
+class ImageKey(Closed):
+    """A key of a volume's image metadata."""
+
+    key: Key
+
+
+class NewBase(Closed):
+    """The image that is to be converted."""
+
+    image_id: Id
+
+
+async def upload(state: Volumes, call: Call[Any]) -> Json:
+    """Copy a volume to an image."""
+    asked: Upload = told(call)
+    caller, disk_format = caller_of(call), asked.disk_format or "raw"
+    row = await state.read(
+        caller, uploading.check, call.path["volume_id"], is_forced=bool(asked.force)
+    )
+    if asked.visibility == "public":
+        raise ForbiddenError("An administrator makes an image public in the service of images.")
+    access = {"visibility": asked.visibility or "private", "protected": bool(asked.protected)}
+    attributes = {**inherited(row["image_metadata"]), "name": asked.image_name, **access}
+    shown = {
+        "id": row["id"],
+        "status": uploading.UPLOADING,
+        "size": row["size_gib"],
+        "updated_at": row["updated_at"],
+        "display_description": row["description"],
+        "volume_type": {"name": (await state.read(caller, types.of, row))["name"]},
+        "image_id": await state.begin_upload(row, disk_format, attributes),
+        "image_name": asked.image_name,
+        "disk_format": disk_format,
+        "container_format": "bare",
+    }
+    return {"os-volume_upload_image": shown | added(call, 1, **access)}
+
+
+@transaction
+def show_metadata(work: Work, call: Call[Any]) -> Json:
+    """Show the image metadata of a volume."""
+    return {"metadata": volumes.get(work, call.path["volume_id"])["image_metadata"]}
+
+
+@transaction
+def set_metadata(work: Work, call: Call[Any]) -> Json:
+    """Add to the image metadata of a volume."""
+    volume = volumes.get(work, call.path["volume_id"])
+    metadata = merged(volume["image_metadata"], told(call).metadata)
+    work.change(model.volumes, volume["id"], image_metadata=metadata)
+    return {"metadata": metadata}
+
+
+@transaction
+def unset_metadata(work: Work, call: Call[Any]) -> Response:
+    """Delete a piece of the image metadata of a volume."""
+    volume, key = volumes.get(work, call.path["volume_id"]), told(call).key
+    if volume["image_metadata"].pop(key, None) is None:
+        raise MissingError("Image metadata item", key)
+    work.change(model.volumes, volume["id"], image_metadata=volume["image_metadata"])
+    return Response()
+
+
+def _show(base: Ref) -> Ref:
+    shown = {name: base[name] for name in ("image_id", "status", "created_at")}
+    return shown | {"fail_reason": base["problem"] or None}
+
+
+async def create_base(state: Volumes, call: Call[Any]) -> Json:
+    """Convert an image now, so that its first volume is a clone, too."""
+    caller = caller_of(call)
+    image = await state.images.get(caller.project_id, told(call).image_id)
+    return {"image_base": _show(await state.write(caller, bases.prepare, image))}
+
+
+async def get_bases(state: Volumes, call: Call[None]) -> Json:
+    """Show the bases of an image: one for each pool that has it."""
+    caller = caller_of(call)
+    image = await state.images.get(caller.project_id, call.path["image_id"])
+    rows = await state.read(caller, Work.where, model.bases, image_id=image.id)
+    return {"image_bases": [_show(row) for row in rows]}
+
+
+ROUTES = (
+    action(ONE, "os-volume_upload_image", upload, "upload_volume", Upload),
+    action(ONE, "os-show_image_metadata", show_metadata, "get_volume", Nothing, 200),
+    action(ONE, "os-set_image_metadata", set_metadata, "update_volume", MetadataBody, 200),
+    action(ONE, "os-unset_image_metadata", unset_metadata, "update_volume", ImageKey, 200),
+    operation(
+        "POST image-bases", create_base, "create_volume", enclosed("image_base", NewBase), 202
+    ),
+    operation("GET image-bases/{image_id}", get_bases, "get_volume"),
+)

@@ -1,0 +1,117 @@
+"""Which projects see a private volume type, and which type is a project's default."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+from pydantic import Field
+
+from atoll.failures import ConflictError, InvalidError
+from atoll.web import Call, Json, enclosed
+from identity.service import projects
+from volume import model
+from volume.api.bodies import Closed, Name
+from volume.api.calls import VERSION, action, caller_of, operation, told, transaction
+from volume.errors import MissingError
+from volume.service import types
+from volume.service.work import Ref, Work
+from volume.volumes import Volumes
+
+
+class ProjectAccess(Closed):
+    """A project that sees a private type."""
+
+    project: Annotated[str, Field(min_length=1, max_length=64)]
+
+
+class DefaultType(Closed):
+    """The name or id of a volume type."""
+
+    volume_type: Name
+
+
+def _private(work: Work, call: Call[Any]) -> Ref:
+    row = types.get(work, call.path["type_id"])
+    if row["is_public"]:
+        raise InvalidError("Type access modification is not applicable to public volume type.")
+    return row
+
+
+@transaction
+def list_access(work: Work, call: Call[None]) -> Json:
+    """List the projects that see a private type."""
+    row = types.get(work, call.path["type_id"])
+    if row["is_public"]:
+        raise MissingError("Access list of the public volume type", row["id"])
+    shown = [{"volume_type_id": row["id"], "project_id": one} for one in row["projects"]]
+    return {"volume_type_access": shown}
+
+
+@transaction
+def add_access(work: Work, call: Call[Any]) -> None:
+    """Let a project see a private type."""
+    row, project_id = _private(work, call), told(call).project
+    if project_id in row["projects"]:
+        raise ConflictError(
+            f"Volume type access for {row['id']} / {project_id} combination already exists."
+        )
+    work.change(model.types, row["id"], projects=[*row["projects"], project_id])
+
+
+@transaction
+def remove_access(work: Work, call: Call[Any]) -> None:
+    """Let a project see a private type no longer."""
+    row, project_id = _private(work, call), told(call).project
+    if project_id not in row["projects"]:
+        raise MissingError(f"Volume type access for {row['id']} /", project_id)
+    row["projects"].remove(project_id)
+    work.change(model.types, row["id"], projects=row["projects"])
+
+
+def _show(row: Ref) -> Ref:
+    return {"project_id": row["id"], "volume_type_id": row["type_id"]}
+
+
+@transaction
+def list_defaults(work: Work, _call: Call[None]) -> Json:
+    """List the projects that have a default type of their own."""
+    return {"default_types": [_show(row) for row in work.where(model.default_types)]}
+
+
+@transaction
+def get_default(work: Work, call: Call[None]) -> Json:
+    """Show the default type of a project."""
+    row = work.get(model.default_types, call.path["target_id"], "Default type for project")
+    return {"default_type": _show(row)}
+
+
+async def set_default(state: Volumes, call: Call[Any]) -> Json:
+    """Set the default type of a project."""
+    caller, project_id = caller_of(call), call.path["target_id"]
+    await state.identity.read(projects.get, project_id)
+
+    def change(work: Work) -> Ref:
+        kind = types.named(work, told(call).volume_type)
+        work.remove(model.default_types, project_id)
+        return work.create(model.default_types, id=project_id, type_id=kind["id"])
+
+    return {"default_type": _show(await state.write(caller, change))}
+
+
+@transaction
+def unset_default(work: Work, call: Call[None]) -> None:
+    """Give a project the cloud's default type."""
+    work.remove(model.default_types, call.path["target_id"])
+
+
+_ONE, _MAY = "types/{type_id}", "update_type"
+_DEFAULT, _BODY = f"{VERSION}/default-types/{{target_id}}", enclosed("default_type", DefaultType)
+ROUTES = (
+    operation(f"GET {_ONE}/os-volume-type-access", list_access, _MAY),
+    action(_ONE, "addProjectAccess", add_access, _MAY, ProjectAccess),
+    action(_ONE, "removeProjectAccess", remove_access, _MAY, ProjectAccess),
+    operation(f"GET {VERSION}/default-types", list_defaults, _MAY, since=62),
+    operation(f"GET {_DEFAULT}", get_default, _MAY, since=62),
+    operation(f"PUT {_DEFAULT}", set_default, _MAY, _BODY, since=62),
+    operation(f"DELETE {_DEFAULT}", unset_default, _MAY, status=204, since=62),
+)

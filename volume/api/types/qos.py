@@ -1,0 +1,161 @@
+"""QoS specs, and the volume types that have them. Back ends enforce them for every `consumer`."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, Literal
+
+from pydantic import ConfigDict
+
+from atoll.failures import ConflictError, InvalidError
+from atoll.web import Call, Json, Route, enclosed
+from volume import model
+from volume.api.bodies import Key, Name, Open, Text, merged
+from volume.api.calls import Function, charged, flag, links, operation, told, transaction
+from volume.api.listing import Lister
+from volume.service import qos, types
+from volume.service.work import Ref, Work
+from volume.volumes import Volumes
+
+_TABLE = model.qos_specs
+_LISTER = Lister("qos_specs", _TABLE, ("name", "consumer"))
+
+
+class QosChanges(Open):
+    """Specs by their keys."""
+
+    model_config = ConfigDict(extra="allow", coerce_numbers_to_str=True)
+    __pydantic_extra__: dict[str, Text]
+
+    consumer: Literal["front-end", "back-end", "both"] | None = None
+
+
+class NewQos(QosChanges):
+    """New QoS specs."""
+
+    name: Name
+
+
+def _show(row: Ref) -> Ref:
+    return {name: row[name] for name in ("id", "name", "consumer", "specs")}
+
+
+def _answer(call: Call[Any], row: Ref) -> Json:
+    return {"qos_specs": _show(row), "links": links(call, f"qos-specs/{row['id']}")}
+
+
+def _row(work: Work, call: Call[Any]) -> Ref:
+    return work.get(_TABLE, call.path["qos_id"], qos.KIND)
+
+
+def _associated(work: Work, call: Call[Any]) -> list[Ref]:
+    return work.where(model.types, qos_id=_row(work, call)["id"])
+
+
+def _type(work: Work, call: Call[Any]) -> Ref:
+    if not (type_id := call.request.query_params.get("vol_type_id")):
+        raise InvalidError("Volume Type id must not be None.")
+    return types.get(work, type_id)
+
+
+@transaction
+def list_specs(work: Work, call: Call[None]) -> Json:
+    """List QoS specs."""
+    return _LISTER.answer(work, call, _show)
+
+
+@transaction
+def create_specs(work: Work, call: Call[Any]) -> Json:
+    """Create QoS specs."""
+    asked = told(call)
+    if work.where(_TABLE, name=asked.name):
+        raise ConflictError(f"QoS Specs {asked.name} already exists.")
+    qos.check(specs := merged({}, asked.model_extra))
+    consumer = asked.consumer or "back-end"
+    return _answer(call, work.create(_TABLE, name=asked.name, consumer=consumer, specs=specs))
+
+
+@transaction
+def get_specs(work: Work, call: Call[None]) -> Json:
+    """Show QoS specs."""
+    return _answer(call, _row(work, call))
+
+
+@transaction
+def set_keys(work: Work, call: Call[Any]) -> Json:
+    """Set keys of QoS specs, also for volumes in use."""
+    row, asked = _row(work, call), told(call)
+    qos.change(work, row["id"], merged(row["specs"], asked.model_extra))
+    work.change(_TABLE, row["id"], consumer=asked.consumer or row["consumer"])
+    return {"qos_specs": asked.model_dump(exclude_none=True)}
+
+
+@transaction
+def delete_keys(work: Work, call: Call[Any]) -> None:
+    """Remove keys from QoS specs."""
+    row = _row(work, call)
+    for key in told(call):
+        if row["specs"].pop(key, None) is None:
+            raise InvalidError(f"QoS spec {row['id']} has no spec with key {key}.")
+    qos.change(work, row["id"], row["specs"])
+
+
+@transaction
+def delete_specs(work: Work, call: Call[None]) -> None:
+    """Delete QoS specs; those that types have need `force=true`."""
+    if _associated(work, call) and not flag(call, "force"):
+        raise InvalidError("Qos specs still in use.")
+    disassociate_all(work, call)
+    work.remove(_TABLE, call.path["qos_id"])
+
+
+@transaction
+def list_associations(work: Work, call: Call[None]) -> Json:
+    """List the volume types that have some QoS specs."""
+    shown = [
+        {"association_type": "volume_type", "id": one["id"], "name": one["name"]}
+        for one in _associated(work, call)
+    ]
+    return {"qos_associations": shown}
+
+
+def associate(work: Work, call: Call[None]) -> None:
+    """Give QoS specs to a volume type."""
+    qos_id, kind = _row(work, call)["id"], _type(work, call)
+    if kind["qos_id"] not in ("", qos_id):
+        raise InvalidError(f"Type {kind['id']} is already associated with another qos specs.")
+    qos.associate(work, kind["id"], qos_id)
+
+
+def disassociate(work: Work, call: Call[None]) -> None:
+    """Take QoS specs from a volume type."""
+    if _row(work, call)["id"] == (kind := _type(work, call))["qos_id"]:
+        qos.associate(work, kind["id"], "")
+
+
+def disassociate_all(work: Work, call: Call[None]) -> None:
+    """Take QoS specs from all volume types."""
+    for kind in _associated(work, call):
+        qos.associate(work, kind["id"], "")
+
+
+_ONE, _MAY = "qos-specs/{qos_id}", "manage_qos"
+
+
+def _changing_get(name: str, function: Function) -> Route[Volumes, Any]:
+    route = operation(f"GET {_ONE}/{name}", charged()(function), _MAY, status=202)
+    return replace(route, is_change=True)
+
+
+ROUTES = (
+    operation("GET qos-specs", list_specs, _MAY),
+    operation("POST qos-specs", create_specs, _MAY, enclosed("qos_specs", NewQos)),
+    operation(f"GET {_ONE}", get_specs, _MAY),
+    operation(f"PUT {_ONE}", set_keys, _MAY, enclosed("qos_specs", QosChanges)),
+    operation(f"DELETE {_ONE}", delete_specs, _MAY, status=202),
+    operation(f"PUT {_ONE}/delete_keys", delete_keys, _MAY, enclosed("keys", list[Key]), 202),
+    operation(f"GET {_ONE}/associations", list_associations, _MAY),
+    _changing_get("associate", associate),
+    _changing_get("disassociate", disassociate),
+    _changing_get("disassociate_all", disassociate_all),
+)

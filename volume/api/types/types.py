@@ -1,0 +1,154 @@
+"""Types and their specs, which are the same for volumes and for groups but for their names."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from pydantic import AliasChoices, Field, RootModel
+
+from atoll.failures import InvalidError
+from atoll.web import Call, Json, Route, enclosed
+from volume.api.bodies import Metadata, Name, Open, OptionalText, merged
+from volume.api.calls import flag, operation, told, transaction
+from volume.api.listing import Lister
+from volume.errors import MissingError
+from volume.service import types
+from volume.service.types import Types
+from volume.service.work import Ref, Work
+from volume.volumes import Volumes
+
+_ACCESS = "os-volume-type-access:is_public"
+
+
+class NewType(Open):
+    """A new type."""
+
+    name: Name
+    description: OptionalText = None
+    is_public: bool = Field(default=True, alias="os-volume-type-access:is_public")
+    extra_specs: Metadata | None = Field(
+        default=None, validation_alias=AliasChoices("extra_specs", "group_specs")
+    )
+
+
+class TypeChanges(Open):
+    """What of a type can be changed."""
+
+    name: Name | None = None
+    description: OptionalText = None
+    is_public: bool | None = Field(default=None, alias="os-volume-type-access:is_public")
+
+
+class Spec(RootModel[Metadata]):
+    """One spec."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Operations:
+    """The operations on one kind of types; `name` and `specs` are members of their bodies."""
+
+    kinds: Types
+    name: str
+    specs: str
+
+    def find(self, work: Work, call: Call[None]) -> Json:
+        """List types."""
+        asked = call.request.query_params.get("is_public", "").lower()
+        is_public = None if asked == "none" else not asked or flag(call, "is_public")
+        table, seen = self.kinds.table, self.kinds.seen(work, is_public=is_public)
+        lister = Lister(f"{self.name}s", table, ("name", "extra_specs"), ("is_public",))
+        only = table.c.id.in_([one["id"] for one in seen])
+        return lister.answer(work, call, lambda row: self._show(work, row), only)
+
+    def create(self, work: Work, call: Call[Any]) -> Json:
+        """Create a type."""
+        shown = self._show(work, self.kinds.create(work, told(call).model_dump(exclude_none=True)))
+        shown.pop("qos_specs_id", None)
+        return {self.name: shown}
+
+    def get(self, work: Work, call: Call[None]) -> Json:
+        """Show a type; `default` is that of volumes that ask for none."""
+        is_default = call.path["type_id"] == "default" and self.kinds is types.OF_VOLUMES
+        row = types.named(work, None) if is_default else self._row(work, call)
+        return {self.name: self._show(work, row)}
+
+    def update(self, work: Work, call: Call[Any]) -> Json:
+        """Change a type."""
+        if not (changes := told(call).model_dump(exclude_none=True)):
+            raise InvalidError("Specify a name, description, is_public or a combination thereof.")
+        return {self.name: self._brief(self.kinds.change(work, call.path["type_id"], **changes))}
+
+    def delete(self, work: Work, call: Call[None]) -> None:
+        """Delete a type."""
+        self.kinds.delete(work, call.path["type_id"])
+
+    def list_specs(self, work: Work, call: Call[None]) -> Json:
+        """List the specs of a type."""
+        return {self.specs: self._row(work, call)["extra_specs"]}
+
+    def add_specs(self, work: Work, call: Call[Any]) -> Json:
+        """Add specs to a type."""
+        return {self.specs: self._add(work, call, told(call))}
+
+    def get_spec(self, work: Work, call: Call[None]) -> Json:
+        """Show a spec of a type."""
+        return {call.path["key"]: self._take(self._row(work, call), call.path["key"])}
+
+    def set_spec(self, work: Work, call: Call[Spec]) -> Json:
+        """Set a spec of a type."""
+        if list(call.body.root) != [call.path["key"]]:
+            raise InvalidError("Request body and URI mismatch.")
+        return self._add(work, call, call.body.root)
+
+    def delete_spec(self, work: Work, call: Call[None]) -> None:
+        """Delete a spec of a type."""
+        self._take(row := self._row(work, call), call.path["key"])
+        self.kinds.change(work, row["id"], extra_specs=row["extra_specs"])
+
+    def routes(self, path: str, created: int, minor: int) -> Iterator[Route[Volumes, Any]]:
+        one, may = f"{path}/{{type_id}}", "update_type"
+        specs = f"{one}/{self.specs}"
+        for name, function, permission, body, status in (
+            (f"GET {path}", self.find, "list_types", None, 200),
+            (f"POST {path}", self.create, "create_type", enclosed(self.name, NewType), created),
+            (f"GET {one}", self.get, "get_type", None, 200),
+            (f"PUT {one}", self.update, may, enclosed(self.name, TypeChanges), 200),
+            (f"DELETE {one}", self.delete, "delete_type", None, 202),
+            (f"GET {specs}", self.list_specs, "get_type", None, 200),
+            (f"POST {specs}", self.add_specs, may, enclosed(self.specs, Metadata), created),
+            (f"GET {specs}/{{key}}", self.get_spec, "get_type", None, 200),
+            (f"PUT {specs}/{{key}}", self.set_spec, may, Spec, 200),
+            (f"DELETE {specs}/{{key}}", self.delete_spec, may, None, 202),
+        ):
+            yield operation(name, transaction(function), permission, body, status, minor)
+
+    def _row(self, work: Work, call: Call[Any]) -> Ref:
+        return self.kinds.get(work, call.path["type_id"])
+
+    def _brief(self, row: Ref) -> Ref:
+        shown = {name: row[name] for name in ("id", "name", "description", "is_public")}
+        return shown | {self.specs: row["extra_specs"]}
+
+    def _show(self, work: Work, row: Ref) -> Ref:
+        if self.kinds is types.OF_GROUPS:
+            return self._brief(row)
+        limited = {"qos_specs_id": row["qos_id"] or None} if work.caller.is_admin else {}
+        return self._brief(row) | {_ACCESS: row["is_public"]} | limited
+
+    def _add(self, work: Work, call: Call[Any], specs: dict[str, str]) -> dict[str, str]:
+        row = self._row(work, call)
+        self.kinds.change(work, row["id"], extra_specs=merged(row["extra_specs"], specs))
+        return specs
+
+    def _take(self, row: Ref, key: str) -> object:
+        if key not in row["extra_specs"]:
+            raise MissingError(f"{self.kinds.kind} {row['id']}: spec", key)
+        return row["extra_specs"].pop(key)
+
+
+ROUTES = (
+    *_Operations(types.OF_VOLUMES, "volume_type", "extra_specs").routes("types", 200, 0),
+    *_Operations(types.OF_GROUPS, "group_type", "group_specs").routes("group_types", 202, 11),
+)

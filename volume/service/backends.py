@@ -1,0 +1,91 @@
+"""The back ends that were heard of."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from typing import Any
+
+from sqlalchemy import func, select, update
+
+from atoll.failures import InvalidError
+from volume.errors import MissingError
+from volume.model import hosts, volumes
+from volume.scheduler import Backend, Request, choose
+from volume.service.work import Work
+from volume.wanted import GIB, Report
+
+SILENCE_MS_MAX = 20_000
+"""A back end that was not heard of for so long is down."""
+
+
+def hear(work: Work, report: Report) -> None:
+    """Take note of how a back end is."""
+    told = report.model_dump(include={"cluster", "zone", "is_default"})
+    values = {**told, **report.room.model_dump(), "heard_ms": work.now_ms}
+    if not change(work, report.name, **values):
+        work.add(hosts, name=report.name, **values)
+
+
+def change(work: Work, name: str, **values: Any) -> bool:
+    """Change a back end; return whether there is one."""
+    changing = update(hosts).where(hosts.c.name == name).values(values)
+    return bool(work.connection.execute(changing).rowcount)
+
+
+def known(work: Work) -> dict[str, Backend]:
+    """Return all back ends by name, without what is provisioned."""
+    found = {}
+    for row in work.rows(select(hosts).order_by(hosts.c.name)):
+        del row["number"]
+        found[row["name"]] = Backend(**row, is_up=work.now_ms - row["heard_ms"] <= SILENCE_MS_MAX)
+    return found
+
+
+def measured(work: Work) -> list[Backend]:
+    """Return all back ends, with what is provisioned."""
+    found = known(work)
+    sums = select(volumes.c.host, func.sum(volumes.c.size_gib)).where(volumes.c.host != "")
+    provisioned: Counter[str] = Counter()
+    for name, size_gib in work.connection.execute(sums.group_by(volumes.c.host)):
+        provisioned[found[name].pool] += int(size_gib) * GIB
+    return [replace(one, provisioned_bytes=provisioned[one.pool]) for one in found.values()]
+
+
+def get(work: Work, name: str) -> Backend:
+    """Return the back end "HOST@DRIVER" or "HOST@DRIVER#POOL", or a member of a cluster.
+
+    Raises:
+        MissingError: there is none.
+    """
+    wanted = name.partition("#")[0]
+    found = [one for one in known(work).values() if wanted in (one.name, one.pool)]
+    if not found:
+        raise MissingError("Service", name)
+    return max(found, key=lambda one: one.is_up)
+
+
+def place(work: Work, request: Request) -> Backend:
+    """Return the back end for a new disk; raises as `volume.scheduler.choose`."""
+    return choose(measured(work), request)
+
+
+def worker(work: Work, name: str) -> str:
+    """Return a back end, or another one with the same disks if it is down."""
+    one = get(work, name)
+    return one.name if one.is_up else get(work, one.pool).name
+
+
+def check_room(work: Work, name: str, size_gib: int) -> None:
+    """See that a back end has room for more; raises as `place`."""
+    place(work, Request(size_bytes=size_gib * GIB, within=[get(work, name).pool]))
+
+
+def check_thawed(work: Work, name: str) -> None:
+    """See that disks may be deleted on a back end, if one is named.
+
+    Raises:
+        InvalidError: it is frozen.
+    """
+    if name and get(work, name).is_frozen:
+        raise InvalidError("Modification operations are not allowed on frozen storage backends.")

@@ -1,0 +1,70 @@
+"""QoS specs, and the limits that they put on the volumes of their types."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from atoll.failures import InvalidError
+from storage.volume.model import Limits, Rate
+from volume.model import attachments, qos_specs, volumes
+from volume.model import types as type_table
+from volume.service import orders, types
+from volume.service.orders import Purpose
+from volume.service.work import Ref, Work
+from volume.wanted import Throttle
+
+KIND = "QoS specs"
+RATE_MAX = 10**12
+_NAMES = [f"{way}_{unit}" for way in ("total", "read", "write") for unit in ("iops", "bytes")]
+_SUFFIXES = ("_sec", "_sec_max", "_sec_per_gb", "_sec_per_gb_min")
+_RATES = frozenset(name + suffix for name in _NAMES for suffix in _SUFFIXES)
+
+
+def check(specs: Mapping[str, str]) -> None:
+    """See that the specs that are enforced are numbers.
+
+    Raises:
+        InvalidError: one is none.
+    """
+    for key in _RATES & specs.keys():
+        if not (specs[key].isascii() and specs[key].isdigit() and int(specs[key]) <= RATE_MAX):
+            raise InvalidError(f"Invalid qos specs: {key} must be a number from 0 to {RATE_MAX}.")
+
+
+def limits(specs: Mapping[str, str], size_gib: int) -> Limits:
+    """Return the limits of a volume of some size. As in Cinder, those per GiB come first."""
+
+    def rate(name: str) -> Rate:
+        fixed, burst, per_gib, least = (int(specs.get(name + one, 0)) for one in _SUFFIXES)
+        per_s = min(RATE_MAX, max(per_gib * size_gib, least)) if per_gib else fixed or burst
+        return Rate(per_s, burst and max(burst, per_s))
+
+    return Limits(**{name: rate(name) for name in _NAMES})
+
+
+def limits_of(work: Work, volume: Ref) -> Limits:
+    """Return the limits that a volume has by its type."""
+    found = work.find(qos_specs, types.of(work, volume)["qos_id"])
+    return limits(found["specs"] if found else {}, volume["size_gib"])
+
+
+def enforce(work: Work, volume: Ref) -> None:
+    """Bring the limits of a volume to its back end, if it is served now."""
+    if work.where(attachments, volume_id=volume["id"], is_served=True):
+        order = Throttle(disk_id=volume["disk_id"], limits=limits_of(work, volume))
+        orders.give(work, volume["host"], order, volume["id"], Purpose.THROTTLE)
+
+
+def associate(work: Work, type_id: str, qos_id: str) -> None:
+    """Give a type and its volumes some QoS specs, or none."""
+    work.change(type_table, type_id, qos_id=qos_id)
+    for volume in work.where(volumes, type_id=type_id):
+        enforce(work, volume)
+
+
+def change(work: Work, qos_id: str, specs: Mapping[str, str]) -> None:
+    """Replace the specs; raises as `check`."""
+    check(specs)
+    work.change(qos_specs, qos_id, specs=dict(specs))
+    for kind in work.where(type_table, qos_id=qos_id):
+        associate(work, kind["id"], qos_id)

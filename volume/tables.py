@@ -1,0 +1,76 @@
+"""Transactions on the tables of volumes, and waiting for what they come to say."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Concatenate, ParamSpec, TypeVar
+
+import trio
+from sqlalchemy import Connection
+
+from atoll.sql import Database
+from atoll.world import World, wall_ms
+from volume.service.work import ITSELF, Caller, Work
+
+LOOK_S = 1.0
+"""After which a change is noticed that another control process was told of."""
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Tables:
+    """Runs the functions of `volume.service`, each in a transaction."""
+
+    def __init__(self, database: Database, world: World) -> None:
+        self._database = database
+        self._world = world
+        self._change = trio.Event()
+
+    async def read(
+        self,
+        caller: Caller,
+        function: Callable[Concatenate[Work, P], T],
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T:
+        """Return what a function finds."""
+
+        def work(connection: Connection) -> T:
+            return function(self._work(connection, caller), *args, **kwargs)
+
+        return await self._database.read(work)
+
+    async def write(
+        self,
+        caller: Caller,
+        function: Callable[Concatenate[Work, P], T],
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T:
+        """Commit what a function does, and return its result. On cancel: it may have happened."""
+
+        def work(connection: Connection) -> T:
+            transaction = self._work(connection, caller)
+            result = function(transaction, *args, **kwargs)
+            transaction.finish()
+            return result
+
+        result = await self._database.write(work)
+        self._change.set()
+        self._change = trio.Event()
+        return result
+
+    async def until(self, function: Callable[[Work], T | None]) -> T:
+        """Return what a function finds, as soon as that is anything; cancel it at a deadline."""
+        while True:
+            change = self._change
+            found = await self.read(ITSELF, function)
+            if found is not None:
+                return found
+            with trio.move_on_after(LOOK_S):
+                await change.wait()
+
+    def _work(self, connection: Connection, caller: Caller) -> Work:
+        now_ms = wall_ms(self._world.clock)
+        return Work(connection=connection, random=self._world.random, now_ms=now_ms, caller=caller)
