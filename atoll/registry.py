@@ -193,6 +193,10 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "identity.cli:identity_group",
             "Manage users, projects and the keys of tokens.",
         ),
+        "image": (
+            "image.cli:image_group",
+            "Upload and replicate images, and keep distributions current.",
+        ),
         "keeper": ("storage.ledger.cli:keeper_group", "Pause and resume background work."),
         "meter": (
             "metering.cli:meter_group",
