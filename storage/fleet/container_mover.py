@@ -26,6 +26,7 @@ from storage.proxy.agreement.leases import run_out
 from storage.proxy.agreement.quorum import blocking
 from storage.proxy.payloads.side_by_side import FAILURES
 from storage.proxy.store import Store
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.writer.client import COMMIT_DEADLINE_S
 
@@ -220,7 +221,9 @@ class ContainerMover:
         start = b""
         while True:
             with self._epochs.request():
-                page = await replica.names_in(policy, container.account, container.name, start)
+                page = await replica.read(
+                    reads.NAMES_IN, policy, container.account, container.name, start
+                )
             if page.names:
                 await visit(page.names)
             if not page.next:
@@ -265,7 +268,7 @@ class ContainerMover:
         prefix = object_prefix(policy, name_hash)
         held: dict[int, list[ObjectRecord]] = {}
         for number in {holder, *self._placement.object(policy, name_hash)}:
-            held[number] = await self._replicas[number].records(prefix)
+            held[number] = await self._replicas[number].read(reads.RECORDS, prefix)
         for record in {one.payload_id: one for some in held.values() for one in some}.values():
             fragments = map_of(record)
             if fragments is not None:

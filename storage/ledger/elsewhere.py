@@ -20,6 +20,7 @@ from storage.model.fragments import Fragment
 from storage.model.object import Location, ObjectRecord, Where, object_prefix
 from storage.model.row import Row
 from storage.model.version_rows import versions_id
+from storage.replica import reads
 from storage.replica.interface import Replica
 from storage.replicator.row_repair import read_rows
 
@@ -43,7 +44,7 @@ class Elsewhere:
 
     def ranges(self, ring: bytes) -> set[int]:
         """Return the ranges of a ring in which the device has something."""
-        told = self._ask(self._replica.range_states, ring, b"")
+        told = self._ask(self._replica.read, reads.RANGE_STATES, ring, b"")
         return {state.number for state in told.states}
 
     def records(self, policy: int, number: int) -> list[tuple[bytes, ObjectRecord]]:
@@ -53,7 +54,9 @@ class Elsewhere:
             {one.name_hash for one in self._ask(marks_of, self._replica, policy, number)}
         )
         while names:
-            done, copies = self._ask(self._replica.bundle, policy, names[:BUNDLE_NAMES_MAX])
+            done, copies = self._ask(
+                self._replica.read, reads.BUNDLE, policy, names[:BUNDLE_NAMES_MAX]
+            )
             names = names[max(1, done) :]
             for copy in copies:
                 record = copy.record
@@ -76,7 +79,7 @@ class Elsewhere:
         for key in self._ask(collections_of, self._replica, kind, mask):
             is_account = kind is Collections.ACCOUNTS
             record = self._ask(
-                self._replica.account if is_account else self._replica.container, key
+                self._replica.read, reads.ACCOUNT if is_account else reads.CONTAINER, key
             )
             if record is not None:
                 own = [record.id] if is_account else [record.id, versions_id(record.id)]

@@ -7,6 +7,7 @@ from storage.device.ledger import Mark
 from storage.model.collections import Collections
 from storage.model.fragments import Fragment
 from storage.model.sums import RANGES, ring_key
+from storage.replica import reads
 from storage.replica.interface import Replica
 
 FRAGMENTS_A_PAGE = 512
@@ -19,7 +20,7 @@ async def collections_of(
     found: dict[bytes, CollectionDigest] = {}
     after = b""
     while True:
-        page = await replica.collections(kind, mask, after)
+        page = await replica.read(reads.COLLECTIONS, kind, mask, after)
         found |= {one.name_hash: one for one in page}
         if len(page) < COLLECTIONS_MAX:
             return found
@@ -31,7 +32,7 @@ async def marks_of(replica: Replica, policy: int, number: int) -> list[Mark]:
     marks: list[Mark] = []
     start = b""
     while True:
-        page = await replica.marks(policy, number, start)
+        page = await replica.read(reads.MARKS, policy, number, start)
         marks += page.marks
         if not page.next:
             return marks
@@ -44,7 +45,7 @@ async def fragments_of(replica: Replica, policy: int, number: int) -> list[Fragm
     start = ring_key(policy) + leading_bytes(number)[:2]
     stop = ring_key(policy) + leading_bytes(number + 1)[:2] if number + 1 < RANGES else b""
     while True:
-        page = await replica.fragment_page(policy, start, stop, FRAGMENTS_A_PAGE)
+        page = await replica.read(reads.FRAGMENT_PAGE, policy, start, stop, FRAGMENTS_A_PAGE)
         fragments += page
         if len(page) < FRAGMENTS_A_PAGE:
             return fragments

@@ -30,6 +30,7 @@ from storage.ledger.stock import (
 from storage.model.collections import Collections
 from storage.model.sums import RANGE_BITS, ring_key
 from storage.placement.voters import Placement, RingSize
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 
 LOOK_AGAIN_S = 0.3
@@ -140,7 +141,9 @@ class Ledger:
 
         async def ask(device: int, replica: Replica) -> dict[int, RangeState]:
             known = self._known.get((device, ring))
-            told = await replica.range_states(ring, b"" if known is None else known.seal)
+            told = await replica.read(
+                reads.RANGE_STATES, ring, b"" if known is None else known.seal
+            )
             if known is None or told.seal != known.seal:
                 known = self._known[device, ring] = told
             return {state.number: state for state in known.states}

@@ -138,6 +138,9 @@ Unseal: TypeAlias = Callable[[ObjectRecord], Callable[[Payload], Payload]]
 one that readers see. Raises SealedError if it has no key for the object."""
 
 
+OpenedPayload = AbstractAsyncContextManager[Payload]
+
+
 class Engine(Protocol):
     """What a front door may ask. The front door validates names.
 
@@ -257,7 +260,7 @@ class Engine(Protocol):
 
     async def get_object(
         self, container: ContainerRecord, name: str, version: bytes | None = None
-    ) -> tuple[ObjectRecord, AbstractAsyncContextManager[Payload]] | None:
+    ) -> tuple[ObjectRecord, OpenedPayload] | None:
         """Return the record as `object` does, and its payload as `open` does; cheaper than both.
 
         If the version asked for is a delete marker, its payload cannot be opened.
@@ -265,7 +268,7 @@ class Engine(Protocol):
 
     def open(
         self, container: ContainerRecord, record: ObjectRecord, unseal: Unseal | None = None
-    ) -> AbstractAsyncContextManager[Payload]:
+    ) -> OpenedPayload:
         """Open an object's payload. If one replica is damaged, another is read.
 
         The record must come from `object`. If the object was replaced since and its bytes are gone,

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable
-from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
+from contextlib import aclosing, nullcontext
 from typing import Final, Protocol, cast
 
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PayloadLostError
 from storage.model.link import Chain, Link, LinkError
 from storage.model.object import ObjectRecord
-from storage.proxy.engine import Payload, Unseal
+from storage.proxy.engine import OpenedPayload, Payload, Unseal
 from storage.proxy.manifest import Manifest, ManifestDamagedError, Segment, Span
 from storage.proxy.payloads.sealed import OpenSealed
 
@@ -24,8 +24,6 @@ NESTING_MAX: Final = 9
 """How deep composites may be nested: ten manifests in all, as in Swift's static large objects."""
 SEGMENTS_KNOWN_MAX: Final = 20_000
 """Total number of segments in the manifests that a process caches; about half a KiB each."""
-
-OpenedPayload = AbstractAsyncContextManager[Payload]
 
 
 class FindContainer(Protocol):

@@ -15,7 +15,7 @@ from storage.placement.voters import Placement
 from storage.proxy.agreement.ballots import Ballots
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.voters import Voters
-from storage.proxy.engine import Unseal
+from storage.proxy.engine import OpenedPayload, Unseal
 from storage.proxy.listings.accounts import Accounts
 from storage.proxy.listings.containers import Containers
 from storage.proxy.manifest import Manifest
@@ -26,7 +26,7 @@ from storage.proxy.quotas.ledger import Ledgers
 from storage.proxy.quotas.quotas import Quotas
 from storage.proxy.quotas.usage import Usages
 from storage.proxy.registers.reachable import Reachable
-from storage.proxy.segments import Composites, OpenedPayload
+from storage.proxy.segments import Composites
 from storage.proxy.settings import EngineSettings
 
 

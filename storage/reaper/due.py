@@ -19,6 +19,7 @@ from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES
 from storage.model.timestamp import Timestamp
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.store import Store
+from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.updater.unlisted import see_to_listing, see_to_write
@@ -54,7 +55,7 @@ async def settle_due(world: World, store: Store, replicas: Sequence[LocalReplica
     now_s = int(wall_s(world.clock))
     for replica in replicas:
         try:
-            entries = await replica.due(now_s, PAGE)
+            entries = await replica.read(reads.DUE, now_s, PAGE)
         except ReplicaFailedError:
             continue  # it is reported already, and its peers have the same entries
         settled = []

@@ -25,6 +25,7 @@ from storage.model.sums import RANGES
 from storage.placement.voters import Placement
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.repair import Finding, Repairs, debt_of
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
@@ -104,7 +105,9 @@ class Reconstructor:
         before = self._repairs.made
         for number, replica in self._replicas.items():
             try:
-                debts = await replica.fragment_debts(self._places.get(number, b""), DEBTS_A_ROUND)
+                debts = await replica.read(
+                    reads.FRAGMENT_DEBTS, self._places.get(number, b""), DEBTS_A_ROUND
+                )
             except ReplicaFailedError:
                 continue
             is_end = len(debts) < DEBTS_A_ROUND
@@ -167,7 +170,7 @@ class Reconstructor:
         """Check the fragments of all records that a device is responsible for."""
         start, done = b"", 0
         while True:
-            page = await replica.coded_page(policy.number, start, PAGE)
+            page = await replica.read(reads.CODED_PAGE, policy.number, start, PAGE)
             reached = range_of(page.next[POLICY_SIZE_BYTES:]) if page.next else RANGES
             self._progress.advance(reached - done)
             done = reached
@@ -213,7 +216,7 @@ class Reconstructor:
     ) -> AsyncIterator[Fragment]:
         replica = self._voters.replicas[device]
         while True:
-            page = await replica.fragment_page(policy.number, start, stop, PAGE)
+            page = await replica.read(reads.FRAGMENT_PAGE, policy.number, start, stop, PAGE)
             for fragment in page:
                 yield fragment
             if len(page) < PAGE:
@@ -228,7 +231,7 @@ class Reconstructor:
         """Settle those fragments of a device that no record refers to, or that belong elsewhere."""
         start = b""
         while True:
-            page = await replica.fragment_page(policy.number, start, b"", PAGE)
+            page = await replica.read(reads.FRAGMENT_PAGE, policy.number, start, b"", PAGE)
             for own, group in _by_partition(self._placement, policy, _keyed(page)):
                 named = await self._named(policy, group)
                 for prefix, fragment in group:
@@ -250,7 +253,9 @@ class Reconstructor:
             start = first
             try:
                 while start and start <= last + b"\xff":
-                    page = await self._voters.replicas[voter].coded_page(policy.number, start, PAGE)
+                    page = await self._voters.replicas[voter].read(
+                        reads.CODED_PAGE, policy.number, start, PAGE
+                    )
                     named |= {prefix + record.payload_id for prefix, record in page.records}
                     start = page.next
             except ReplicaFailedError:

@@ -24,6 +24,7 @@ from storage.model.version_rows import versions_id
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.store import Store
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.row_repair import GROUP_ROWS_MAX, names_listed, read_rows
@@ -76,10 +77,12 @@ class CollectionReturn:
             voters = self._placement.voters_of_collections(kind)
             newcomers = self._placement.newcomers_of_collections(kind)
             foreign = foreign_ranges(own, voters, newcomers)
-            held = await self._local.range_digests(kind.ring, foreign)
+            held = await self._local.read(reads.RANGE_DIGESTS, kind.ring, foreign)
             after = b""
             while held:
-                page = await self._local.collections(kind, ranges_mask(iter(held)), after)
+                page = await self._local.read(
+                    reads.COLLECTIONS, kind, ranges_mask(iter(held)), after
+                )
                 for one in page:
                     forgotten += await self._return(kind, one.name_hash)
                 if len(page) < COLLECTIONS_MAX:
@@ -117,8 +120,8 @@ class CollectionReturn:
 
     async def _read(self, replica: Replica, kind: Collections, name_hash: bytes) -> Record | None:
         if kind is Collections.ACCOUNTS:
-            return await replica.account(name_hash)
-        return await replica.container(name_hash)
+            return await replica.read(reads.ACCOUNT, name_hash)
+        return await replica.read(reads.CONTAINER, name_hash)
 
     async def _has_all(
         self, voter: Replica, kind: Collections, name_hash: bytes, record: Record
@@ -154,8 +157,8 @@ class CollectionReturn:
         found: dict[bytes, Row] = {}
         start: bytes | None = b""
         while start is not None:
-            mine = await self._local.ranges(owner_id, start, None)
-            theirs = await voter.ranges(owner_id, start, [stop for stop, _ in mine])
+            mine = await self._local.read(reads.RANGES, owner_id, start, None)
+            theirs = await voter.read(reads.RANGES, owner_id, start, [stop for stop, _ in mine])
             at = start
             for (stop, held), (_, other) in zip(mine, theirs, strict=True):
                 if held.digest != other.digest:

@@ -17,6 +17,7 @@ from storage.device.ledger import Damage
 from storage.duties.copying import copy_record
 from storage.duties.duty import Duty
 from storage.placement.voters import Placement
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 
@@ -80,7 +81,7 @@ class DamageRepair:
             ReplicaFailedError: the device itself cannot be read.
         """
         report = RepairReport()
-        damages = await self._local.damages(self._after, DAMAGES_A_ROUND)
+        damages = await self._local.read(reads.DAMAGES, self._after, DAMAGES_A_ROUND)
         is_last = len(damages) < DAMAGES_A_ROUND
         if is_last and not self._after:  # this page has all damages
             keys = {damage.key for damage in damages}
@@ -109,7 +110,7 @@ class DamageRepair:
                 continue
             source = self._replicas[number]
             try:
-                _, copies = await source.bundle(policy, [name_hash])
+                _, copies = await source.read(reads.BUNDLE, policy, [name_hash])
                 for copy in copies:
                     if copy.record.version_id != damage.version_id or copy.is_hollow:
                         continue

@@ -19,6 +19,7 @@ from storage.model.mutation import Mutation, OweListing, PutRows, PutStretch, St
 from storage.model.sums import DIGEST_SIZE_BYTES, ring_key
 from storage.object.stretch import Agreed, Stretch
 from storage.proxy.listings.listings import Owner
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
@@ -48,8 +49,8 @@ class Filling:
             ReplicaFailedError: the peer failed, or the device does not accept the data.
         """
         ring, mask = ring_key(span.policy), ranges_mask(iter(span.ranges))
-        theirs = await span.peer.range_digests(ring, mask)
-        held = await self._local.range_digests(ring, mask)
+        theirs = await span.peer.read(reads.RANGE_DIGESTS, ring, mask)
+        held = await self._local.read(reads.RANGE_DIGESTS, ring, mask)
         lacking = [
             Agreed(number, theirs[number])
             for number in span.ranges
@@ -65,7 +66,7 @@ class Filling:
         elif not self._local.is_filled:
             await self.owe_listing(span)
             await self._copy(span, lacking, span.until, is_decided=False)
-        held = await self._local.range_digests(ring, mask)
+        held = await self._local.read(reads.RANGE_DIGESTS, ring, mask)
         return [number for number in span.ranges if held.get(number) != theirs.get(number)]
 
     async def owe_listing(self, span: Span) -> None:
@@ -107,7 +108,7 @@ class Filling:
         """
         if await _is_alone(others, owner, start, stop, digest):
             return 0
-        stretch = await peer.row_stretch(owner.id, start, stop)
+        stretch = await peer.read(reads.ROW_STRETCH, owner.id, start, stop)
         if not stretch.rows:
             return 0
         ask = PutRows(*owner, digest.to_bytes(DIGEST_SIZE_BYTES), stretch.entries)
@@ -133,7 +134,7 @@ class Filling:
 
         async def read() -> Stretch:
             nonlocal start
-            stretch = await span.peer.stretch(span.policy, ranges, until, start)
+            stretch = await span.peer.read(reads.STRETCH, span.policy, ranges, until, start)
             start = stretch.next
             return stretch
 
@@ -172,7 +173,7 @@ async def _votes(
     votes: Counter[int] = Counter()
     for other in span.others:
         try:
-            digests = await other.range_digests(ring, mask)
+            digests = await other.read(reads.RANGE_DIGESTS, ring, mask)
         except ReplicaFailedError:
             return None
         votes.update(number for number in theirs if digests.get(number) == theirs[number])
@@ -186,7 +187,7 @@ async def _is_alone(
     is_asked = False
     for other in others:
         try:
-            ((_, counted),) = await other.ranges(owner.id, start, [stop])
+            ((_, counted),) = await other.read(reads.RANGES, owner.id, start, [stop])
         except ReplicaFailedError:
             continue
         if counted.digest == digest:

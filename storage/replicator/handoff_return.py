@@ -26,6 +26,7 @@ from storage.model.object import Where, object_prefix, outranks
 from storage.model.sums import ring_key
 from storage.placement.voters import Placement
 from storage.proxy.payloads.copying import set_aside
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.shares import foreign_ranges
@@ -79,7 +80,7 @@ class HandoffReturn:
             voters = self._placement.voters_of_objects(policy)
             newcomers = self._placement.newcomers_of_objects(policy)
             foreign = foreign_ranges(self._local.number, voters, newcomers)
-            held = await self._local.range_digests(ring_key(policy), foreign)
+            held = await self._local.read(reads.RANGE_DIGESTS, ring_key(policy), foreign)
             for number in sorted(held):
                 await self._return_range(policy, number, voters[number], report)
         return report
@@ -89,7 +90,7 @@ class HandoffReturn:
     ) -> None:
         mask, after = ranges_mask(iter((number,))), b""
         while True:
-            names = await self._local.names_of_ranges(policy, mask, after)
+            names = await self._local.read(reads.NAMES_OF_RANGES, policy, mask, after)
             report.foreign += len(names)
             for at in range(0, len(names), BUNDLE_NAMES_MAX):
                 await self._return_names(policy, names[at : at + BUNDLE_NAMES_MAX], voters, report)
@@ -107,7 +108,7 @@ class HandoffReturn:
         """Copy names to each voter; then remove those that all voters hold."""
         hashes = [one.name_hash for one in names]
         while hashes:
-            done, ours = await self._local.bundle(policy, hashes)
+            done, ours = await self._local.read(reads.BUNDLE, policy, hashes)
             page, hashes = set(hashes[:done]), hashes[max(1, done) :]
             for voter in voters:
                 try:
@@ -149,7 +150,7 @@ class HandoffReturn:
         report: ReturnReport,
     ) -> set[bytes]:
         """Copy to a voter the records that it lacks; return the names that it holds completely."""
-        _, theirs = await voter.bundle(policy, sorted(wanted))
+        _, theirs = await voter.read(reads.BUNDLE, policy, sorted(wanted))
         held = {(one.name_hash, one.record.version_id): one for one in theirs}
         whole = set(wanted)
         for copy in ours:

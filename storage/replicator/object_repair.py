@@ -30,6 +30,7 @@ from storage.model.sums import DIGEST_SIZE_BYTES, ring_key
 from storage.placement.voters import Placement
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.store import Store
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.filling import Filling
@@ -140,9 +141,11 @@ class ObjectRepair:
         lacking = await self._sort_out(span, differing)
         while lacking:
             page = list(islice(lacking, BUNDLE_NAMES_MAX))
-            done, copies = await span.peer.bundle(span.policy, page)
-            _, ours = await self._local.bundle(
-                span.policy, [name_hash for name_hash in page[:done] if name_hash in held]
+            done, copies = await span.peer.read(reads.BUNDLE, span.policy, page)
+            _, ours = await self._local.read(
+                reads.BUNDLE,
+                span.policy,
+                [name_hash for name_hash in page[:done] if name_hash in held],
             )
             decided = _decided(span.policy, copies, lacking)
             await self._take(span, _lacking(copies, ours), decided)
@@ -174,10 +177,10 @@ class ObjectRepair:
             return {}
         known: Counter[NameDigest] = Counter()
         ring, mask = ring_key(span.policy), ranges_mask(iter(span.ranges))
-        digests = await span.peer.range_digests(ring, mask)
+        digests = await span.peer.read(reads.RANGE_DIGESTS, ring, mask)
         for other in span.others:
             try:
-                is_equal = digests == await other.range_digests(ring, mask)
+                is_equal = digests == await other.read(reads.RANGE_DIGESTS, ring, mask)
                 known.update(differing if is_equal else await _all_names(other, span))
             except ReplicaFailedError:
                 if not is_filled:
@@ -290,7 +293,7 @@ async def _all_names(replica: Replica, span: Span) -> list[NameDigest]:
     names: list[NameDigest] = []
     mask, after = ranges_mask(iter(span.ranges)), b""
     while True:
-        page = await replica.names_of_ranges(span.policy, mask, after)
+        page = await replica.read(reads.NAMES_OF_RANGES, span.policy, mask, after)
         names += page
         if len(page) < NAMES_MAX:
             return names

@@ -36,6 +36,7 @@ from storage.placement.voters import Placement
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.payloads.side_by_side import FAILURES
 from storage.proxy.store import Store
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.object_repair import ObjectRepair
@@ -155,8 +156,8 @@ class Replicator:
         A filled device ignores a peer that is still being filled. Otherwise it would compare
         everything that the peer does not have yet.
         """
-        theirs = await peer.shared_digests(shares)
-        ours = await self._local.shared_digests(shares)
+        theirs = await peer.read(reads.SHARED_DIGESTS, shares)
+        ours = await self._local.read(reads.SHARED_DIGESTS, shares)
         for (ring, mask), digest, own in zip(shares, theirs, ours, strict=True):
             if not self._local.is_filled or digest not in (NO_DIGEST, own):
                 differing.setdefault(ring, {})[peer.number] = mask
@@ -232,8 +233,8 @@ class Replicator:
         self, peer: Replica, ring: bytes, mask: bytes, report: ReplicationReport
     ) -> list[int]:
         """Return the ranges in which the peer differs from the device."""
-        wanted = await peer.range_digests(ring, mask)
-        held = await self._local.range_digests(ring, mask)
+        wanted = await peer.read(reads.RANGE_DIGESTS, ring, mask)
+        held = await self._local.read(reads.RANGE_DIGESTS, ring, mask)
         found = [number for number in sorted(wanted) if wanted[number] != held.get(number)]
         report.ranges_differing += len(found)
         return found
@@ -259,8 +260,8 @@ class Replicator:
             return
         mask, after = ranges_mask(iter(differing)), b""
         while True:
-            page = await peer.collections(kind, mask, after)
-            mine = await self._local.collections(kind, mask, after)
+            page = await peer.read(reads.COLLECTIONS, kind, mask, after)
+            mine = await self._local.read(reads.COLLECTIONS, kind, mask, after)
             held = {one.name_hash: one for one in mine}
             for one in page:
                 if held.get(one.name_hash) != one:

@@ -22,6 +22,7 @@ from storage.model.version_rows import read_version_row_name, versions_id
 from storage.placement.voters import Placement
 from storage.proxy.listings.listings import Owner
 from storage.proxy.store import Store
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.filling import Filling
@@ -145,17 +146,20 @@ class RowRepair:
         ]
         is_peer_enough = not (others or self._local.is_filled)
         if is_account:
-            ask_account = peer.account if is_peer_enough else self._store.accounts.newest
+            account = None if is_peer_enough else await self._store.accounts.newest(name_hash)
             # The majority that answers may lack an account that only one device received, so ask
             # the peer.
-            account = await ask_account(name_hash) or await peer.account(name_hash)
+            account = account or await peer.read(reads.ACCOUNT, name_hash)
             if account is not None:
                 await self._take([PutAccount(name_hash, account)])
                 owner = Owner(name_hash, name_hash, account.id)
                 await self._bring_rows(_Collection(peer, others, owner, None, is_settled, report))
             return report
-        ask_container = peer.container if is_peer_enough else self._store.containers.newest
-        container = await ask_container(name_hash) or await self._store.containers.settle(name_hash)
+        if is_peer_enough:
+            container = await peer.read(reads.CONTAINER, name_hash)
+        else:
+            container = await self._store.containers.newest(name_hash)
+        container = container or await self._store.containers.settle(name_hash)
         if container is None:
             return report
         account_hash = self._store.hasher(container.account)
@@ -169,9 +173,9 @@ class RowRepair:
         """Copy rows that the peer has and the device lacks, range by range."""
         start: bytes | None = b""
         while start is not None:
-            ranges = await rows.peer.ranges(rows.owner.id, start, None)
+            ranges = await rows.peer.read(reads.RANGES, rows.owner.id, start, None)
             stops = [stop for stop, _ in ranges]
-            mine = await self._local.ranges(rows.owner.id, start, stops)
+            mine = await self._local.read(reads.RANGES, rows.owner.id, start, stops)
             begins = [start, *stops]
             differing = [
                 _Difference(at, stop, theirs.digest, held == Counters())
@@ -232,7 +236,7 @@ class RowRepair:
         is_asked = self._local.is_filled
         for other in rows.others:
             try:
-                ((_, counted),) = await other.ranges(rows.owner.id, start, [stop])
+                ((_, counted),) = await other.read(reads.RANGES, rows.owner.id, start, [stop])
                 if counted.digest == digest:
                     return {}
                 theirs = dict(await read_rows(other, rows.owner.id, start, stop))
@@ -314,7 +318,7 @@ async def read_rows(
     rows: list[tuple[bytes, Row]] = []
     at: bytes | None = start
     while at is not None:
-        (run,) = await replica.page(owner_id, PageRequest(at))
+        (run,) = await replica.read(reads.PAGE, owner_id, PageRequest(at))
         rows += [pair for pair in run.rows if not stop or pair[0] < stop]
         at = run.stop if run.stop and (not stop or run.stop < stop) else None
     return rows

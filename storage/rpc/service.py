@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Any, NamedTuple, NoReturn
 
 from atoll.world import DiskError, DiskFullError
@@ -11,10 +12,11 @@ from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import StoreError
 from storage.model.mutation import pack_outcomes, unpack_group
 from storage.placement.epochs import Epochs
+from storage.replica import reads
+from storage.replica.decoding import Decode
 from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload
 from storage.rpc import errors
 from storage.rpc.block_sums import block_sums
-from storage.rpc.codec import OBJECT, READS, Decode, Method
 from storage.rpc.connection import Reply
 from storage.rpc.served_payloads import OpenPayloads, ServedUpload
 from storage.rpc.server import Handler
@@ -52,8 +54,12 @@ class ReplicaService:
 
     def handlers(self) -> dict[str, Handler]:
         """Return the handlers for an `RpcServer`."""
-        found = {one.name: Handler(_Read(self, one).handle, is_at_once=True) for one in READS}
+        found = {
+            name: Handler(partial(self._read_index, name), is_at_once=True)
+            for name in reads.BY_NAME
+        }
         found |= {
+            "inline_payload": Handler(self._inline_payload, is_at_once=True),
             "commit": Handler(self._commit),
             "read_payload": Handler(self._read_payload),
             "read_fragment": Handler(self._read_fragment),
@@ -94,14 +100,38 @@ class ReplicaService:
             )
         return self.replica(number, device_id)
 
+    async def _read_index(
+        self, name: str, session: Session, arguments: tuple[Any, ...], data: Data
+    ) -> Reply:
+        number, device_id, epoch, *rest = arguments
+        replica, what = self.voter(number, device_id, epoch), reads.BY_NAME[name]
+        try:
+            values = [decode(value) for decode, value in zip(what.arguments, rest, strict=True)]
+        except (ValueError, TypeError, IndexError) as error:
+            raise errors.CallRefusedError(f"{name}: {error}") from error
+        try:
+            return Reply(await replica.read(what, *values))
+        except StoreError as error:
+            _tell(error)
+
     # payloads that are read
+
+    async def _inline_payload(
+        self, session: Session, arguments: tuple[Any, ...], data: Data
+    ) -> Reply:
+        number, device_id, epoch, fields = arguments
+        replica = self.voter(number, device_id, epoch)
+        try:
+            return Reply(await replica.inline_payload(_readable(reads.OBJECT, fields)))
+        except (StoreError, PayloadDamagedError, FileNotFoundError) as error:
+            _tell(error)
 
     async def _read_payload(
         self, session: Session, arguments: tuple[Any, ...], data: Data
     ) -> Reply:
         number, device_id, fields, first_block, blocks = arguments
         replica = self.replica(number, device_id)
-        record = _readable(OBJECT, fields)
+        record = _readable(reads.OBJECT, fields)
         key = (number, device_id, record.payload_id, record.location)
 
         async def open_it() -> tuple[StoredPayload, int]:
@@ -117,7 +147,7 @@ class ReplicaService:
         key = (number, device_id, prefix, write_id, fragment)
 
         async def open_it() -> tuple[StoredPayload, int]:
-            for one in await replica.fragments(prefix, write_id):
+            for one in await replica.read(reads.FRAGMENTS, prefix, write_id):
                 if one.number == fragment:
                     stored = await replica.open_fragment(prefix, write_id, fragment)
                     return stored, one.layout.archive_bytes
@@ -203,26 +233,6 @@ class ReplicaService:
         except Exception as error:
             _tell(error)
         return Reply(None, pack_outcomes(0, outcomes))
-
-
-class _Read:
-    """A method that is answered directly from the index."""
-
-    def __init__(self, service: ReplicaService, method: Method) -> None:
-        self._service = service
-        self._method = method
-
-    async def handle(self, session: Session, arguments: tuple[Any, ...], data: Data) -> Reply:
-        number, device_id, epoch, *rest = arguments
-        replica = self._service.voter(number, device_id, epoch)
-        try:
-            values = self._method.read_arguments(rest)
-        except (ValueError, TypeError, IndexError) as error:
-            raise errors.CallRefusedError(f"{self._method.name}: {error}") from error
-        try:
-            return Reply(await getattr(replica, self._method.name)(*values))
-        except (StoreError, PayloadDamagedError, FileNotFoundError) as error:
-            _tell(error)
 
 
 def _upload(session: Session, number: Any) -> ServedUpload:

@@ -22,6 +22,7 @@ from storage.model.listing import Query
 from storage.model.object import PREFIX_SIZE_BYTES, ObjectRecord, object_prefix
 from storage.model.timestamp import Timestamp
 from storage.proxy.store import Store
+from storage.replica import reads
 from storage.replica.local import LocalReplica
 
 _UNLISTED = Branch("keeper: a name that a device took on the word of one peer was not listed")
@@ -42,9 +43,9 @@ async def see_to_listing(store: Store, replica: LocalReplica, policy: int, numbe
     """
     mask, after = ranges_mask(iter((number,))), b""
     while True:
-        page = await replica.names_of_ranges(policy, mask, after)
+        page = await replica.read(reads.NAMES_OF_RANGES, policy, mask, after)
         for name in page:
-            records = await replica.records(object_prefix(policy, name.name_hash))
+            records = await replica.read(reads.RECORDS, object_prefix(policy, name.name_hash))
             if records:
                 last = max(records, key=lambda one: one.changed)
                 where = last.account, last.container, last.container_id, last.name
@@ -68,7 +69,7 @@ async def see_to_write(store: Store, replica: LocalReplica, owed: Due) -> None:
         StoreError: no majority can say what the name is.
         ReplicaFailedError: the device failed.
     """
-    records = await replica.records(owed.subject[:PREFIX_SIZE_BYTES])
+    records = await replica.read(reads.RECORDS, owed.subject[:PREFIX_SIZE_BYTES])
     account, container, container_id, name, created = owed.names
     where = account, container, container_id, name
     newest = Timestamp(owed.subject[PREFIX_SIZE_BYTES:])

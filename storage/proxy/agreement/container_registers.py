@@ -31,6 +31,7 @@ from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
 from storage.proxy.agreement.coalescing import Coalescing
 from storage.proxy.agreement.quorum import Verdict, majority
 from storage.proxy.agreement.voters import Voters, Votes
+from storage.replica import reads
 
 REPAIR_PATIENCE_S = 0.25
 DELETION = "x-atoll-deletion"
@@ -87,7 +88,7 @@ class ContainerRegisters:
         numbers = self._placement.container(name_hash)
         if len(numbers) == 1:
             return await self._voters.read_only_one(
-                numbers[0], lambda replica: replica.container(name_hash)
+                numbers[0], lambda replica: replica.read(reads.CONTAINER, name_hash)
             )
         return await self._questions.ask(name_hash)  # every request asks for its container
 
@@ -129,7 +130,7 @@ class ContainerRegisters:
         needed = majority(len(numbers))
         found = await self._voters.read(
             numbers if ballot is None else ballot.voters,
-            lambda replica: replica.container(name_hash),
+            lambda replica: replica.read(reads.CONTAINER, name_hash),
             everyone=everyone,
             needed=needed,
         )

@@ -26,6 +26,7 @@ from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.codec import THREAD_SIZE_BYTES_MIN, decode_into
 from storage.proxy.registers.name import Name
+from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError, StoredPayload
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
 
@@ -294,7 +295,7 @@ class FragmentReader:
             if replica is None:
                 return
             try:
-                fragments = await replica.fragments(self._name.prefix, self._write_id)
+                fragments = await replica.read(reads.FRAGMENTS, self._name.prefix, self._write_id)
             except ReplicaFailedError:
                 self.has_failed = True
                 return
@@ -410,7 +411,7 @@ class OpenFragmented:
         write_id = self._record.write_id
         try:
             found = await self._voters.read(
-                self._name.voters, lambda replica: replica.version(prefix, version_id)
+                self._name.voters, lambda replica: replica.read(reads.VERSION, prefix, version_id)
             )
         except UnavailableError as error:
             return error

@@ -37,6 +37,7 @@ from storage.proxy.erasure.reading import FragmentReader, TooFewFragmentsError
 from storage.proxy.erasure.striping import announce
 from storage.proxy.payloads.side_by_side import FAILURES
 from storage.proxy.registers.name import Name
+from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError, Upload
 
 _MADE_AGAIN = Branch("fragments: a missing one was made again")
@@ -121,7 +122,7 @@ class Repairs:
             with self._epochs.request():
                 voters = self._placement.object(debt.policy, debt.name_hash)
                 found = await self._voters.read(
-                    voters, lambda replica: replica.records(debt.prefix), everyone=True
+                    voters, lambda replica: replica.read(reads.RECORDS, debt.prefix), everyone=True
                 )
         except UnavailableError:
             return Finding.UNSETTLED
@@ -281,7 +282,7 @@ class Repairs:
             if replica is None:
                 return
             try:
-                known[device] = await replica.fragments(prefix, write_id)
+                known[device] = await replica.read(reads.FRAGMENTS, prefix, write_id)
             except ReplicaFailedError:
                 return
 

@@ -37,7 +37,8 @@ from storage.proxy.agreement.voters import Voters, Votes
 from storage.proxy.listings.containers import Containers
 from storage.proxy.listings.listings import Owner, exact_counters, list_merged
 from storage.proxy.settings import EngineSettings
-from storage.replica.interface import Debt
+from storage.replica import reads
+from storage.replica.reads import Debt
 
 DEBTS_PAGE = 256
 _LAST_RESERVED = RESERVED_PREFIX + "\U0010ffff"
@@ -97,13 +98,15 @@ class Accounts:
         numbers = self._placement.account(name_hash)
         if len(numbers) == 1:
             return await self._voters.read_only_one(
-                numbers[0], lambda replica: replica.account(name_hash)
+                numbers[0], lambda replica: replica.read(reads.ACCOUNT, name_hash)
             )
         return await self._questions.ask(name_hash)  # every upload asks for quotas
 
     async def _newest(self, name_hash: bytes) -> AccountRecord | None:
         numbers = self._placement.account(name_hash)
-        found = await self._voters.read(numbers, lambda replica: replica.account(name_hash))
+        found = await self._voters.read(
+            numbers, lambda replica: replica.read(reads.ACCOUNT, name_hash)
+        )
         first, *others = found.values()
         if all(other == first for other in others):
             return first
@@ -256,7 +259,7 @@ class Accounts:
         """
         owing: dict[bytes, list[tuple[int, Debt]]] = {}
         found = await self._voters.read_each(
-            lambda replica: replica.owed(account_hash, DEBTS_PAGE), devices
+            lambda replica: replica.read(reads.OWED, account_hash, DEBTS_PAGE), devices
         )
         latest_ms = self._clock.latest_ms - rest_s * 1000 if rest_s else math.inf
         for number, debts in found.items():

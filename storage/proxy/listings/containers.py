@@ -28,6 +28,7 @@ from storage.proxy.agreement.voters import Voters
 from storage.proxy.listings.listings import Owner, exact_counters, list_merged, list_versions_merged
 from storage.proxy.registers.reachable import Reachable
 from storage.proxy.settings import EngineSettings
+from storage.replica import reads
 
 
 class Containers:
@@ -292,7 +293,7 @@ class Containers:
             owner_hash = self._hasher(account)
             numbers = self._placement.account(owner_hash)
         found = await self._voters.read(
-            numbers, lambda replica: replica.row(owner_id, name), everyone=True
+            numbers, lambda replica: replica.read(reads.ROW, owner_id, name), everyone=True
         )
         if len(found) < len(numbers):
             return False

@@ -27,6 +27,7 @@ from storage.model.row import Counters
 from storage.model.version_rows import VersionEntry, VersionQuery, list_versions, versions_id
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 
 REPAIR_ROWS_MAX = 1000
@@ -70,7 +71,7 @@ async def list_merged(
         voters,
         numbers,
         (owner.id,),
-        lambda replica: replica.entries(owner.id, query),
+        lambda replica: replica.read(reads.ENTRIES, owner.id, query),
         lambda rows: list_rows(rows[0], query),
         page,
         needed,
@@ -98,7 +99,7 @@ async def list_versions_merged(
         numbers,
         # read these in this order: rows of objects must not be older than those of versions
         (versions_id(owner.id), owner.id),
-        lambda replica: replica.version_entries(owner.id, query, marked),
+        lambda replica: replica.read(reads.VERSION_ENTRIES, owner.id, query, marked),
         lambda rows: list_versions(rows[1], rows[0], query, marked),
         PageRequest(b"", min(query.limit + SPARE_ROWS, PAGE_ROWS_MAX)),
         needed,
@@ -133,7 +134,7 @@ async def _list(
         return await voters.read_only_one(numbers[0], ask)
 
     async def count(replica: Replica) -> list[Counters]:
-        return [await replica.counters(owner_id) for owner_id in owner_ids]
+        return [await replica.read(reads.COUNTERS, owner_id) for owner_id in owner_ids]
 
     needed = majority(len(numbers)) if needed is None else needed
     found = await voters.read(numbers, count, everyone=everyone, needed=needed)
@@ -213,7 +214,7 @@ async def _fetch(
     async def fetch(number: int, rows: PagedRows, start: bytes) -> None:
         request = page._replace(start=start, backwards=missing.backwards)
         try:
-            runs = await voters.replicas[number].page(owner_ids[place], request)
+            runs = await voters.replicas[number].read(reads.PAGE, owner_ids[place], request)
         except ReplicaFailedError:
             failed.append(number)
             return
@@ -240,7 +241,9 @@ async def exact_counters(
         UnavailableError: fewer than a majority can be read.
     """
     needed = majority(len(numbers)) if needed is None else needed
-    found = await voters.read(numbers, lambda replica: replica.counters(owner.id), needed=needed)
+    found = await voters.read(
+        numbers, lambda replica: replica.read(reads.COUNTERS, owner.id), needed=needed
+    )
     if len(set(found.values())) == 1:
         return next(iter(found.values()))
     readable = list(found)
@@ -273,9 +276,11 @@ class _Census:
         total = Counters()
         start: bytes | None = b""
         while start is not None:
-            ranges = await first.ranges(self._owner.id, start, None)
+            ranges = await first.read(reads.RANGES, self._owner.id, start, None)
             stops = [stop for stop, _ in ranges]
-            theirs = [await other.ranges(self._owner.id, start, stops) for other in others]
+            theirs = [
+                await other.read(reads.RANGES, self._owner.id, start, stops) for other in others
+            ]
             at = start
             for place, (stop, counters) in enumerate(ranges):
                 if any(one[place][1] != counters for one in theirs):
@@ -310,7 +315,9 @@ class _Census:
         pairs: list[Pair] = []
         at: bytes | None = start
         while at is not None:
-            (run,) = await self._voters.replicas[number].page(self._owner.id, PageRequest(at))
+            (run,) = await self._voters.replicas[number].read(
+                reads.PAGE, self._owner.id, PageRequest(at)
+            )
             pairs += [pair for pair in run.rows if not stop or pair[0] < stop]
             at = run.stop if run.stop and (not stop or run.stop < stop) else None
         return Source(lambda _: iter(pairs), lambda _: reversed(pairs))

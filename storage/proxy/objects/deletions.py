@@ -34,6 +34,7 @@ from storage.proxy.registers.agreement import Agreement
 from storage.proxy.registers.recorder import Judge, Recorder, null_id
 from storage.proxy.registers.rows import has_version_row
 from storage.proxy.registers.writes import HasVersionsError, Target, Writes
+from storage.replica import reads
 
 
 class Deletions:
@@ -174,7 +175,7 @@ class Deletions:
         name = self._writes.name_of(names, policy)
         prefix = name.prefix
         found = await self._voters.read(
-            name.voters, lambda replica: replica.version(prefix, version), everyone=True
+            name.voters, lambda replica: replica.read(reads.VERSION, prefix, version), everyone=True
         )
         if len(found) < len(name.voters):
             return False

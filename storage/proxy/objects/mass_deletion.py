@@ -23,6 +23,7 @@ from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import Deletion
 from storage.proxy.registers.recorder import Recorder
 from storage.proxy.registers.writes import Writes
+from storage.replica import reads
 from storage.replica.interface import NearReplica, ReplicaFailedError
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
 
@@ -108,7 +109,7 @@ class MassDeletion:
         if target.name.voters != (device.number,):
             return None
         try:
-            current = await device.newest(target.name.prefix)
+            current = await device.read(reads.NEWEST, target.name.prefix)
         except ReplicaFailedError:
             return None
         if current is None or not self._recorder.lives(current, container):

@@ -48,6 +48,7 @@ from storage.proxy.registers.forwarding import forward
 from storage.proxy.registers.name import Name
 from storage.proxy.registers.registers import Registers
 from storage.proxy.registers.writes import Target, Writes
+from storage.replica import reads
 
 Held = Mapping[int, Sequence[ObjectRecord]]
 """Records by device."""
@@ -182,7 +183,7 @@ class NameMigration:
     async def _held(self, name: Name) -> Held:
         prefix = name.prefix
         return await self._voters.read(
-            name.voters, lambda replica: replica.records(prefix), everyone=True
+            name.voters, lambda replica: replica.read(reads.RECORDS, prefix), everyone=True
         )
 
     async def _copy(

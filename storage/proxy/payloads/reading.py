@@ -13,6 +13,7 @@ from storage.model.errors import ObjectMissingError, PayloadLostError, Unavailab
 from storage.model.object import ObjectRecord, Where, object_prefix
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.payloads.copying import set_aside
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload
 
 PIECE_SIZE_BYTES = 4 * BLOCK_SIZE_BYTES
@@ -177,7 +178,7 @@ class _Search:
         """Open the payload on the current replica; None if that has no undamaged payload."""
         if self._record.location.where == Where.INLINE and self._replica is not None:
             prefix = object_prefix(self._policy, self._name_hash)
-            (newest, *_), whole = await self._replica.standing_with_payload(prefix)
+            (newest, *_), whole = await self._replica.read(reads.STANDING_WITH_PAYLOAD, prefix)
             if whole is not None and newest and newest.write_id == self._record.write_id:
                 return InlinePayload(whole)  # saves a second request
         own, self._own = self._own or await self._look(), None
@@ -200,7 +201,7 @@ class _Search:
         if self._replica is None:
             return None
         prefix = object_prefix(self._policy, self._name_hash)
-        own = await self._replica.version(prefix, self._record.version_id)
+        own = await self._replica.read(reads.VERSION, prefix, self._record.version_id)
         if own is not None and own.write_id == self._record.write_id and own.is_visible:
             return own
         self._was_replaced |= own is not None and own.changed > self._record.changed

@@ -22,6 +22,7 @@ from storage.placement.voters import Placement
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.listings.accounts import Accounts
 from storage.proxy.listings.containers import Containers
+from storage.replica import reads
 
 
 class Usage(NamedTuple):
@@ -109,7 +110,9 @@ class Usages:
                     return False
             return True
         account_hash = self._hasher(scope.account)
-        owed = await self._voters.read_each(lambda replica: replica.owed(account_hash, 1))
+        owed = await self._voters.read_each(
+            lambda replica: replica.read(reads.OWED, account_hash, 1)
+        )
         if len(owed) < len(self._voters.replicas) or any(owed.values()):
             return False
         account = await self._accounts.find(scope.account)
@@ -118,6 +121,6 @@ class Usages:
 
     async def _are_alike(self, numbers: Sequence[int], owner_id: bytes) -> bool:
         found = await self._voters.read(
-            numbers, lambda replica: replica.counters(owner_id), everyone=True
+            numbers, lambda replica: replica.read(reads.COUNTERS, owner_id), everyone=True
         )
         return len(found) == len(numbers) and len(set(found.values())) == 1

@@ -23,6 +23,7 @@ from storage.model.timestamp import ZERO
 from storage.placement.voters import Placement
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.registers.name import Name
+from storage.replica import reads
 
 TELL_INTERVAL_S = 60.0
 for_reader: ContextVar[bool] = ContextVar("for_reader", default=False)
@@ -69,7 +70,10 @@ class Reachable:
         """
         numbers = self._within_reach(self._placement.container(name_hash))
         found = await self._voters.read(
-            numbers, lambda replica: replica.container(name_hash), everyone=True, needed=1
+            numbers,
+            lambda replica: replica.read(reads.CONTAINER, name_hash),
+            everyone=True,
+            needed=1,
         )
         known = [record for record in found.values() if record is not None]
         newest = reduce(newer_container, known) if known else None
@@ -99,11 +103,17 @@ class Reachable:
         self._tell(error)
         if version is None:
             standings = await self._voters.read(
-                numbers, lambda replica: replica.standing(prefix), everyone=True, needed=1
+                numbers,
+                lambda replica: replica.read(reads.STANDING, prefix),
+                everyone=True,
+                needed=1,
             )
             return max(standings.values(), key=lambda one: one.floor).head
         found = await self._voters.read(
-            numbers, lambda replica: replica.version(prefix, version), everyone=True, needed=1
+            numbers,
+            lambda replica: replica.read(reads.VERSION, prefix, version),
+            everyone=True,
+            needed=1,
         )
         known = [record for record in found.values() if record is not None]
         newest: ObjectRecord | None = None

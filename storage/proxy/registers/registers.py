@@ -45,6 +45,7 @@ from storage.proxy.registers.read_repair import (
     write_of,
 )
 from storage.proxy.registers.rows import Rows
+from storage.replica import reads
 from storage.replica.interface import Replica
 
 REPAIR_PATIENCE_S = 0.25
@@ -93,7 +94,7 @@ class Registers:
             return (await self.standing(name)).head
         prefix = name.prefix
         record = await self._voters.read_only_one(
-            name.voters[0], lambda replica: replica.newest(prefix)
+            name.voters[0], lambda replica: replica.read(reads.NEWEST, prefix)
         )
         _see_here(record)
         return record
@@ -103,7 +104,7 @@ class Registers:
         prefix = name.prefix
         if len(name.voters) == 1:
             standing, payload = await self._voters.read_only_one(
-                name.voters[0], lambda replica: replica.standing_with_payload(prefix)
+                name.voters[0], lambda replica: replica.read(reads.STANDING_WITH_PAYLOAD, prefix)
             )
             _see_here(standing.head)
             return standing.head, payload
@@ -112,9 +113,9 @@ class Registers:
 
         async def ask(replica: Replica) -> Standing:
             if asked:
-                return await replica.standing(prefix)
+                return await replica.read(reads.STANDING, prefix)
             asked.append(replica.number)
-            standing, payload = await replica.standing_with_payload(prefix)
+            standing, payload = await replica.read(reads.STANDING_WITH_PAYLOAD, prefix)
             if payload is not None and standing.head is not None:
                 payloads[standing.head.payload_id] = payload
             return standing
@@ -129,7 +130,7 @@ class Registers:
             UnavailableError: too few replicas answer, or accept a record that only some hold.
         """
         prefix = name.prefix
-        return await self._standing(name, lambda replica: replica.standing(prefix))
+        return await self._standing(name, lambda replica: replica.read(reads.STANDING, prefix))
 
     async def _standing(
         self, name: Name, ask: Callable[[Replica], Awaitable[Standing]]
@@ -149,7 +150,7 @@ class Registers:
         """
         prefix = name.prefix
         found = await self._voters.read(
-            name.voters, lambda replica: replica.version(prefix, version_id), _are_alike
+            name.voters, lambda replica: replica.read(reads.VERSION, prefix, version_id), _are_alike
         )
         if _are_alike(list(found.values())):
             return next(iter(found.values()))
@@ -170,7 +171,7 @@ class Registers:
         prefix = name.prefix
         found = await self._voters.read(
             name.voters if ballot is None else ballot.voters,
-            lambda replica: replica.sight(prefix, version_id),
+            lambda replica: replica.read(reads.SIGHT, prefix, version_id),
             _see_alike,
             needed=majority(len(name.voters)),
         )
@@ -238,7 +239,7 @@ class Registers:
         prefix = name.prefix
         found = await self._voters.read(
             name.voters if ballot is None else ballot.voters,
-            lambda replica: replica.records(prefix),
+            lambda replica: replica.read(reads.RECORDS, prefix),
             everyone=True,
             needed=majority(len(name.voters)),
         )

@@ -22,6 +22,7 @@ from storage.model.errors import StoreError
 from storage.model.event import Event
 from storage.model.mutation import ClearEvents
 from storage.model.timestamp import ClockDriftError, milliseconds
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.s3.events.errand import (
     Errand,
@@ -115,7 +116,7 @@ class Delivery:
         is_more = False
         for device, replica in self._replicas.items():
             try:
-                page = await replica.events(self._after[device], PAGE)
+                page = await replica.read(reads.EVENTS, self._after[device], PAGE)
             except ReplicaFailedError:
                 continue  # other devices hold the same events
             sound = 0

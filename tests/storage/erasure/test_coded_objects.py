@@ -15,6 +15,7 @@ from storage.model.errors import ObjectMissingError, PayloadLostError, Unavailab
 from storage.model.fragments import SEGMENT_SIZE_BYTES, FragmentMap, Layout, map_of
 from storage.model.object import FRAGMENTS, Where
 from storage.proxy.engine import Versioning
+from storage.replica import reads
 
 MIB = SEGMENT_SIZE_BYTES
 
@@ -50,7 +51,7 @@ async def test_no_device_has_two_fragments_and_voters_have_the_record() -> None:
         assert [len(kept) for kept in held.values()] == [1] * 6
         voters = store.devices("o")[:3]
         for number, device in store.memory.devices.items():
-            found = await device.replica.newest(store.prefix("o"))
+            found = await device.replica.read(reads.NEWEST, store.prefix("o"))
             assert (found is not None) == (number in voters)
             assert found is None or found.location.where == Where.FRAGMENTS
 
@@ -144,7 +145,7 @@ async def test_a_fragment_that_turns_out_rotten_in_mid_stream_is_passed_over_and
         assert device not in store.held("o", record.write_id)
         quarantined = [path for path in store.memory.disk.files if "quarantine" in path.parts]
         assert len(quarantined) == 1
-        debts = await store.memory.devices[device].replica.fragment_debts(b"", 10)
+        debts = await store.memory.devices[device].replica.read(reads.FRAGMENT_DEBTS, b"", 10)
         assert [debt.write_id for debt in debts] == [record.write_id]
 
 

@@ -16,6 +16,7 @@ from storage.model.fragments import map_of
 from storage.model.mutation import MarkFragmentDamaged, Status
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Versioning
+from storage.replica import reads
 
 MIB = 1024 * 1024
 
@@ -38,7 +39,9 @@ def later(store: Coded, seconds: float) -> None:
 
 async def debts(store: Coded) -> int:
     replicas = [one.replica for one in store.memory.devices.values()]
-    return sum([len(await one.fragment_debts(b"", 100)) for one in replicas if not one.failed])
+    return sum(
+        [len(await one.read(reads.FRAGMENT_DEBTS, b"", 100)) for one in replicas if not one.failed]
+    )
 
 
 def places(store: Coded, record: ObjectRecord) -> dict[int, list[int]]:

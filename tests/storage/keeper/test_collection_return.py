@@ -21,6 +21,7 @@ from storage.model.version_rows import VersionQuery
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.engine import Attributes, Versioning
+from storage.replica import reads
 from storage.replicator.collection_return import CollectionReturn
 from storage.writer.recount import count_sums
 
@@ -87,7 +88,7 @@ async def test_a_device_that_left_forgets_what_it_had(monkeypatch: pytest.Monkey
         for number in env.devices:
             await forget(env, number)
             assert (rows_on(env, number, container) == 0) is (number == left)
-        assert await env.devices[left].replica.container(env.hasher("a", "c")) is None
+        assert await env.devices[left].replica.read(reads.CONTAINER, env.hasher("a", "c")) is None
         assert await env.store.counters(container) == counters
         assert await env.store.list_versions(container, VersionQuery()) == versions
         check_sums(env)
@@ -114,7 +115,7 @@ async def test_a_row_that_only_the_one_who_left_has_is_listed_first() -> None:
         await fill(env)
         container, left = await container_of(env), leave(env)
         name_hash = env.hasher("a", "c")
-        row = await env.devices[left].replica.row(container.id, NAMES[1])
+        row = await env.devices[left].replica.read(reads.ROW, container.id, NAMES[1])
         assert row is not None
         asks: list[Mutation] = [
             WithdrawRow(env.hasher("a"), name_hash, container.id, NAMES[1], row.timestamp)

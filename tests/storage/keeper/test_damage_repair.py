@@ -10,6 +10,7 @@ from test_ledger import LARGE, SMALL, agreed, ledger_of, made, put
 from storage.duties.duty import free_duty
 from storage.model.mutation import MarkDamaged
 from storage.model.object import ObjectRecord
+from storage.replica import reads
 from storage.replicator.damage_repair import DamageRepair, RepairReport
 
 
@@ -23,7 +24,7 @@ def repair_of(env: MemoryStore, number: int) -> DamageRepair:
 async def damage(env: MemoryStore, number: int, name: str) -> ObjectRecord:
     name_hash = env.hasher("AUTH_a", "c", name)
     replica = env.devices[number].replica
-    record = await replica.newest(bytes(2) + name_hash)
+    record = await replica.read(reads.NEWEST, bytes(2) + name_hash)
     assert record is not None
     spoil(env.devices[number].index, env.devices[number].payloads, record.write_id)
     await replica.commit([MarkDamaged(0, name_hash, record.write_id)], 5.0)

@@ -9,6 +9,7 @@ from test_ledger import SMALL, made, put
 
 from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
+from storage.replica import reads
 from storage.replicator.handoff_return import HandoffReturn
 
 
@@ -32,7 +33,7 @@ async def test_a_voter_whose_payload_rotted_gets_it_anew(
         (away,) = env.devices.keys() - set(env.placement.object(0, name_hash))
         replicas = {number: device.replica for number, device in env.devices.items()}
         duty = free_duty(env.world.clock)
-        _, (copy,) = await replicas[other].bundle(0, [name_hash])
+        _, (copy,) = await replicas[other].read(reads.BUNDLE, 0, [name_hash])
         assert await copy_record(copy, 0, replicas[other], replicas[away], duty)
         for number in (voter, away) if are_both_damaged else (voter,):
             rot(env, number, copy.record.payload_id)
@@ -42,6 +43,6 @@ async def test_a_voter_whose_payload_rotted_gets_it_anew(
         if are_both_damaged:
             assert (await repair_of(env, voter).run_once()).mended == 1
         assert (await back.run_once()).returned == 1
-        _, (mended,) = await replicas[voter].bundle(0, [name_hash])
+        _, (mended,) = await replicas[voter].read(reads.BUNDLE, 0, [name_hash])
         assert mended.payload == SMALL
-        assert await replicas[away].bundle(0, [name_hash]) == (1, [])
+        assert await replicas[away].read(reads.BUNDLE, 0, [name_hash]) == (1, [])

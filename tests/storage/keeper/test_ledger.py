@@ -30,6 +30,7 @@ from storage.model.object import POLICY_SIZE_BYTES, Where
 from storage.model.sums import RANGES
 from storage.model.timestamp import Timestamp
 from storage.proxy.engine import Attributes, Versioning
+from storage.replica import reads
 
 PLAIN = Attributes("text/plain", {}, {})
 SMALL, LARGE = b"few bytes", bytes(range(256)) * 300
@@ -128,7 +129,7 @@ async def test_a_damaged_copy_is_missed(autojump_clock: object, data: bytes) -> 
         name_hash = env.hasher("AUTH_a", "c", "a")
         for number, distances in ((0, {1: 1, 2: 1}), (1, {0: 1, 2: 1})):
             device = env.devices[number]
-            record = await device.replica.newest(bytes(POLICY_SIZE_BYTES) + name_hash)
+            record = await device.replica.read(reads.NEWEST, bytes(POLICY_SIZE_BYTES) + name_hash)
             assert record is not None
             spoil(device.index, device.payloads, record.write_id)
             await device.replica.commit([MarkDamaged(0, name_hash, record.write_id)], 5.0)
@@ -142,7 +143,7 @@ async def test_undiscovered_damage_is_found_by_the_count_alone(autojump_clock: o
         container = await made(env)
         await put(env, container, "o", LARGE)
         device = env.devices[1]
-        record = await device.replica.newest(bytes(2) + env.hasher("AUTH_a", "c", "o"))
+        record = await device.replica.read(reads.NEWEST, bytes(2) + env.hasher("AUTH_a", "c", "o"))
         assert record is not None
         env.disk.files[device.payloads.path(record.write_id)].written[70_000] ^= 1
         assert (await ledger_of(env).read()).short == 0
@@ -182,7 +183,7 @@ async def test_parity_counts(autojump_clock: object) -> None:
         assert (await agreed(env)).distances == {3: 6}
         name_hash = env.hasher("AUTH_a", "c", "o0")
         own = env.placement.fragments(0, name_hash)
-        record = await env.devices[own[0]].replica.newest(bytes(2) + name_hash)
+        record = await env.devices[own[0]].replica.read(reads.NEWEST, bytes(2) + name_hash)
         assert record is not None
         assert record.location.where == Where.FRAGMENTS
         losses = ((5, {2: 1, 3: 5}), (4, {1: 1, 3: 5}), (0, {0: 1, 3: 5}))  # parity first
@@ -231,7 +232,7 @@ async def hurt(env: MemoryStore, _: ContainerRecord, rng: random.Random) -> None
     page = [
         mark
         for number in range(RANGES)
-        if (mark_page := await device.replica.marks(0, number, b""))
+        if (mark_page := await device.replica.read(reads.MARKS, 0, number, b""))
         for mark in mark_page.marks
     ]
     if page:

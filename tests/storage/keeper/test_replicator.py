@@ -31,6 +31,7 @@ from storage.model.sums import ring_key
 from storage.object import stretch
 from storage.proxy.engine import Attributes, Versioning
 from storage.reaper.due import settle_due
+from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.replicator import ReplicationReport, Replicator
@@ -61,7 +62,7 @@ async def read_at(env: MemoryStore, number: int, name: str) -> bytes | None:
     container = await env.store.container("AUTH_a", "c")
     assert container is not None
     prefix = object_prefix(0, env.hasher("AUTH_a", "c", name))
-    record = await device.replica.newest(prefix)
+    record = await device.replica.read(reads.NEWEST, prefix)
     if record is None or not record.is_data:
         return None
     if record.location.where == Where.INLINE:
@@ -80,8 +81,8 @@ async def digests(env: MemoryStore) -> set[tuple[bytes, int]]:
     assert container is not None
     found = set()
     for device in env.devices.values():
-        rows = await device.replica.counters(container.id)
-        (digest,) = await device.replica.shared_digests([(ring_key(0), mask)])
+        rows = await device.replica.read(reads.COUNTERS, container.id)
+        (digest,) = await device.replica.read(reads.SHARED_DIGESTS, [(ring_key(0), mask)])
         found.add((digest, rows.digest))
     return found
 
@@ -145,7 +146,9 @@ async def test_an_old_version_comes_to_a_majority_in_spite_of_a_promise() -> Non
             await env.store.put_object(container, "o", plain, BytesBody(text), versioned=versioned)
         name_hash = env.hasher("AUTH_a", "c", "o")
         prefix = object_prefix(0, name_hash)
-        oldest = min(await env.devices[0].replica.records(prefix), key=lambda one: one.created)
+        oldest = min(
+            await env.devices[0].replica.read(reads.RECORDS, prefix), key=lambda one: one.created
+        )
         forget = WithdrawObject(0, name_hash, oldest.write_id, oldest.changed)
         for number in (1, 2):
             await env.devices[number].replica.take([forget], 5.0)
@@ -154,7 +157,7 @@ async def test_an_old_version_comes_to_a_majority_in_spite_of_a_promise() -> Non
         for number in (1, 2):
             assert (await replicator_of(env, number).run_once()).records_failed == 0
         for device in env.devices.values():
-            assert len(await device.replica.records(prefix)) == 3
+            assert len(await device.replica.read(reads.RECORDS, prefix)) == 3
 
 
 async def test_an_account_that_came_to_one_device_alone_comes_to_all(
@@ -170,7 +173,7 @@ async def test_an_account_that_came_to_one_device_alone_comes_to_all(
         for number in others:
             assert (await replicator_of(env, number).run_once()).records_failed == 0
         for device in env.devices.values():
-            assert await device.replica.account(name_hash) == record
+            assert await device.replica.read(reads.ACCOUNT, name_hash) == record
 
 
 async def test_a_container_that_came_to_one_device_alone_comes_to_all(
@@ -187,7 +190,7 @@ async def test_a_container_that_came_to_one_device_alone_comes_to_all(
         for number in others:
             assert (await replicator_of(env, number).run_once()).records_failed == 0
         for device in env.devices.values():
-            assert await device.replica.container(name_hash) == record
+            assert await device.replica.read(reads.CONTAINER, name_hash) == record
 
 
 async def test_only_what_differs_is_looked_at() -> None:
@@ -239,7 +242,7 @@ async def test_versions_and_their_tombstones_come_too() -> None:
         assert len(await digests(env)) == 1
         assert await read_at(env, 0, "v") == b"two"
         prefix = object_prefix(0, env.hasher("AUTH_a", "c", "v"))
-        assert len(await env.devices[0].replica.records(prefix)) == 3
+        assert len(await env.devices[0].replica.read(reads.RECORDS, prefix)) == 3
 
 
 async def test_a_damaged_payload_is_pulled_again() -> None:
@@ -248,7 +251,7 @@ async def test_a_damaged_payload_is_pulled_again() -> None:
         await put(env, "large", LARGE)
         device = env.devices[1]
         prefix = object_prefix(0, env.hasher("AUTH_a", "c", "large"))
-        record = await device.replica.newest(prefix)
+        record = await device.replica.read(reads.NEWEST, prefix)
         assert record is not None
         device.payloads.remove(record.write_id)
         await device.replica.commit([MarkDamaged(0, prefix[2:], record.write_id)], 5.0)
@@ -268,7 +271,7 @@ async def test_a_copy_that_is_not_needed_any_more_harms_nothing() -> None:
         await env.store.amend_object(container, "large", lambda _: changed)
         name_hash = env.hasher("AUTH_a", "c", "large")
         source, target = env.devices[0].replica, env.devices[1].replica
-        _, (copy,) = await source.bundle(0, [name_hash])
+        _, (copy,) = await source.read(reads.BUNDLE, 0, [name_hash])
         assert await copy_record(copy, 0, source, target, free_duty(env.world.clock))
         assert await read_at(env, 1, "large") == LARGE
 
@@ -286,7 +289,9 @@ async def test_a_write_that_only_one_peer_holds_is_finished_with_its_row(
         hashes = {f"o{number}": env.hasher("AUTH_a", "c", f"o{number}") for number in range(100)}
         name = next(one for one in hashes if outsider in env.placement.object(0, hashes[one]))
         await put(env, name, SMALL)
-        record = await env.devices[outsider].replica.newest(object_prefix(0, hashes[name]))
+        record = await env.devices[outsider].replica.read(
+            reads.NEWEST, object_prefix(0, hashes[name])
+        )
         assert record is not None
         others = [one for one in env.placement.object(0, hashes[name]) if one != outsider]
         account, owner = env.hasher("AUTH_a"), env.hasher("AUTH_a", "c")
@@ -314,7 +319,7 @@ async def test_what_a_device_took_on_the_word_of_one_peer_is_listed_once_it_has_
         await put(env, "listed", SMALL)
         await put(env, "o", SMALL)
         name_hash, owner = env.hasher("AUTH_a", "c", "o"), env.hasher("AUTH_a", "c")
-        record = await env.devices[0].replica.newest(object_prefix(0, name_hash))
+        record = await env.devices[0].replica.read(reads.NEWEST, object_prefix(0, name_hash))
         assert record is not None
         unlisted = WithdrawRow(env.hasher("AUTH_a"), owner, container.id, "o", record.changed)
         lost = WithdrawObject(0, name_hash, record.write_id, record.changed)
@@ -348,7 +353,7 @@ async def test_an_unfilled_device_has_no_vote() -> None:
         env.devices[1].replica.failed = "away"
         container_hash = env.hasher("AUTH_a", "c")
         with pytest.raises(ReplicaFailedError):
-            await env.devices[2].replica.container(container_hash)
+            await env.devices[2].replica.read(reads.CONTAINER, container_hash)
         with pytest.raises(UnavailableError):
             await env.store.container("AUTH_a", "c")
 
@@ -410,7 +415,7 @@ async def test_an_empty_device_leaves_alone_what_one_has_and_may_be_taken_back()
         await env.store.create_container("AUTH_a", "c", {})
         await put(env, "o", SMALL)
         name_hash = env.hasher("AUTH_a", "c", "o")
-        record = await env.devices[0].replica.newest(object_prefix(0, name_hash))
+        record = await env.devices[0].replica.read(reads.NEWEST, object_prefix(0, name_hash))
         assert record is not None
         for number in (1, 2):
             forget = WithdrawObject(0, name_hash, record.write_id, record.changed)

@@ -20,6 +20,7 @@ from storage.model.object import ObjectRecord
 from storage.model.row import Row
 from storage.model.version_rows import VersionQuery, object_row, version_row_name, versions_id
 from storage.proxy.engine import Attributes, Versioning
+from storage.replica import reads
 from storage.replicator.replicator import ReplicationReport, Replicator
 
 HOUR_S = 3600
@@ -73,7 +74,9 @@ async def test_a_row_without_a_record_is_not_passed_on(is_there: bool) -> None:
         _, report = await replicate(env, 1)
         assert report.records_failed == 0
         assert await listed(env, container) == ([("o", record.etag)] if record else [])
-        rows = [await one.replica.row(container.id, "o") for one in env.devices.values()]
+        rows = [
+            await one.replica.read(reads.ROW, container.id, "o") for one in env.devices.values()
+        ]
         assert len({repr(row) for row in rows}) == 1
 
 
@@ -139,8 +142,8 @@ async def test_a_device_that_bars_rows_for_a_deletion_given_up_takes_them_again(
         barred = Promise(env.hasher("AUTH_a", "c"), env.clock.now(), is_deletion=True)
         await env.devices[2].replica.commit([barred], 5.0)
         await put(env, container, b"one", Versioning.OFF)
-        assert await env.devices[2].replica.row(container.id, "o") is None
+        assert await env.devices[2].replica.read(reads.ROW, container.id, "o") is None
         set_clock(env, 60)
         await replicate(env, 2)
         await replicate(env, 2)
-        assert await env.devices[2].replica.row(container.id, "o") is not None
+        assert await env.devices[2].replica.read(reads.ROW, container.id, "o") is not None

@@ -15,6 +15,7 @@ from storage.model.errors import ObjectMissingError
 from storage.model.object import FORWARDED, ObjectRecord, State
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.objects.policy_migration import NameMigration
+from storage.replica import reads
 from storage.simulation.seeded import run_seeded
 
 PROPERTY = settings(max_examples=25, deadline=None, derandomize=True)
@@ -43,7 +44,7 @@ async def records_of(env: Moving, container: ContainerRecord) -> list[ObjectReco
     held = [
         record
         for number in name.voters
-        for record in await env.memory.devices[number].replica.records(name.prefix)
+        for record in await env.memory.devices[number].replica.read(reads.RECORDS, name.prefix)
         if record.write_id != FORWARDED
     ]
     most = {one.version_id: one for one in held if sum(map(one.__eq__, held)) > 1}

@@ -21,6 +21,7 @@ from storage.model.timestamp import HybridClock, at_milliseconds, process_id
 from storage.proxy.engine import Attributes
 from storage.proxy.settings import EngineSettings
 from storage.proxy.store import Store
+from storage.replica import reads
 
 HOUR_NS = 3600 * 10**9
 
@@ -85,4 +86,4 @@ async def test_who_is_behind_takes_nothing_back() -> None:
         env.devices[1].replica.failed = None
         assert await env.store.accounts.collect() > 0
         for device in env.devices.values():
-            assert (await device.replica.counters(owner_id)).size_bytes == 1
+            assert (await device.replica.read(reads.COUNTERS, owner_id)).size_bytes == 1

@@ -15,6 +15,7 @@ from storage.model.mutation import AmendObject, Mutation, Outcome, PutObject, Wi
 from storage.model.object import ObjectRecord, Where, object_prefix
 from storage.model.timestamp import ZERO
 from storage.proxy.engine import Attributes
+from storage.replica import reads
 from storage.writer.client import CommitUnknownError
 
 PLAIN = Attributes("text/plain", {}, {})
@@ -47,7 +48,7 @@ async def put_without(env: MemoryStore, away: int, payload: bytes) -> None:
 async def amend_at(env: MemoryStore, number: int) -> ObjectRecord:
     """Have a change of the metadata reach one device alone; return the record as it has it."""
     replica, name_hash = env.devices[number].replica, env.hasher("a", "c", "o")
-    held = await replica.newest(object_prefix(0, name_hash))
+    held = await replica.read(reads.NEWEST, object_prefix(0, name_hash))
     assert held is not None
     changed = held._replace(changed=env.clock.now(), metadata={"colour": "red"})
     ask: list[Mutation] = [AmendObject(0, name_hash, changed, held.changed)]
@@ -99,7 +100,7 @@ async def test_a_write_whose_payload_is_lost_before_it_counted_is_taken_back(
     damage(env, 0, record)
     await env.store.objects.settle(0, name_hash)  # finds the damage
     await env.store.objects.settle(0, name_hash)
-    assert await env.devices[0].replica.newest(object_prefix(0, name_hash)) is None
+    assert await env.devices[0].replica.read(reads.NEWEST, object_prefix(0, name_hash)) is None
     assert await env.store.list_objects(container, Query()) == []
 
 
@@ -108,7 +109,7 @@ async def write_at(env: MemoryStore, number: int, payload: bytes, *, without: in
     await put_without(env, without, payload)
     prefix = object_prefix(0, env.hasher("a", "c", "o"))
     for device in env.devices.values():
-        held = await device.replica.newest(prefix)
+        held = await device.replica.read(reads.NEWEST, prefix)
         if device.replica.number not in (number, without) and held is not None:
             ask: list[Mutation] = [WithdrawObject(0, prefix[2:], held.write_id, held.changed)]
             await device.replica.take(ask, 5.0)
@@ -149,10 +150,10 @@ async def test_a_write_that_counted_is_not_forgotten_for_a_new_timestamp(
     """A round gave it one where its payload is damaged; where it was whole a newer one came."""
     container, name_hash = await container_of(env), env.hasher("a", "c", "o")
     await put_without(env, 1, SMALL)
-    held = await env.devices[0].replica.newest(object_prefix(0, name_hash))
+    held = await env.devices[0].replica.read(reads.NEWEST, object_prefix(0, name_hash))
     assert held is not None
     await put_without(env, 0, NEW)
-    newest = await env.devices[1].replica.newest(object_prefix(0, name_hash))
+    newest = await env.devices[1].replica.read(reads.NEWEST, object_prefix(0, name_hash))
     assert newest is not None
     withdraw = WithdrawObject(0, name_hash, newest.write_id, newest.changed)
     await env.devices[1].replica.take([withdraw], 5.0)
@@ -161,7 +162,7 @@ async def test_a_write_that_counted_is_not_forgotten_for_a_new_timestamp(
     with pytest.raises(UnavailableError):
         await env.store.relist(container, "o", [], ZERO)
     env.devices[2].replica.failed = None
-    reissued = await env.devices[0].replica.newest(object_prefix(0, name_hash))
+    reissued = await env.devices[0].replica.read(reads.NEWEST, object_prefix(0, name_hash))
     assert reissued is not None
     assert (reissued.write_id, reissued.changed > held.changed) == (held.write_id, True)
     withdrawn: list[Mutation] = []

@@ -20,6 +20,7 @@ from storage.model.timestamp import ZERO, HybridClock, process_id
 from storage.proxy.engine import Versioning
 from storage.proxy.settings import EngineSettings
 from storage.proxy.store import Store
+from storage.replica import reads
 
 
 class Caught(NamedTuple):
@@ -51,7 +52,10 @@ class Caught(NamedTuple):
         return [
             number
             for number, device in self.env.memory.devices.items()
-            if any(one.write_id == FORWARDED for one in await device.replica.records(self.prefix()))
+            if any(
+                one.write_id == FORWARDED
+                for one in await device.replica.read(reads.RECORDS, self.prefix())
+            )
         ]
 
     async def leave_mark(self) -> int:

@@ -11,6 +11,7 @@ from storage.model.mutation import PutRow
 from storage.proxy.engine import Attributes
 from storage.proxy.registers.late_rows import WAITING_ROWS_MAX, LateRows
 from storage.proxy.registers.rows import NameRows
+from storage.replica import reads
 
 PLAIN = Attributes("text/plain", {}, {})
 NAMES = [f"o{number}" for number in range(24)]
@@ -34,7 +35,7 @@ async def listed_by(memory: MemoryStore, container: ContainerRecord) -> dict[int
     """Return how many rows each voter of a container has."""
     voters = memory.placement.container(memory.hasher("a", container.name))
     return {
-        number: (await memory.devices[number].replica.counters(container.id)).rows
+        number: (await memory.devices[number].replica.read(reads.COUNTERS, container.id)).rows
         for number in voters
     }
 
@@ -88,7 +89,7 @@ async def test_a_row_that_is_refused_holds_up_no_other() -> None:
             await trio.testing.wait_all_tasks_blocked()
             assert late.take([0], [refused, taken])
             await trio.testing.wait_all_tasks_blocked()
-            assert (await memory.devices[0].replica.counters(living.id)).rows == 2
+            assert (await memory.devices[0].replica.read(reads.COUNTERS, living.id)).rows == 2
             assert late.take([0], [taken._replace(name=f"{n}") for n in range(WAITING_ROWS_MAX)])
             assert not late.take([0], [taken])
             nursery.cancel_scope.cancel()

@@ -16,6 +16,7 @@ from atoll.world import Stream
 from atoll.world.simulated import MemoryNetwork, simulated_world
 from storage.model.mutation import ACCEPTED, PutObject
 from storage.model.object import object_prefix
+from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.rpc.errors import RpcError
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
@@ -127,7 +128,9 @@ async def test_commits_say_what_happened(seed: int, autojump_clock: trio.testing
             except CommitUnknownError:
                 told[name] = "unknown"
             try:
-                record = await seen.remote.newest(object_prefix(0, Samples.name_hash(name)))
+                record = await seen.remote.read(
+                    reads.NEWEST, object_prefix(0, Samples.name_hash(name))
+                )
             except ReplicaFailedError:
                 return
             put = group[0]
@@ -140,7 +143,7 @@ async def test_commits_say_what_happened(seed: int, autojump_clock: trio.testing
         assert len(told) == CALLS
         assert "?" not in told.values()
         for name, outcome in told.items():
-            record = await seen.local.newest(object_prefix(0, Samples.name_hash(name)))
+            record = await seen.local.read(reads.NEWEST, object_prefix(0, Samples.name_hash(name)))
             if outcome != "unknown":
                 assert (record is not None) == (outcome == "there"), name
         assert "there" in told.values()

@@ -17,6 +17,7 @@ from atoll.world.simulated import MemoryDisk
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.mutation import PutObject
 from storage.model.object import ObjectRecord, Where, object_prefix
+from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.rpc import remote_payload
 from storage.rpc.errors import CallRefusedError, WrongDeviceError
@@ -45,11 +46,11 @@ async def store(seen: Seen, blocks: int) -> tuple[ObjectRecord, bytes]:
 
 async def test_another_device_under_the_number_is_refused(autojump_clock: Clock) -> None:
     async with replica_pair() as seen:
-        assert await seen.remote.newest(PREFIX) is None
+        assert await seen.remote.read(reads.NEWEST, PREFIX) is None
         seen.exports[0] = Export("ee" * 16, seen.local)
         group = seen.made.put("o", b"x")
         with pytest.raises(ReplicaFailedError, match=f"is {'ee' * 16}, it should be {DEVICE_ID}"):
-            await seen.remote.newest(PREFIX)
+            await seen.remote.read(reads.NEWEST, PREFIX)
         with pytest.raises(DeviceUnavailableError, match="it should be"):
             await seen.remote.commit(group, DEADLINE_S)
         with pytest.raises(ReplicaFailedError, match="it should be"):
@@ -59,11 +60,11 @@ async def test_another_device_under_the_number_is_refused(autojump_clock: Clock)
             await seen.remote.open_payload(record)
         seen.exports.clear()
         with pytest.raises(ReplicaFailedError, match="device 0 is not on this node"):
-            await seen.remote.newest(PREFIX)
+            await seen.remote.read(reads.NEWEST, PREFIX)
         assert not seen.remote.is_reachable
         await trio.sleep(DOUBT_S)
         assert seen.remote.is_reachable
-        assert await seen.local.newest(PREFIX) is None, "nothing was written"
+        assert await seen.local.read(reads.NEWEST, PREFIX) is None, "nothing was written"
 
 
 async def test_a_node_that_is_not_there(autojump_clock: Clock) -> None:
@@ -74,7 +75,7 @@ async def test_a_node_that_is_not_there(autojump_clock: Clock) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(peer.run)
             with pytest.raises(ReplicaFailedError, match="cannot be reached"):
-                await gone.newest(PREFIX)
+                await gone.read(reads.NEWEST, PREFIX)
             with pytest.raises(DeviceUnavailableError, match="cannot be reached"):
                 await gone.commit([], 5.0)
             with pytest.raises(ReplicaFailedError, match="cannot be reached"):
@@ -84,7 +85,7 @@ async def test_a_node_that_is_not_there(autojump_clock: Clock) -> None:
 
 async def test_a_commit_that_is_not_answered_is_unknown(autojump_clock: Clock) -> None:
     async with replica_pair() as seen:
-        await seen.remote.newest(PREFIX)
+        await seen.remote.read(reads.NEWEST, PREFIX)
         group, stopped = seen.made.put("o", b"x"), trio.Event()
 
         class Stuck:

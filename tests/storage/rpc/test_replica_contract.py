@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -29,8 +28,8 @@ from storage.model.sums import RANGES_SIZE_BYTES, ring_key
 from storage.model.version_rows import VersionQuery
 from storage.model.versions import Standing
 from storage.object.stretch import Agreed
+from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
-from storage.rpc.codec import READS
 from storage.writer.client import DeviceUnavailableError
 
 KINDS = ["local", "remote", "remote, over a socket"]
@@ -51,7 +50,10 @@ def prefix_of(name: str) -> bytes:
 
 
 async def agreed(replica: Replica) -> list[Agreed]:
-    return [Agreed(*one) for one in (await replica.range_digests(ring_key(0), ALL_RANGES)).items()]
+    return [
+        Agreed(*one)
+        for one in (await replica.read(reads.RANGE_DIGESTS, ring_key(0), ALL_RANGES)).items()
+    ]
 
 
 async def store_file(replica: Replica, seen: Seen, name: str, payload: bytes) -> ObjectRecord:
@@ -89,25 +91,25 @@ async def test_nothing_is_there(kind: str, tmp_path: Path) -> None:
         prefix = prefix_of("o")
         assert replica.number == 0
         assert replica.is_local == (kind == "local")
-        assert await replica.newest(prefix) is None
-        assert await replica.standing_with_payload(prefix) == (Standing(None), None)
-        assert (await replica.standing(prefix)).head is None
-        assert await replica.version(prefix, at(1)) is None
-        assert (await replica.sight(prefix, at(1))).version is None
-        assert await replica.records(prefix) == []
-        assert await replica.container(bytes(16)) is None
-        assert await replica.account(bytes(16)) is None
-        assert await replica.row(CONTAINER_ID, "o") is None
-        assert await replica.due(1 << 40, 10) == []
-        assert await replica.entries(CONTAINER_ID, Query()) == []
-        assert await replica.version_entries(CONTAINER_ID, VersionQuery(), None) == []
-        assert await replica.fragments(prefix, at(1)) == []
-        assert await replica.fragment_page(0, b"", b"", 10) == []
-        assert (await replica.coded_page(0, b"", 10)).records == []
-        assert await replica.fragment_debts(b"", 10) == []
-        assert await replica.events(0, 10) == []
+        assert await replica.read(reads.NEWEST, prefix) is None
+        assert await replica.read(reads.STANDING_WITH_PAYLOAD, prefix) == (Standing(None), None)
+        assert (await replica.read(reads.STANDING, prefix)).head is None
+        assert await replica.read(reads.VERSION, prefix, at(1)) is None
+        assert (await replica.read(reads.SIGHT, prefix, at(1))).version is None
+        assert await replica.read(reads.RECORDS, prefix) == []
+        assert await replica.read(reads.CONTAINER, bytes(16)) is None
+        assert await replica.read(reads.ACCOUNT, bytes(16)) is None
+        assert await replica.read(reads.ROW, CONTAINER_ID, "o") is None
+        assert await replica.read(reads.DUE, 1 << 40, 10) == []
+        assert await replica.read(reads.ENTRIES, CONTAINER_ID, Query()) == []
+        assert await replica.read(reads.VERSION_ENTRIES, CONTAINER_ID, VersionQuery(), None) == []
+        assert await replica.read(reads.FRAGMENTS, prefix, at(1)) == []
+        assert await replica.read(reads.FRAGMENT_PAGE, 0, b"", b"", 10) == []
+        assert (await replica.read(reads.CODED_PAGE, 0, b"", 10)).records == []
+        assert await replica.read(reads.FRAGMENT_DEBTS, b"", 10) == []
+        assert await replica.read(reads.EVENTS, 0, 10) == []
         with pytest.raises(ReplicaFailedError, match=r"^device 0: (?!device)"):
-            await replica.counters(bytes(12))
+            await replica.read(reads.COUNTERS, bytes(12))
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -119,28 +121,34 @@ async def test_what_was_put_is_read(kind: str, tmp_path: Path) -> None:
         await seen.put(put, row, *made.put("other", b"x"), *made.put("gone", b"y"), at=replica)
         await seen.put(*made.delete("gone"), at=replica)
         prefix = prefix_of("né")
-        assert await replica.newest(prefix) == put.record
-        assert await replica.standing_with_payload(prefix) == (Standing(put.record), b"payload")
-        assert (await replica.standing(prefix)).head == put.record
-        assert await replica.version(prefix, b"null") == put.record
-        assert (await replica.sight(prefix, b"null")).null == put.record
-        assert await replica.records(prefix) == [put.record]
+        assert await replica.read(reads.NEWEST, prefix) == put.record
+        assert await replica.read(reads.STANDING_WITH_PAYLOAD, prefix) == (
+            Standing(put.record),
+            b"payload",
+        )
+        assert (await replica.read(reads.STANDING, prefix)).head == put.record
+        assert await replica.read(reads.VERSION, prefix, b"null") == put.record
+        assert (await replica.read(reads.SIGHT, prefix, b"null")).null == put.record
+        assert await replica.read(reads.RECORDS, prefix) == [put.record]
         assert await replica.inline_payload(put.record) == b"payload"
-        assert (await replica.standing(prefix_of("gone"))).marks > 1 << 64
-        container = await replica.container(CONTAINER_HASH)
+        assert (await replica.read(reads.STANDING, prefix_of("gone"))).marks > 1 << 64
+        container = await replica.read(reads.CONTAINER, CONTAINER_HASH)
         assert container is not None
         assert container.name == "c"
-        account = await replica.account(ACCOUNT_HASH)
+        account = await replica.read(reads.ACCOUNT, ACCOUNT_HASH)
         assert account is not None
         assert account.id == ACCOUNT_ID
-        counters = await replica.counters(CONTAINER_ID)
+        counters = await replica.read(reads.COUNTERS, CONTAINER_ID)
         assert (counters.rows, counters.objects, counters.size_bytes) == (2, 2, 8)
         assert counters.digest > 1 << 64
-        assert await replica.row(CONTAINER_ID, "né") == row.row  # type: ignore[union-attr]
-        assert [one.name for one in await replica.entries(CONTAINER_ID, Query())] == ["né", "other"]
-        assert await replica.entries(CONTAINER_ID, Query(prefix="n", delimiter="é")) == [
-            Entry("né", None)
+        assert await replica.read(reads.ROW, CONTAINER_ID, "né") == row.row  # type: ignore[union-attr]
+        assert [one.name for one in await replica.read(reads.ENTRIES, CONTAINER_ID, Query())] == [
+            "né",
+            "other",
         ]
+        assert await replica.read(
+            reads.ENTRIES, CONTAINER_ID, Query(prefix="n", delimiter="é")
+        ) == [Entry("né", None)]
 
 
 @pytest.mark.parametrize("kind", KINDS[1:])
@@ -181,18 +189,19 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
             "collections": (Collections.CONTAINERS, ALL_RANGES, b""),
             "owed": (b"", 10),
             "events": (0, 10),
-            "inline_payload": ((await seen.local.records(prefix))[0],),
             "fragments": (prefix, at(1)),
             "fragment_page": (0, b"", b"", 10),
             "coded_page": (0, b"", 10),
             "fragment_debts": (b"", 10),
         }
-        assert set(arguments) == {method.name for method in READS}
+        assert set(arguments) == set(reads.BY_NAME)
         for name, values in arguments.items():
-            wanted = await getattr(seen.local, name)(*values)
-            found = await getattr(remote, name)(*values)
+            wanted = await seen.local.read(reads.BY_NAME[name], *values)
+            found = await remote.read(reads.BY_NAME[name], *values)
             assert repr(found) == repr(wanted), name  # types, too, to the last field
-        assert await remote.page(CONTAINER_ID, first) == await seen.local.page(CONTAINER_ID, first)
+        assert await remote.read(reads.PAGE, CONTAINER_ID, first) == await seen.local.read(
+            reads.PAGE, CONTAINER_ID, first
+        )
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -205,10 +214,10 @@ async def test_events_and_due(kind: str, tmp_path: Path) -> None:
         assert isinstance(put, PutObject)
         dated = put._replace(record=put.record._replace(system={"x-delete-at": "1750000000"}))
         await seen.put(dated, row, OweEvent(event), at=replica)
-        (owed,) = await replica.events(0, 10)
+        (owed,) = await replica.read(reads.EVENTS, 0, 10)
         assert owed.event == event
-        (due,) = await replica.due(1_750_000_000, 10)
-        assert due.names == (await seen.local.due(1_750_000_000, 10))[0].names
+        (due,) = await replica.read(reads.DUE, 1_750_000_000, 10)
+        assert due.names == (await seen.local.read(reads.DUE, 1_750_000_000, 10))[0].names
         assert isinstance(due.names, tuple)
 
 
@@ -277,8 +286,8 @@ async def test_fragments(kind: str, tmp_path: Path) -> None:
         assert fragment.layout.archive_bytes == len(archive)
         await seen.put(PutFragment(fragment), at=replica)
         prefix = prefix_of("o")
-        assert await replica.fragments(prefix, write_id) == [fragment]
-        assert await replica.fragment_page(0, b"", b"", 9) == [fragment]
+        assert await replica.read(reads.FRAGMENTS, prefix, write_id) == [fragment]
+        assert await replica.read(reads.FRAGMENT_PAGE, 0, b"", b"", 9) == [fragment]
         stored = await replica.open_fragment(prefix, write_id, 1)
         buffer = memoryview(bytearray(4 * BLOCK_SIZE_BYTES))
         assert bytes(buffer[: await stored.read_blocks(buffer, 0)]) == archive
@@ -295,7 +304,7 @@ async def test_what_is_abandoned_or_broken_off_leaves_nothing(kind: str, tmp_pat
         await upload.write(bytes(1000))
         upload.abandon()
         upload.abandon()
-        await replica.newest(prefix_of("o"))
+        await replica.read(reads.NEWEST, prefix_of("o"))
         assert disk.files == before
 
 
@@ -332,11 +341,11 @@ async def test_a_full_disk_and_a_bad_one(kind: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 async def test_a_failed_device(kind: str, tmp_path: Path) -> None:
     async with opened(kind, tmp_path) as (replica, seen):
-        await replica.newest(prefix_of("o"))
+        await replica.read(reads.NEWEST, prefix_of("o"))
         assert replica.is_reachable
         seen.local.failed = "it smokes"
         with pytest.raises(ReplicaFailedError, match=r"^device 0: it smokes$"):
-            await replica.newest(prefix_of("o"))
+            await replica.read(reads.NEWEST, prefix_of("o"))
         with pytest.raises(ReplicaFailedError, match="it smokes"):
             await replica.create_payload(at(1))
         with pytest.raises(DeviceUnavailableError, match="it smokes"):
@@ -352,15 +361,3 @@ async def test_a_refused_mutation(kind: str, tmp_path: Path) -> None:
         found = await replica.commit(older, DEADLINE_S)
         assert [one.status for one in found] == [Status.STALE, Status.SKIPPED]
         assert await replica.take([], DEADLINE_S) == []
-
-
-def test_the_protocol_has_no_other_methods() -> None:
-    """Whoever adds one to the protocol adds it here, too."""
-    methods = {
-        name for name, one in inspect.getmembers(Replica, inspect.isfunction) if name[0] != "_"
-    }
-    others = {"commit", "take", "open_payload", "open_fragment", "create_payload"}
-    assert {method.name for method in READS} == methods - others
-    for method in READS:
-        wanted = len(inspect.signature(getattr(Replica, method.name)).parameters) - 1
-        assert len(method.arguments) == wanted, method.name

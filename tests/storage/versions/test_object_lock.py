@@ -17,6 +17,7 @@ from storage.model.mutation import Authority, PutObject, Status
 from storage.model.object import LINEAGE, NULL_VERSION, ObjectRecord, buried, tombstone
 from storage.proxy.engine import Attributes, Versioning
 from storage.reaper.due import settle_due
+from storage.replica import reads
 
 YEAR_S = 365 * 86400
 KINDS = ("governance", "compliance", "hold")
@@ -235,7 +236,9 @@ async def test_an_unfinished_deletion_of_a_locked_version_is_taken_back() -> Non
             assert await env.read("o", version.version_id) == b"locked"
             assert await env.read("o", None) == b"locked"
         found = [
-            await device.replica.version(version_prefix(memory.hasher), version.version_id)
+            await device.replica.read(
+                reads.VERSION, version_prefix(memory.hasher), version.version_id
+            )
             for device in memory.devices.values()
         ]
         assert [one is not None and one.is_visible for one in found] == [True, True, True]
