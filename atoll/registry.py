@@ -132,6 +132,7 @@ CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
         "control": "atoll.control.settings:ControlSettings",
         "database": "atoll.sql.settings:DatabaseSettings",
         "storage": "storage.settings:StorageSettings",
+        "cache": "storage.proxy.settings:CacheSettings",
         "nodes": "atoll.node_tls:NodesSettings",
         "http": "atoll.http.limits:Limits",
         "swift": "storage.swift.settings:SwiftSettings",

@@ -16,7 +16,7 @@ cd "$(dirname "$0")/.."
 say() { echo "clients: $*" >&2; }
 
 missing=
-for program in s3cmd rclone restic s3fs fusermount rabbitmq-server; do
+for program in memcached s3cmd rclone restic s3fs fusermount rabbitmq-server; do
     command -v "$program" >/dev/null || missing="$missing $program"
 done
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgresql"
@@ -39,7 +39,7 @@ command -v chromium >/dev/null || missing="$missing chromium fonts-dejavu-core"
 if [ -n "$missing" ]; then
     # shellcheck disable=SC2046,SC2086 # a list of words
     apt_install $(echo $missing | sed 's/fusermount/fuse3/')
-    for server in rabbitmq-server postgresql slapd nginx; do  # tests run their own
+    for server in rabbitmq-server postgresql slapd nginx memcached openvswitch-switch; do  # tests run their own
         case $missing in *$server*)
             [ ! -d /run/systemd/system ] || $as_root systemctl --quiet disable --now $server ;;
         esac

@@ -12,6 +12,11 @@ MIB = 2**20
 GIB = 2**30
 
 
+def addresses_complaint(addresses: tuple[str, ...]) -> str | None:
+    """Return what is wrong with the first of some addresses that has a fault."""
+    return next(filter(None, map(address_complaint, addresses)), None)
+
+
 def address_complaint(address: str) -> str | None:
     """Return what is wrong with a "host:port" address, or None."""
     host, colon, port = address.rpartition(":")

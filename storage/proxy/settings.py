@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from atoll.config import setting
+from atoll.config.settings import addresses_complaint
+
 
 @dataclass(frozen=True, slots=True)
 class EngineSettings:
@@ -19,6 +22,7 @@ class EngineSettings:
         pieces_bytes_max: memory for all uploads of a process together.
         device_patience_s: how long a write that could be acknowledged already waits for slower
             devices to take the payload.
+        cache_servers: addresses of memcached.
     """
 
     inline_size_bytes_max: int = 16 * 1024
@@ -28,3 +32,15 @@ class EngineSettings:
     attempts_max: int = 16
     pieces_bytes_max: int = 32 * 1024 * 1024
     device_patience_s: float = 2.0
+    cache_servers: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CacheSettings:
+    """A cache of payloads that all nodes share."""
+
+    servers: tuple[str, ...] = setting(
+        (),
+        "Addresses of memcached servers, each as host:port; none for no cache.",
+        check=addresses_complaint,
+    )

@@ -44,12 +44,12 @@ from storage.proxy.agreement.ballots import Ballot, Ballots
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.agreement.voters import Voters
-from storage.proxy.engine import Attributes, Body, BytesBody, Condition, Versioning
+from storage.proxy.engine import Attributes, Body, BytesBody, Condition, OpenedPayload, Versioning
 from storage.proxy.erasure.striping import Striping
 from storage.proxy.objects.deletions import Deletions
 from storage.proxy.objects.mass_deletion import DeleteOne, MassDeletion
 from storage.proxy.objects.policy_migration import NameMigration, Payloads
-from storage.proxy.objects.stored import OpenStored, StoredPayloads
+from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.payloads.copies import Copies, Spread
 from storage.proxy.payloads.reading import InlinePayload
 from storage.proxy.payloads.upload import Intake, Intakes
@@ -113,7 +113,7 @@ class Objects:
         self._settings = settings
         self._quotas = quotas
         self._reachable = reachable
-        self.payloads = StoredPayloads(world, placement, voters)
+        self.payloads = StoredPayloads(world, placement, voters, settings.cache_servers)
         self.intakes = Intakes(world, settings)
         self._key_locks = KeyLocks(settings.request_deadline_s)
         attempts_max = settings.attempts_max
@@ -193,7 +193,7 @@ class Objects:
 
     async def find_with_payload(
         self, container: ContainerRecord, name: str, version: bytes | None = None
-    ) -> tuple[ObjectRecord, InlinePayload | OpenStored] | None:
+    ) -> tuple[ObjectRecord, OpenedPayload] | None:
         """Return the record as `find` does, and its payload to open; with one read if possible."""
         where = self._writes.name(container, name)
         whole: bytes | None = None
@@ -209,7 +209,7 @@ class Objects:
             return None
         if whole is not None:
             return record, InlinePayload(whole)
-        return record, self.payloads.open(record, where.policy, where.hash)
+        return record, self.payloads.open_cached(record, where.policy, where.hash)
 
     # writing
 
