@@ -7,19 +7,16 @@ from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
-from uuid import UUID
 
 import trio
 from sqlalchemy import ColumnElement, select
 
 from atoll.failures import ForbiddenError, InvalidError, NotFoundError
 from atoll.web import ServiceContext
-from image import service
 from image.asking import Images as ImageService
 from image.attributes import READ_ONLY, RESERVED
-from image.data import CONTAINER
 from image.model import images as image_table
-from image.service import ACTIVE, Asker
+from image.service import ACTIVE
 from volume.errors import MissingError
 from volume.wanted import GIB
 
@@ -28,7 +25,6 @@ UPLOADED: Final = ("qcow2", "bare")
 WANTS_BASE = "atoll_base"
 """The property of an image that is to be converted before its first use."""
 _RAW = ("raw", "iso", "ami", "ari", "aki")
-_EVERYTHING = Asker("", is_admin=True)
 _SHOWN = ("checksum", "container_format", "disk_format", "min_disk", "min_ram", "size")
 
 
@@ -120,8 +116,7 @@ class StoredImages:
 
     async def get(self, project_id: str, image_id: str) -> Image:
         """Return an image that a project sees, and that can be used."""
-        asker = Asker(project_id, is_admin=False)
-        found = await self._images.database.read(service.get, asker, image_id)
+        found = await self._images.get(project_id, image_id)
         if found["status"] != ACTIVE:
             raise InvalidError(f"Image {image_id} is not active.")
         own = {name: found[name] for name in _SHOWN if found[name] is not None}
@@ -134,35 +129,26 @@ class StoredImages:
                 found["min_disk"], -(-(found["virtual_size"] or found["size"]) // GIB)
             ),
             facts={name: str(value) for name, value in facts.items()},
-            place=(CONTAINER, found["data"]),
+            place=await self._images.place(image_id),
             is_raw=found["disk_format"] in _RAW and not is_wrapped,
             is_wrapped=is_wrapped,
         )
 
     async def read(self, image_id: str, start: int, stop: int) -> bytes:
         """Return some of its bytes."""
-        found = await self._images.database.read(service.get, _EVERYTHING, image_id)
-        account = self._images.data.account
-        async with account.read(CONTAINER, found["data"], start, stop) as opened:
-            return b"".join([bytes(chunk) async for chunk in opened.chunks])
+        return await self._images.read(image_id, start, stop)
 
     async def create(self, project_id: str, attributes: Mapping[str, Any]) -> str:
         """Begin an image of a project's."""
-        image_id = str(UUID(bytes=self._images.world.random.randbytes(16), version=4))
-        asker, told = Asker(project_id, is_admin=False), {**attributes, "id": image_id}
-        await self._images.database.write(service.create, asker, told, self._images.now())
-        return image_id
+        return str((await self._images.create(project_id, attributes))["id"])
 
     async def write(self, project_id: str, image_id: str, chunks: AsyncIterator[bytes]) -> None:
         """Bring the bytes of an image."""
-        await self._images.data.upload(Asker(project_id, is_admin=False), image_id, chunks)
+        await self._images.upload(project_id, image_id, chunks)
 
     async def remove(self, project_id: str, image_id: str) -> None:
         """Have no such image."""
-        asker = Asker(project_id, is_admin=False)
-        with suppress(NotFoundError):
-            data = await self._images.database.write(service.remove, asker, image_id)
-            await self._images.data.remove(data)
+        await self._images.remove(project_id, image_id)
 
     async def abandon(self, project_id: str, image_id: str) -> None:
         """Delete an image, unless it has got its bytes or is protected."""

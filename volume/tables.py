@@ -10,10 +10,15 @@ from sqlalchemy import Connection
 
 from atoll.sql import Database
 from atoll.world import World, wall_ms
+from volume.errors import NoHostError
+from volume.scheduler import Backend
+from volume.service import backends
 from volume.service.work import ITSELF, Caller, Work
 
 LOOK_S = 1.0
 """After which a change is noticed that another control process was told of."""
+START_S = 30.0
+"""For so long after the start, what needs a back end waits for the first report of one."""
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -25,6 +30,7 @@ class Tables:
     def __init__(self, database: Database, world: World) -> None:
         self._database = database
         self._world = world
+        self._starting_until_s = trio.current_time() + START_S
         self._change = trio.Event()
 
     async def read(
@@ -56,7 +62,14 @@ class Tables:
             transaction.finish()
             return result
 
-        result = await self._database.write(work)
+        try:
+            result = await self._database.write(work)
+        except NoHostError:
+            if trio.current_time() > self._starting_until_s:
+                raise
+            with trio.move_on_at(self._starting_until_s):
+                await self.until(_default_backend)
+            result = await self._database.write(work)
         self._change.set()
         self._change = trio.Event()
         return result
@@ -74,3 +87,9 @@ class Tables:
     def _work(self, connection: Connection, caller: Caller) -> Work:
         now_ms = wall_ms(self._world.clock)
         return Work(connection=connection, random=self._world.random, now_ms=now_ms, caller=caller)
+
+
+def _default_backend(work: Work) -> Backend | None:
+    return next(
+        (one for one in backends.known(work).values() if one.is_default and one.is_up), None
+    )

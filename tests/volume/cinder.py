@@ -27,12 +27,6 @@ HOST = "host1"
 PATIENCE_S = 60
 
 
-async def eventually(is_so: Callable[[], object]) -> None:
-    with trio.fail_after(PATIENCE_S):
-        while not is_so():
-            await trio.sleep(0.01)
-
-
 async def pieces(*data: bytes) -> AsyncIterator[bytes]:
     for one in data:
         yield one

@@ -3,6 +3,7 @@
 from urllib.parse import quote
 
 import pytest
+import trio.testing
 from cinder import HOST, Cinder
 
 from atoll.failures import InvalidError, TooLargeError
@@ -239,3 +240,12 @@ async def test_administrators_stop_back_ends(cloud: Cinder) -> None:
     assert [one["num_hosts"] for one in await alice.get("clusters/detail?disabled=true")] == [1]
     assert len(await alice.do("PUT", "os-services/get-log", {})) == 2
     await alice.refused(400, "PUT", "os-services/failover_host", {"host": HOST})
+
+
+async def test_the_first_volume_waits_for_the_first_report(cloud: Cinder) -> None:
+    cloud.agents["host1@simulated"].cancel()
+    await cloud.bury("host1@simulated")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cloud.admin.do, "POST", "volumes", {"volume": {"size": 1}}, 202)
+        await trio.testing.wait_all_tasks_blocked(0.05)
+        await cloud.start("host2", cloud.driver)

@@ -32,6 +32,8 @@ LOOK_S = 1.0
 """An export whose process has died is served again after so long; guests wait for 5 s."""
 REPORT_S = 4.0
 """Control hears of the back end at least so often."""
+LEASE_S = 15.0
+"""Removing chunks stops so long after the last report, before control lets backups go on."""
 TASKS_MAX = 32
 COPIES_MAX = 2
 """So many images, and so many backups, are carried at a time."""
@@ -103,8 +105,9 @@ class Agent:
             nursery.start_soon(self._revive)
             while True:
                 self._wake = trio.Event()
+                lease_s = trio.current_time() + LEASE_S
                 try:
-                    self._follow(await self._report(), nursery)
+                    self._follow(await self._report(), lease_s, nursery)
                     self._troubles.pop("report", None)
                 except (DriverError, Failure, ValueError) as error:
                     self._complain("report", error)
@@ -151,7 +154,7 @@ class Agent:
             del self._outcomes[id_]
         return answer.orders
 
-    def _follow(self, orders: Mapping[str, Order], nursery: trio.Nursery) -> None:
+    def _follow(self, orders: Mapping[str, Order], lease_s: float, nursery: trio.Nursery) -> None:
         """Stop what was withdrawn, and begin what is new once that has let go of its disks."""
         for id_, (_, scope) in self._running.items():
             if id_ not in orders:
@@ -161,6 +164,9 @@ class Agent:
             if id_ not in under_way and id_ not in self._outcomes:
                 self._running[id_] = orders[id_], trio.CancelScope()
                 nursery.start_soon(self._carry_out, id_)
+        for order, scope in self._running.values():
+            if isinstance(order, wanted.Forget):
+                scope.deadline = lease_s
 
     async def _carry_out(self, id_: str) -> None:
         order, scope = self._running[id_]

@@ -186,7 +186,7 @@ def _size(new: NewVolume, origin: Ref) -> int:
 
 def _request(work: Work, new: NewVolume, origin: Ref, kind: Ref, size_gib: int) -> Request:
     known = backends.known(work)
-    if new.zone and new.zone not in {one.zone for one in known.values()}:
+    if known and new.zone and new.zone not in {one.zone for one in known.values()}:
         raise InvalidError(f"Availability zone '{new.zone}' is invalid.")
     near = [origin, *(get(work, one) for one in new.near)]
     far = [get(work, one) for one in new.far]
