@@ -11,7 +11,7 @@ from typing import Any
 from atoll.policy import parse_rule
 from atoll.web import Route, Service
 
-Ask = Callable[[str, str, object], Awaitable[int]]
+Ask = Callable[[Route[Any, Any], str, object], Awaitable[int]]
 """Returns the status of the answer to a method, a path and a body."""
 
 NOTHING = "0" * 32
@@ -68,7 +68,7 @@ async def walk(
         if service.dialect.is_signed:  # the form names the action, and so may the query
             path += f"?Action={route.action}"
         body = None if route.body is None else example(route.body.model_json_schema())
-        status = await ask(route.method, path, body)
+        status = await ask(route, path, body)
         if status not in expected:
             complaints.append(f"{status} {route.method} {route.path}")
     return complaints

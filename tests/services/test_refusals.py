@@ -1,6 +1,6 @@
 """Every route of every service, with no token, an old one, the wrong role, the wrong project."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -9,7 +9,7 @@ import pytest
 from asgi_client import Answer, ask
 from identity_cloud import QUICK, TurnableClock
 from library.api import SERVICE as LIBRARY
-from refusals import creations, example, guarded_routes, is_owned, needs_role, walk
+from refusals import Ask, creations, example, guarded_routes, is_owned, needs_role, walk
 
 from atoll.cluster import create_cluster, write_cluster
 from atoll.config import Config
@@ -18,6 +18,7 @@ from atoll.control.gateway import Gateway
 from atoll.control.opening import open_services
 from atoll.registry import SERVICES, load
 from atoll.roles import RoleContext
+from atoll.web import Route
 from atoll.world import real_world
 from identity.bootstrap import first_passwords, secret_of
 
@@ -37,13 +38,13 @@ class Caller:
         headers["openstack-api-version"] = version
         return await ask(self.app, method, path, headers=headers, body=body)
 
-    def of(self, service: str) -> Callable[[str, str, object], Awaitable[int]]:
-        """Return how they ask one service in its newest version, for the status alone."""
+    def of(self, service: str) -> Ask:
+        """Return how they ask each operation of a service in its newest version, for the status."""
         versions = DECLARATIONS[service].microversions
-        newest = f"{versions.kind} {versions.highest}" if versions else ""
 
-        async def status(method: str, path: str, body: object) -> int:
-            return (await self.ask(method, f"/{service}{path}", body, newest)).status
+        async def status(route: Route[Any, Any], path: str, body: object) -> int:
+            newest = f"{versions.kind} {min(versions.highest, route.until)}" if versions else ""
+            return (await self.ask(route.method, f"/{service}{path}", body, newest)).status
 
         return status
 
@@ -81,7 +82,7 @@ class Cloud:
         for role in listed:
             if role["name"] in roles:
                 path = f"/v3/projects/{project_id}/users/{user_id}/roles/{role['id']}"
-                assert await self.admin.of("identity")("PUT", path, None) == 204
+                assert (await self.admin.ask("PUT", f"/identity{path}")).status == 204
         return await log_in(self.app, name, "s3cret", {"id": project_id})
 
 
