@@ -15,6 +15,7 @@ from sqlalchemy import (
     Table,
     and_,
     case,
+    literal,
     or_,
     select,
 )
@@ -96,7 +97,8 @@ def _after(
     for index, (key, descends) in enumerate(order):
         same = [keys[i].is_not_distinct_from(row[i]) for i in range(index)]
         if row[index] is not None:
-            ways.append(and_(*same, key < row[index] if descends else key > row[index]))
+            value = literal(row[index], key.type)  # a bare True or False has no order in SQLAlchemy
+            ways.append(and_(*same, key < value if descends else key > value))
     return or_(*ways)
 
 
