@@ -7,7 +7,7 @@ from typing import Any
 
 from sqlalchemy import select
 
-from atoll.listing import Listing
+from atoll.listing import ALL, Listing
 from atoll.web import Call, Json, Route
 from net import model
 from net.api import queries
@@ -61,7 +61,8 @@ async def list_agents(net: Net, call: Call[None]) -> Json:
         return [agents.show(transaction, row) for row in sorted(rows, key=lambda row: row["name"])]
 
     shown = queries.filtered(call, _FILTERS, await net.read(caller_of(call), work))
-    return {"agents": [queries.chosen(call, one) for one in shown]}
+    first = next((at for at, one in enumerate(shown, 1) if one["id"] == call.page.marker), 0)
+    return {"agents": [queries.chosen(call, one) for one in shown[first:][: call.page.limit]]}
 
 
 async def get_agent(net: Net, call: Call[None]) -> Json:
@@ -179,7 +180,7 @@ ROUTES: tuple[Route[Net, Any], ...] = (
         "/v2.0/agents",
         list_agents,
         "network:list_agents",
-        listing=Listing(also=("fields", *_FILTERS)),
+        listing=Listing(also=("fields", *_FILTERS), limit_max=ALL.limit),
     ),
     Route("GET", _ONE, get_agent, _GET),
     Route("PUT", _ONE, update_agent, _UPDATE, body=AgentBody),

@@ -9,10 +9,13 @@ from typing import Concatenate, ParamSpec, TypeVar
 from sqlalchemy import Connection
 
 from atoll.sealer import Sealer
+from atoll.sql import notify
 from atoll.web import ServiceContext
 from identity.service.identity import Identity
 from net.service.hosts.delivery import commit_changes
 from net.service.work import Work
+
+CHANGED = "net.changed"
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -95,6 +98,8 @@ class Net:
             transaction = self._work(connection, caller)
             result = function(transaction, *args, **kwargs)
             commit_changes(transaction)
+            if transaction.woken:
+                notify(connection, CHANGED, {"hosts": sorted(transaction.woken)})
             return result
 
         return await self.database.write(work)

@@ -59,6 +59,8 @@ def change(work: Work, row: Ref, changes: Ref) -> Ref:
         info = changes["external_gateway_info"] or {}
         _set_gateway(work, row, info)
         ref["enable_snat"] = info.get("enable_snat", True)
+        if row["enable_snat"] and not ref["enable_snat"]:  # any source address would get outside
+            work.check_admin("update_router:external_gateway_info:enable_snat")
         ref["qos_policy_id"] = info.get("qos_policy_id")
         qos.check_usable(work, ref["qos_policy_id"])
     ref["routes"] = parse_routes(ref["routes"] or ())

@@ -45,6 +45,7 @@ class Work:
         quotas: how much of each resource the project may have; what is missing has no limit.
         sealer: encrypts the private keys of load balancers.
         touched: ids of networks, routers and load balancers that changed for hosts → which it is.
+        woken: hosts that are to ask again.
         gone_ports: guests' ports that were deleted → their network.
     """
 
@@ -57,6 +58,7 @@ class Work:
     quotas: Mapping[str, int] = field(default_factory=dict)
     sealer: Sealer
     touched: dict[str, str] = field(default_factory=dict)
+    woken: set[str] = field(default_factory=set)
     gone_ports: dict[str, str] = field(default_factory=dict)
 
     def new_id(self) -> str:
@@ -101,7 +103,7 @@ class Work:
             raise OverQuota([resource])
 
     def next_revision(self) -> int:
-        """Return the revision under which hosts will hear of this transaction; the first is 1."""
+        """Return the revision from which on documents include this transaction; at first 1."""
         return int(self.connection.scalar(select(model.progress.c.revision)) or 0) + 1
 
     def count(self, table: Table, **values: object) -> int:

@@ -240,7 +240,7 @@ class Site:
         )
         if self.fault == "no_snat":
             info = {"network_id": self._outside["network_id"], "enable_snat": False}
-            await self.user.put(
+            await self._cloud.admin.put(
                 f"routers/{self._router['id']}", router={"external_gateway_info": info}
             )
         if self.shape == "chain":

@@ -12,7 +12,6 @@ from typing import Any
 
 from sqlalchemy import delete, insert, select, update
 
-from atoll.sql import notify
 from net import model
 from net.errors import AgentNotFound, NotSchedulable
 from net.service.hosts import delivery, scheduling
@@ -183,7 +182,7 @@ def _reconsider(work: Work, name: str, *, is_first: bool) -> None:
         is_here |= (ports.c.host == "") & ports.c.device_owner.not_in(OURS)
         work.touch("network", *work.column(select(model.networks.c.id).filter_by(is_external=True)))
     work.touch("network", *work.column(select(ports.c.network_id).where(is_here).distinct()))
-    notify(work.connection, delivery.CHANGED, {"hosts": list(hosts)})  # whom they watch changes
+    work.woken.update(hosts)  # whom they watch changes
 
 
 def _is_anything_plugged(work: Work) -> bool:

@@ -8,12 +8,10 @@ which is kept until it reports that as done.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
 
 from pydantic_core import to_json
 from sqlalchemy import delete, func, insert, select, update
 
-from atoll.sql import notify
 from net import model
 from net.service.hosts import scheduling
 from net.service.hosts.documents import thing_of
@@ -21,7 +19,6 @@ from net.service.owners import DHCP
 from net.service.work import Ref, Work
 from net.wanted import Document, dump
 
-CHANGED: Final = "net.changed"
 ANSWER_SIZE_BYTES_MAX = 4 * 2**20
 
 _SENT = model.deliveries
@@ -33,23 +30,22 @@ _PLACING = {
 
 
 def commit_changes(work: Work) -> None:
-    """Give what changed for hosts a revision, and wake them; the last thing in a transaction."""
+    """Give what changed for hosts a revision; the last thing in a transaction."""
     if not work.touched:
         return
-    revision, woken = work.next_revision(), set()
-    for id_, hosts in _place(work).items():
-        woken |= _deliver(work, id_, hosts, revision)
+    first = work.next_revision()
+    # Each document has a revision of its own, so that an answer can end after any of them.
+    for revision, (id_, hosts) in enumerate(_place(work).items(), first):
+        work.woken.update(_deliver(work, id_, hosts, revision))
     for id_, network_id in work.gone_ports.items():
         if work.count(_SENT, id=network_id, is_gone=False):
             work.execute(delete(model.gone_ports).filter_by(id=id_))  # an id may have come back
             work.execute(
                 insert(model.gone_ports),
-                [{"id": id_, "network_id": network_id, "revision": revision}],
+                [{"id": id_, "network_id": network_id, "revision": first}],
             )
     if not work.execute(update(model.progress).values(revision=revision)).rowcount:
         work.execute(insert(model.progress).values(revision=revision))
-    if woken:
-        notify(work.connection, CHANGED, {"hosts": sorted(woken)})
 
 
 def tell(work: Work, cloud: str, host: str, epoch: int, revision: int) -> Ref:

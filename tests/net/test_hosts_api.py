@@ -1,0 +1,133 @@
+"""Which host is told what: routers that are placed and taken over, and ports that move."""
+
+import math
+from ipaddress import ip_address
+from typing import Any
+
+import pytest
+import trio
+from neutron import Listener, Neutron
+
+from net import model
+from net.service import guests
+from net.service.hosts.answering import FAILOVER_SILENCE_S
+from net.service.net import ITSELF
+
+pytestmark = pytest.mark.slow
+
+
+async def join(cloud: Neutron, *abouts: dict[str, Any]) -> list[Listener]:
+    hosts = [
+        Listener(cloud, f"h{number}", address=f"192.0.2.{number}", **about)
+        for number, about in enumerate(abouts, 1)
+    ]
+    await follow(hosts)
+    return hosts
+
+
+async def follow(hosts: list[Listener]) -> list[set[str]]:
+    return [await host.follow() for host in hosts]
+
+
+async def having(hosts: list[Listener], id_: str) -> list[str]:
+    await follow(hosts)
+    return [host.name for host in hosts if id_ in host.things]
+
+
+async def test_a_network_follows_its_port_from_host_to_host(cloud: Neutron) -> None:
+    _, old, new = hosts = await join(cloud, {}, {}, {})
+    subnet = await cloud.alice.subnet("10.0.0.0/24")
+    port = await cloud.admin.port(
+        subnet, device_id="s", device_owner="compute:nova", **{"binding:host_id": "h2"}
+    )
+    network, path = port["network_id"], f"ports/{port['id']}"
+    assert await follow(hosts) == [set(), {network}, set()]
+    assert (port["status"], (await cloud.admin.get(path))["status"]) == ("DOWN", "ACTIVE")
+
+    assert (await cloud.admin.make("binding", path, host="h3"))["status"] == "INACTIVE"
+    await cloud.admin.refused(
+        409, "PortBindingAlreadyExists", "POST", f"{path}/bindings", binding={"host": "h1"}
+    )
+    assert [(await host.port(port)).is_here for host in (old, new)] == [True, True]
+    assert old.things[network].segment.peers == (ip_address("192.0.2.3"),)
+    await cloud.admin.put(f"{path}/bindings/h3/activate")
+    for step, host in ((guests.activate, "h3"), (guests.unbind, "h2")) * 2:
+        await cloud.net.write(ITSELF, step, "s", host)
+    assert await having(hosts, network) == ["h3"]
+    assert [(one["host"], one["status"]) for one in await cloud.admin.get(f"{path}/bindings")] == [
+        ("h3", "ACTIVE")
+    ]
+
+    await cloud.admin.port(subnet, **{"binding:host_id": "h3"})
+    await cloud.admin.delete(path)
+    await new.follow()
+    assert new.things[network].gone == (port["id"],)
+    left = await cloud.net.read(
+        ITSELF, lambda work: [work.count(one) for one in (model.gone_ports, model.deliveries)]
+    )
+    assert left == [0, 1], "tombstones that were carried out are forgotten"
+
+
+async def test_routers_leave_a_host_that_is_silent_and_unreachable(cloud: Neutron) -> None:
+    first, second = hosts = await join(cloud, {}, {})
+    outside, subnet = await cloud.outside(), await cloud.alice.subnet("10.0.0.0/24")
+    router, other = await cloud.alice.router(subnet, outside=outside), await cloud.alice.router()
+    pinned = await cloud.admin.router(ha=False)
+    assert [await having(hosts, one["id"]) for one in (router, other, pinned)] == [
+        ["h1"],
+        ["h2"],
+        ["h1"],
+    ]
+
+    cloud.net.heard["h1"] = math.inf
+    await second.say(beat={"unreachable": ["192.0.2.1"]})
+    cloud.net.heard["h1"] = trio.current_time() - FAILOVER_SILENCE_S
+    await second.say(beat={"unreachable": []})
+    assert await second.follow() == set(), "either sign alone moves nothing"
+    await second.say(beat={"unreachable": ["192.0.2.1"]})
+    assert await second.follow() == {router["id"], subnet["network_id"], outside["network_id"]}
+    assert second.things[outside["network_id"]].uplinks
+    assert [one["host"] for one in await cloud.admin.get("agents?alive=false")] == ["h1"]
+
+    assert await having(hosts, router["id"]) == ["h2"], "the host that is back gives it up"
+    assert [bool(host.things[outside["network_id"]].uplinks) for host in hosts] == [True, False]
+    assert pinned["id"] in first.things
+
+
+async def test_operators_move_routers_within_what_hosts_can_reach(cloud: Neutron) -> None:
+    admin, wired = cloud.admin, {"physical_networks": ["lan"]}
+    router = await admin.router(await admin.subnet("10.0.0.0/24"))
+    hosts = await join(cloud, {}, wired, {**wired, "zone": "west"})
+    h1, h2, h3 = (f"agents/{one['id']}" for one in await admin.get("agents"))
+    assert await having(hosts, router["id"]) == ["h1"]
+    flat = {"provider:network_type": "flat", "provider:physical_network": "lan"}
+    lan = await admin.subnet("10.9.0.0/24", flat)
+    await admin.refused(409, "SegmentationIdInUse", "POST", "networks", network=flat)
+    await admin.put(f"routers/{router['id']}/add_router_interface", subnet_id=lan["id"])
+    assert await having(hosts, router["id"]) == ["h2"]
+    await admin.refused(
+        409, "AgentSchedulingConflict", "POST", f"{h1}/l3-routers", router_id=router["id"]
+    )
+    await admin.delete(f"{h2}/l3-routers/{router['id']}")
+    assert [one["availability_zones"] for one in await admin.get(f"{h3}/l3-routers")] == [["west"]]
+    await admin.put(h3, agent={"admin_state_up": False})
+    assert await having(hosts, router["id"]) == ["h2"]
+    await admin.put(h3, agent={"admin_state_up": True})
+    await admin.delete(h2)
+    assert await having(hosts, router["id"]) == ["h3"]
+    assert await having(hosts, (await admin.router(availability_zone_hints=["west"]))["id"]) == [
+        "h3"
+    ]
+    await admin.refused(
+        404,
+        "AvailabilityZoneNotFound",
+        "POST",
+        "routers",
+        router={"availability_zone_hints": ["east"]},
+    )
+
+    network = (await admin.make("network"))["id"]
+    await admin.ask("POST", f"{h3}/dhcp-networks", {"network_id": network})
+    assert await having(hosts, network) == ["h3"]
+    await admin.delete(f"{h3}/dhcp-networks/{network}")
+    assert await admin.get(f"networks/{network}/dhcp-agents") == []

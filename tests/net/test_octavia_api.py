@@ -1,0 +1,128 @@
+"""Octavia's load balancers, as clients know them and as hosts are told of them."""
+
+from typing import Any
+
+import pytest
+from neutron import Listener, Neutron
+
+pytestmark = pytest.mark.slow
+
+MEMBERS = [{"address": f"10.0.0.{host}", "protocol_port": 8080} for host in (20, 21, 22)]
+MONITOR = {"type": "HTTP", "delay": 5, "timeout": 3, "max_retries": 1}
+POOL = {"protocol": "HTTP", "lb_algorithm": "ROUND_ROBIN"}
+LISTENER = {
+    "protocol": "HTTP",
+    "protocol_port": 80,
+    "default_pool": {**POOL, "members": MEMBERS[:2], "healthmonitor": MONITOR},
+}
+
+
+@pytest.fixture
+async def balancer(cloud: Neutron) -> Any:
+    """One with all its parts from one request, as Kubernetes makes it."""
+    subnet = await cloud.alice.subnet("10.0.0.0/24")
+    return await cloud.alice.make(
+        "loadbalancer", "lbaas", vip_subnet_id=subnet["id"], listeners=[LISTENER]
+    )
+
+
+async def test_states_follow_the_host(cloud: Neutron, balancer: Any) -> None:
+    alice, host, id_ = cloud.alice, Listener(cloud, "h"), balancer["id"]
+    path, members = (
+        f"lbaas/loadbalancers/{id_}",
+        f"lbaas/pools/{balancer['pools'][0]['id']}/members",
+    )
+
+    async def state() -> str:
+        return "{provisioning_status} {operating_status} {fault}".format(**await alice.get(path))
+
+    assert balancer["provisioning_status"] == "PENDING_CREATE"
+    assert (await state()).startswith("ERROR ERROR no host")
+    first, second = (one["id"] for one in await alice.get(f"{members}?sort=address"))
+    counters = dict.fromkeys(await alice.get(f"{path}/stats"), 7)
+    await host.follow(
+        balancers={
+            id_: {
+                "members": {first: "ERROR", second: "ONLINE"},
+                "listeners": {balancer["listeners"][0]["id"]: counters},
+            }
+        }
+    )
+    assert (await state(), await alice.get(f"{path}/stats")) == ("ACTIVE DEGRADED None", counters)
+    (listener,) = (await alice.get(f"{path}/status"))["loadbalancer"]["listeners"]
+    assert listener["pools"][0]["operating_status"] == "DEGRADED"
+    assert (await alice.ask("PUT", members, {"members": MEMBERS[1:]})).status == 202
+    assert await state() == "PENDING_UPDATE ONLINE None"
+    assert (await alice.get(f"{members}?sort=address"))[0]["id"] == second
+    await host.follow(problems={id_: "haproxy is missing"})
+    assert await state() == "ERROR ERROR haproxy is missing"
+
+
+async def test_it_moves_into_the_router_and_out_again(cloud: Neutron, balancer: Any) -> None:
+    alice, host = cloud.alice, Listener(cloud, "h")
+
+    async def carriers() -> list[str]:
+        await host.follow()
+        return [id_ for id_, thing in host.things.items() if getattr(thing, "balancers", ())]
+
+    assert await carriers() == [balancer["id"]]
+    router = await alice.router({"id": balancer["vip_subnet_id"]})
+    assert await carriers() == [router["id"]]
+    await alice.put(
+        f"routers/{router['id']}/remove_router_interface", subnet_id=balancer["vip_subnet_id"]
+    )
+    assert await carriers() == [balancer["id"]]
+    await alice.refused(409, "ServicePortInUse", "DELETE", f"ports/{balancer['vip_port_id']}")
+    assert (await alice.ask("DELETE", f"lbaas/loadbalancers/{balancer['id']}")).status == 400
+    await alice.delete(f"lbaas/loadbalancers/{balancer['id']}?cascade=True")
+    assert (await carriers(), await alice.get("lbaas/pools"), len(await alice.get("ports"))) == (
+        [],
+        [],
+        1,
+    )
+
+
+async def test_policies_keep_their_order_and_nonsense_changes_nothing(
+    cloud: Neutron, balancer: Any
+) -> None:
+    alice, host = cloud.alice, Listener(cloud, "h")
+    pool, within = balancer["pools"][0]["id"], {"loadbalancer_id": balancer["id"]}
+    reject = {"listener_id": balancer["listeners"][0]["id"], "action": "REJECT"}
+    made = [
+        await alice.make("l7policy", "lbaas", **reject, name=name, position=at)
+        for name, at in (("a", 9), ("b", None), ("c", 1))
+    ]
+    await alice.put(
+        f"lbaas/l7policies/{made[1]['id']}",
+        l7policy={"position": 1, "redirect_url": "https://b.example/"},
+    )
+    await alice.delete(f"lbaas/l7policies/{made[2]['id']}")
+    listed = await alice.get("lbaas/l7policies?sort=position")
+    assert [(one["position"], one["action"]) for one in listed] == [
+        (1, "REDIRECT_TO_URL"),
+        (2, "REJECT"),
+    ]
+    await host.follow()
+    cloud.limits.given["alice"] = {"loadbalancer": 1}
+    rule, tcp = (
+        {"type": "PATH", "compare_type": "REGEX"},
+        {**within, "protocol": "TCP", "protocol_port": 81},
+    )
+    for status, path, body in (
+        (403, "loadbalancers", {"loadbalancer": {"vip_subnet_id": balancer["vip_subnet_id"]}}),
+        (409, "listeners", {"listener": {**tcp, "protocol_port": 80}}),
+        (400, "listeners", {"listener": {**tcp, "protocol": "UDP"}}),
+        (400, "listeners", {"listener": {**tcp, "protocol": "TERMINATED_HTTPS"}}),
+        (400, "listeners", {"listener": {**tcp, "protocol": "HTTPS", "default_pool_id": pool}}),
+        (400, "listeners", {"listener": {**tcp, "tls_ciphers": "NULL"}}),
+        (409, "pools", {"pool": {**POOL, **within, "members": MEMBERS * 2}}),
+        (400, f"pools/{pool}/members", {"member": {**MEMBERS[0], "address": "127.0.0.1"}}),
+        (409, "healthmonitors", {"healthmonitor": {**MONITOR, "pool_id": pool}}),
+        (400, "l7policies", {"l7policy": {**reject, "rules": [{**rule, "value": "("}]}}),
+        (400, "l7policies", {"l7policy": {**reject, "rules": [{**rule, "value": "/\nuser root"}]}}),
+    ):
+        answer = await alice.ask("POST", f"lbaas/{path}", body)
+        assert (answer.status, answer.json["faultcode"]) == (status, "Client"), body
+    assert (await cloud.bob.ask("POST", "lbaas/listeners", {"listener": tcp})).status == 404
+    assert (await cloud.bob.ask("GET", f"lbaas/pools/{pool}/members")).status == 404
+    assert await host.follow() == set()

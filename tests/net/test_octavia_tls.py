@@ -1,0 +1,121 @@
+"""From a certificate in the store to HTTPS through a floating IP."""
+
+import socket
+import ssl
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+import trio
+from identity_cloud import accounts_of, engine_in_memory
+from neutron import Neutron, address
+from test_wire_cloud import cloud, switch_on  # noqa: F401 - networks with a real agent
+
+from net import model
+from net.service.balancers.certificates import as_pem
+from net.service.net import ITSELF
+
+pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
+
+
+@pytest.fixture
+def files(tmp_path: Path) -> dict[str, bytes]:
+    for command in (
+        "req -x509 -newkey ed25519 -nodes -subj /CN=shop.example -keyout key -out crt",
+        "req -x509 -newkey ed25519 -nodes -subj /CN=ca.example -keyout other -out ca",
+        "pkcs12 -export -inkey key -in crt -certfile ca -passout pass: -out p12",
+        "pkcs12 -export -inkey key -in crt -passout pass:secret -out locked",
+    ):
+        subprocess.run(["openssl", *command.split()], cwd=tmp_path, check=True, capture_output=True)
+    return {name: (tmp_path / name).read_bytes() for name in ("key", "crt", "ca", "p12", "locked")}
+
+
+def test_bundles_are_read_as_people_save_them(files: dict[str, bytes]) -> None:
+    text = (b"Bag Attributes\n" + files["key"] + files["ca"].strip() + files["crt"]).decode()
+    saved = [text.replace("\n", "\r\n").encode(one) for one in ("ascii", "utf-8-sig", "utf-16")]
+    for data in (files["p12"], *saved):
+        assert as_pem(data).encode() == files["crt"] + files["ca"] + files["key"]
+    for data, reason in (
+        (files["crt"], "no private key"),
+        (files["key"] + files["ca"], "no certificate"),
+        (files["locked"], "password"),
+        (b"", "neither"),
+    ):
+        with pytest.raises(ValueError, match=reason):
+            as_pem(data)
+
+
+def fetch(host: str, path: str, trusted: bytes) -> bytes:
+    context = ssl.create_default_context(cadata=trusted.decode())
+    with suppress(OSError), socket.create_connection((host, 443), 10) as plain:
+        with context.wrap_socket(plain, server_hostname="shop.example") as sock:
+            sock.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+            return b"".join(iter(lambda: sock.recv(4096), b""))
+    return b""
+
+
+async def test_https_reaches_the_healthy_member(
+    cloud: Neutron,  # noqa: F811
+    files: dict[str, bytes],
+    tmp_path: Path,
+) -> None:
+    alice, outside, subnet = (
+        cloud.alice,
+        await cloud.outside(),
+        await cloud.alice.subnet("10.0.0.0/24"),
+    )
+    await alice.router(subnet, outside=outside)
+    port = await alice.port(subnet, port_security_enabled=False)
+    pool = {
+        "protocol": "HTTP",
+        "lb_algorithm": "ROUND_ROBIN",
+        "members": [{"address": address(port), "protocol_port": one} for one in (80, 81)],
+        "healthmonitor": {"type": "TCP", "delay": 1, "timeout": 10, "max_retries": 1},
+    }
+    policy = {
+        "action": "REJECT",
+        "rules": [{"type": "PATH", "compare_type": "EQUAL_TO", "value": "/key"}],
+    }
+    listener = {
+        "protocol": "TERMINATED_HTTPS",
+        "protocol_port": 443,
+        "default_tls_container_ref": "tls/shop.p12",
+        "default_pool": pool,
+        "l7policies": [policy],
+    }
+    body = {"vip_subnet_id": subnet["id"], "listeners": [listener]}
+
+    async def chunks() -> AsyncIterator[bytes]:
+        yield files["p12"]
+
+    async with engine_in_memory() as engine:
+        cloud.net.store = accounts_of(engine)
+        await cloud.net.store.project("alice").write("tls", "shop.p12", chunks())
+        foreign = await cloud.bob.ask("POST", "lbaas/loadbalancers", {"loadbalancer": body})
+        assert "'tls/shop.p12' cannot be used" in foreign.json["faultstring"]
+        balancer = await alice.make("loadbalancer", "lbaas", **body)
+    await alice.put(f"lbaas/listeners/{balancer['listeners'][0]['id']}", listener={"name": "kept"})
+    assert "PRIVATE" not in str(
+        await cloud.net.read(ITSELF, lambda work: work.where(model.listeners))
+    )
+    floating = await alice.make(
+        "floatingip", floating_network_id=outside["network_id"], port_id=balancer["vip_port_id"]
+    )
+    with ExitStack() as stack, trio.fail_after(120):
+        guest = await switch_on(stack, "member", port["id"])
+        guest.ip("address", "add", f"{address(port)}/24", "dev", "eth0")
+        server = subprocess.Popen(
+            ["ip", "netns", "exec", guest.name, "busybox", "httpd", "-f", "-h", tmp_path]
+        )
+        stack.callback(stack.enter_context(server).kill)
+        while not await alice.get(
+            "lbaas/loadbalancers?provisioning_status=ACTIVE&operating_status=DEGRADED"
+        ):
+            await trio.sleep(0.2)
+        for path, expected in (("/ca", files["ca"]), ("/key", b" 403 ")):
+            while expected not in await trio.to_thread.run_sync(
+                fetch, floating["floating_ip_address"], path, files["crt"]
+            ):
+                await trio.sleep(0.2)
