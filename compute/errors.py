@@ -8,8 +8,8 @@ from __future__ import annotations
 from atoll.failures import (
     ConflictError,
     ForbiddenError,
+    InvalidError,
     NotFoundError,
-    UnavailableError,
 )
 
 
@@ -60,5 +60,5 @@ class QuotaError(ForbiddenError):
         )
 
 
-class NoHostError(UnavailableError):
+class NoHostError(InvalidError):
     """No host has room for a server, or may have it."""

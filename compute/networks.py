@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Protocol
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -15,11 +15,13 @@ class Asked:
         network_id: that it is to be in.
         port_id: a port that is there, which it is to be.
         address: that it is to have.
+        tag: by which the guest finds it in its metadata.
     """
 
     network_id: str = ""
     port_id: str = ""
     address: str = ""
+    tag: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,12 +33,14 @@ class Owner:
         project_id: of the server's project.
         host: where it runs.
         zone: that the host is in.
+        hostname: by which the other guests of its networks find it.
     """
 
     server_id: str
     project_id: str
     host: str
     zone: str
+    hostname: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,58 +95,7 @@ class Port:
     mtu: int = 1500
 
 
-class SecurityGroups(Protocol):
-    """The security groups of projects. Groups and rules are shown as the API of networks does."""
-
-    async def list_groups(self, project_id: str) -> Sequence[Mapping[str, Any]]:
-        """Return the security groups of a project."""
-
-    async def get_group(self, project_id: str, group_id: str) -> Mapping[str, Any]:
-        """Return a security group.
-
-        Raises:
-            Failure: the project has no such group.
-        """
-
-    async def create_group(self, project_id: str, name: str, description: str) -> Mapping[str, Any]:
-        """Create a security group.
-
-        Raises:
-            Failure: the project may have no more.
-        """
-
-    async def update_group(
-        self, project_id: str, group_id: str, name: str, description: str
-    ) -> Mapping[str, Any]:
-        """Rename a security group.
-
-        Raises:
-            Failure: the project has no such group.
-        """
-
-    async def delete_group(self, project_id: str, group_id: str) -> None:
-        """Delete a security group.
-
-        Raises:
-            Failure: the project has no such group, or something is in it.
-        """
-
-    async def create_rule(self, project_id: str, rule: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Create a rule.
-
-        Raises:
-            Failure: there cannot be such a rule.
-        """
-
-    async def delete_rule(self, project_id: str, rule_id: str) -> None:
-        """Delete a rule.
-
-        Raises:
-            Failure: the project has no such rule.
-        """
-
-
-class Networks(SecurityGroups, Protocol):
+class Networks(Protocol):
     """Networks, ports and security groups. Whatever changes them may be repeated."""
 
     async def check(
@@ -180,6 +133,21 @@ class Networks(SecurityGroups, Protocol):
             is_ours: whether it was made by `plug`, and goes.
         """
 
+    async def used(self, project_id: str) -> Mapping[str, int]:
+        """Return how many floating IPs, security groups and rules a project has."""
+
+    async def auto_allocate(self, project_id: str) -> str:
+        """Return the id of a network with a way out, made for a project that has none."""
+
+    async def bind_also(self, server_id: str, host: str) -> None:
+        """Have the ports of a server ready on a second host."""
+
+    async def activate(self, server_id: str, host: str) -> None:
+        """Have the packets of a server go to a host."""
+
+    async def unbind(self, server_id: str, host: str) -> None:
+        """Have the ports of a server no longer on a host."""
+
     async def add_address(self, server_id: str, network_id: str) -> None:
         """Give a server one more address in a network that it is in.
 
@@ -198,9 +166,6 @@ class Networks(SecurityGroups, Protocol):
         self, server_ids: Collection[str], *, with_subnets: bool = False
     ) -> Mapping[str, Sequence[Port]]:
         """Return the ports of servers, by the server's id, in the order in which they came."""
-
-    async def groups(self, server_id: str) -> Sequence[Mapping[str, Any]]:
-        """Return the security groups of a server's ports, as the API of networks shows them."""
 
     async def join(self, project_id: str, server_id: str, group: str) -> None:
         """Put all ports of a server into a security group, by its name or id.

@@ -4,23 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
 
-from sqlalchemy import select
+from sqlalchemy import func, select
 
 from compute.networks import Address, Asked, Owner, Port
-from compute.neutron_groups import NeutronGroups
 from net import model
-from net.service import groups as security_groups
 from net.service import guests
-from net.service.groups import GROUPS
 from net.service.guests import Holder
-from net.service.net import ITSELF, Caller
+from net.service.net import ITSELF, Caller, Net
 from net.service.work import Ref, Work
 
+_COUNTED = {
+    "floating_ips": model.floating_ips,
+    "security_groups": model.groups,
+    "security_group_rules": model.rules,
+}
 
-class Neutron(NeutronGroups):
+
+class Neutron:
     """See `compute.networks.Networks`."""
+
+    def __init__(self, net: Net) -> None:
+        """Use the networks of a cloud."""
+        self._net = net
 
     async def check(
         self, project_id: str, asked: Sequence[Asked] | None, groups: Sequence[str]
@@ -45,7 +51,10 @@ class Neutron(NeutronGroups):
     async def plug(self, port_id: str, owner: Owner, asked: Asked, groups: Sequence[str]) -> None:
         """Have a port that is a server's, and bound to its host."""
         holder = Holder(
-            device_id=owner.server_id, device_owner=f"compute:{owner.zone}", host=owner.host
+            device_id=owner.server_id,
+            device_owner=f"compute:{owner.zone}",
+            host=owner.host,
+            dns_name=owner.hostname,
         )
         quotas = await self._net.identity.quotas("network", owner.project_id)
         caller = Caller(owner.project_id, is_admin=True, quotas=quotas)
@@ -56,6 +65,37 @@ class Neutron(NeutronGroups):
     async def unplug(self, port_id: str, *, is_ours: bool) -> None:
         """Have a port that is no server's any more."""
         await self._net.write(ITSELF, guests.unplug, port_id, deletes=is_ours)
+
+    async def used(self, project_id: str) -> Mapping[str, int]:
+        """Return how many floating IPs, security groups and rules a project has."""
+
+        def work(transaction: Work) -> Mapping[str, int]:
+            return {
+                name: transaction.column(
+                    select(func.count()).where(table.c.project_id == project_id)
+                )[0]
+                for name, table in _COUNTED.items()
+            }
+
+        return await self._net.read(ITSELF, work)
+
+    async def auto_allocate(self, project_id: str) -> str:
+        """Return the id of a network with a way out, made for a project that has none."""
+        quotas = await self._net.identity.quotas("network", project_id)
+        caller = Caller(project_id, is_admin=False, quotas=quotas)
+        return await self._net.write(caller, guests.auto_allocate)
+
+    async def bind_also(self, server_id: str, host: str) -> None:
+        """Have the ports of a server ready on a second host."""
+        await self._net.write(ITSELF, guests.bind_also, server_id, host)
+
+    async def activate(self, server_id: str, host: str) -> None:
+        """Have the packets of a server go to a host."""
+        await self._net.write(ITSELF, guests.activate, server_id, host)
+
+    async def unbind(self, server_id: str, host: str) -> None:
+        """Have the ports of a server no longer on a host."""
+        await self._net.write(ITSELF, guests.unbind, server_id, host)
 
     async def add_address(self, server_id: str, network_id: str) -> None:
         """Give a server one more address in a network that it is in."""
@@ -76,17 +116,6 @@ class Neutron(NeutronGroups):
                 shown = _with_subnets(transaction, port) if with_subnets else port
                 found.setdefault(port.server_id, []).append(shown)
             return found
-
-        return await self._net.read(ITSELF, work)
-
-    async def groups(self, server_id: str) -> Sequence[Mapping[str, Any]]:
-        """Return the security groups of a server's ports, as the API of networks shows them."""
-
-        def work(transaction: Work) -> list[Ref]:
-            ports = guests.show(transaction, [server_id])
-            ids = sorted({group_id for port in ports for group_id in port["groups"]})
-            rows = [GROUPS.see(transaction, group_id) for group_id in ids]
-            return security_groups.show(transaction, rows)
 
         return await self._net.read(ITSELF, work)
 

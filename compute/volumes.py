@@ -1,10 +1,12 @@
-"""What servers need of images and volumes. All disks of servers are volumes."""
+"""What servers need of images, and what they tell `volume.volumes`: all their disks are volumes."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
+
+_FOR_GUESTS = ("hw_", "img_config_drive", "os_admin_user", "os_shutdown_timeout", "os_type")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,6 +29,15 @@ class Image:
     memory_mib_min: int = 0
     properties: Mapping[str, Any] = field(default_factory=dict)
 
+    def for_guests(self) -> dict[str, Any]:
+        """Return what a server keeps of the image, which may go before it."""
+        return {**for_guests(self.properties), "min_ram": self.memory_mib_min}
+
+
+def for_guests(properties: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the properties of an image that say how its guests are run."""
+    return {name: value for name, value in properties.items() if name.startswith(_FOR_GUESTS)}
+
 
 class Images(Protocol):
     """Images that users see."""
@@ -45,6 +56,12 @@ class Images(Protocol):
             Failure: it cannot have such properties.
         """
 
+    async def activate(self, project_id: str, image_id: str) -> None:
+        """Have an image that is to stay without bytes ready for use."""
+
+    async def find(self, project_id: str, properties: Mapping[str, str]) -> Sequence[Image]:
+        """Return the active images of a project's own that have some properties."""
+
     async def delete(self, project_id: str, image_id: str) -> None:
         """Have no such image."""
 
@@ -58,12 +75,14 @@ class NewImage:
         size_gib: that a disk must have at least.
         memory_mib_min: that a server must have at least.
         properties: what else is said of it.
+        has_bytes: whether a disk will be uploaded.
     """
 
     name: str
     size_gib: int
     memory_mib_min: int = 0
     properties: Mapping[str, str] = field(default_factory=dict)
+    has_bytes: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,23 +98,6 @@ class Source:
     image_id: str = ""
     snapshot_id: str = ""
     volume_id: str = ""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Volume:
-    """A volume.
-
-    Attributes:
-        id: of the volume.
-        status: "available", "in-use" and others, as the API of volumes has them.
-        size_gib: of it.
-        is_bootable: whether it was made of an image.
-    """
-
-    id: str
-    status: str
-    size_gib: int
-    is_bootable: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -115,58 +117,3 @@ class Attachment:
     server_id: str
     host: str
     device: str
-
-
-class Volumes(Protocol):
-    """Volumes, and what serves them to guests. Whatever changes them may be repeated."""
-
-    async def get(self, project_id: str, volume_id: str) -> Volume:
-        """Return a volume that a project sees.
-
-        Raises:
-            NotFoundError: there is none.
-        """
-
-    async def create(
-        self,
-        volume_id: str,
-        project_id: str,
-        source: Source,
-        size_gib: int,
-        *,
-        name: str = "",
-        is_hidden: bool = False,
-    ) -> None:
-        """Have a volume, ready to be attached.
-
-        Args:
-            volume_id: of the new volume.
-            project_id: whose it is.
-            source: what it is made of.
-            size_gib: of it.
-            name: for people.
-            is_hidden: whether it is a part of its server, which no user sees or pays for apart.
-
-        Raises:
-            Failure: there can be none.
-        """
-
-    async def attach(self, attachment: Attachment) -> str:
-        """Serve a volume to the host of a server, and to nobody else; return its NBD export.
-
-        Raises:
-            ConflictError: it is attached elsewhere.
-            Failure: it cannot be served.
-        """
-
-    async def complete(self, attachment_id: str) -> None:
-        """Take note that the server has the volume now."""
-
-    async def detach(self, attachment_id: str) -> None:
-        """Serve a volume no longer: the server has let go of it, or is gone."""
-
-    async def become_image(self, volume_id: str, image_id: str) -> None:
-        """Begin to turn a hidden volume into an image; it ends with that, well or not."""
-
-    async def delete(self, volume_id: str) -> None:
-        """Have no such volume. One with snapshots stays its owner's."""

@@ -1,17 +1,127 @@
-"""From requests to those for whom something is done, and addresses of what is shown."""
+"""What all of Nova's operations share: microversions, callers, queries, links and times."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import Any
+from datetime import UTC, datetime, timedelta
+from functools import wraps
+from typing import Annotated, Any, TypeAlias
 
+from starlette.responses import Response
+
+from atoll.failures import InvalidError
 from atoll.policy import permits
-from atoll.web import Call
+from atoll.web import Call, Json, Listing, Microversion, Page, Route, enclosed
+from atoll.web.dialect import JSON
+from compute.api.bodies import check_version
+from compute.service import servers
 from compute.service.compute import Compute
 from compute.service.work import Caller, Ref
 
 VERSION = "/v2.1"
+SERVER = "servers/{server_id}"
+_PAGING = ("limit", "marker", "sort_key", "sort_dir")
+_TRUTHS = {
+    **dict.fromkeys(("", "1", "t", "true", "y", "yes", "on"), True),
+    **dict.fromkeys(("0", "f", "false", "n", "no", "off"), False),
+}
+_EPOCH = datetime.fromtimestamp(0, UTC)
+
+Handler: TypeAlias = Callable[[Compute, Call[Any]], Awaitable[Json | Response]]
+NOTHING = dict[str, Any] | str | None
+"""What clients send with an action that takes no arguments."""
+
+
+class Query(Listing):
+    """A listing whose unknown parameters are refused only from 2.75 on, as in Nova."""
+
+    def read(self, query: Iterable[tuple[str, str]]) -> Page:
+        """Return the page that a query asks for."""
+        return super().read(one for one in query if one[0] in _PAGING)
+
+
+def route(
+    method: str,
+    path: str,
+    handler: Handler,
+    permission: str,
+    status: int = 200,
+    *,
+    since: int = 0,
+    until: int = 0,
+    **more: Any,
+) -> Route[Compute, Any]:
+    """Return an operation below /v2.1. `since` and `until` are the minor parts of microversions."""
+
+    @wraps(handler)
+    async def handle(compute: Compute, call: Call[Any]) -> Response:
+        check_version(call.body, call.version.minor)
+        if made.listing and call.version.minor >= 75:
+            Listing.read(made.listing, call.request.query_params.multi_items())
+        result = await handler(compute, call)
+        response = result if isinstance(result, Response) else answer(result, status)
+        response.headers["x-compute-request-id"] = call.request_id
+        return response
+
+    spoken = {"since": since, "until": until}
+    more |= {name: Microversion(2, minor) for name, minor in spoken.items() if minor}
+    made: Route[Compute, Any] = Route(
+        method,
+        f"{VERSION}/{path}".rstrip("/"),
+        handle,
+        f"compute:{permission}",
+        status=status,
+        **more,
+    )
+    return made
+
+
+def action(
+    name: str,
+    handler: Handler,
+    permission: str,
+    body: Any = NOTHING,
+    status: int = 202,
+    *,
+    of: str = SERVER,
+    **more: Any,
+) -> Route[Compute, Any]:
+    """Return an operation that the body of its request names."""
+    whole = enclosed(name, Annotated[body, name])  # so the schema is called after the action
+    return route(
+        "POST", f"{of}/action", handler, permission, status, action=name, body=whole, **more
+    )
+
+
+def answer(body: Json, status: int, **headers: str) -> Response:
+    """Return an answer. Nova has empty ones with any status."""
+    response = Response(status_code=status) if body is None else JSON.write(body, status)
+    response.headers.update(headers)
+    return response
+
+
+def asked(call: Call[Any]) -> Any:
+    """Return what the only member of a body holds."""
+    (inner,) = vars(call.body).values()
+    return inner
+
+
+def item_of(call: Call[Any], told: Ref) -> Ref:
+    """Return the one item of a body, which the path names too."""
+    if list(told) != [call.path["key"]]:
+        raise InvalidError("Request body and URI mismatch")
+    return told
+
+
+def since(call: Call[Any], minor: int, /, **members: object) -> Ref:
+    """Return members of an answer from a microversion on, and none before."""
+    return members if call.version.minor >= minor else {}
+
+
+def until(call: Call[Any], minor: int, /, **members: object) -> Ref:
+    """Return members of an answer up to a microversion, and none after."""
+    return members if call.version.minor <= minor else {}
 
 
 def caller_of(call: Call[Any]) -> Caller:
@@ -30,16 +140,81 @@ async def with_quotas(compute: Compute, caller: Caller) -> Caller:
     return replace(caller, quotas=await compute.quotas(caller.project_id))
 
 
+async def server_of(compute: Compute, call: Call[Any]) -> Ref:
+    """Return the server that a path names."""
+    return await compute.read(caller_of(call), servers.find, call.path["server_id"])
+
+
+async def with_owners_quotas(compute: Compute, call: Call[Any]) -> Caller:
+    """Return a caller who is held to the quotas of the project whose server the path names."""
+    server = await server_of(compute, call)
+    return replace(caller_of(call), quotas=await compute.quotas(server["project_id"]))
+
+
 def links(call: Call[Any], path: str) -> list[Ref]:
     """Return the addresses of something: of this version of the API, and for good."""
+    root = call.url("")
     return [
-        {"rel": "self", "href": call.url(f"{VERSION}/{path}")},
-        {"rel": "bookmark", "href": call.url(f"/{path}")},
+        {"rel": "self", "href": f"{root}{VERSION}/{path}"},
+        {"rel": "bookmark", "href": f"{root}/{path}"},
     ]
 
 
-def next_links(call: Call[Any], name: str, rows: Sequence[Ref]) -> Ref:
-    """Return the way to the next page of a listing, if this one is as long as it was to be."""
-    if "limit" not in call.request.query_params or len(rows) < call.page.limit or not rows:
+def next_links(call: Call[Any], name: str, rows: Sequence[Ref], key: str = "id") -> Ref:
+    """Return the way to the next page of a listing, if this one is full."""
+    if len(rows) < call.page.limit:
         return {}
-    return {f"{name}_links": [{"rel": "next", "href": call.next_url(str(rows[-1]["id"]))}]}
+    return {
+        f"{name}_links".lstrip("_"): [{"rel": "next", "href": call.next_url(str(rows[-1][key]))}]
+    }
+
+
+def page_of(call: Call[Any], rows: Sequence[Ref], key: str = "id") -> Sequence[Ref]:
+    """Return the part of a short list that `marker`, `offset` and `limit` ask for."""
+    start, marker, keys = number(call, "offset"), call.page.marker, [str(row[key]) for row in rows]
+    if marker and marker not in keys:
+        raise InvalidError(f"Marker {marker[:64]} could not be found.")
+    return rows[keys.index(marker) + 1 if marker else start :][: call.page.limit]
+
+
+def flag(call: Call[Any], name: str) -> bool:
+    """Return a truth of the query; a name without a value is true."""
+    text = call.request.query_params.get(name, "0").lower()
+    if text not in _TRUTHS:
+        raise InvalidError(f"Invalid {name} filter [{text[:50]}]")
+    return _TRUTHS[text]
+
+
+def number(call: Call[Any], name: str) -> int:
+    """Return a number of the query, or 0."""
+    text = call.request.query_params.get(name, "0")
+    if not text.isdecimal() or len(text) > 9:
+        raise InvalidError(f"Invalid {name} filter [{text[:50]}]")
+    return int(text)
+
+
+def parse_ms(text: str) -> int:
+    """Return a time of ISO 8601 in milliseconds since 1970; one without a zone is in UTC."""
+    try:
+        time = datetime.fromisoformat(text.strip())
+        time = time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
+    except (ValueError, OverflowError) as error:
+        raise InvalidError(f"Datetime is in invalid format: {text[:50]!r}") from error
+    return max(0, (time - _EPOCH) // timedelta(milliseconds=1))
+
+
+def changes_ms(call: Call[Any]) -> tuple[int, int]:
+    """Return the period that `changes-since` and `changes-before` ask for."""
+    query = call.request.query_params
+    first_ms = parse_ms(query.get("changes-since", "1970-01-01"))
+    last_ms = parse_ms(query.get("changes-before", "9999-12-31"))
+    if first_ms > last_ms:
+        raise InvalidError(
+            "The value of changes-since must be less than or equal to changes-before."
+        )
+    return first_ms, last_ms
+
+
+def moment(time_ms: int) -> str | None:
+    """Return a time as most of Nova shows it: in UTC, without saying so."""
+    return f"{_EPOCH + timedelta(milliseconds=time_ms):%Y-%m-%dT%H:%M:%S.%f}" if time_ms else None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from atoll.web import ServiceContext
 from compute.api.service import service
 from compute.beginning import begin
-from compute.cinder import Cinder, Glance
+from compute.glance import Glance
 from compute.neutron import Neutron
 from compute.service.compute import Neighbours
 from identity.service.identity import Identity
@@ -23,7 +23,7 @@ def find_neighbours(context: ServiceContext) -> Neighbours:
     return Neighbours(
         identity=context.service(Identity),
         images=Glance(context.service(Images)),
-        volumes=Cinder(context.service(Volumes)),
+        volumes=context.service(Volumes),
         networks=Neutron(context.service(Net)),
     )
 

@@ -2,36 +2,98 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
-from typing import Any
+from dataclasses import replace
+from typing import Annotated, Any
 
-from sqlalchemy import ColumnElement, true
+from pydantic import AfterValidator, Field, RootModel
+from sqlalchemy import ColumnElement
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, Listing, Route
-from compute.api.bodies import AddAccessBody, ExtraSpecs, FlavorBody, NewFlavor, RemoveAccessBody
-from compute.api.calls import VERSION, caller_of, links, next_links
+from atoll.web import Call, Json, enclosed
+from compute.api.bodies import EMPTY_IS_NULL, Amount, Body, Count, Key, Name, Text, Versions
+from compute.api.calls import (
+    Query,
+    action,
+    asked,
+    caller_of,
+    flag,
+    item_of,
+    links,
+    next_links,
+    number,
+    route,
+    since,
+)
 from compute.service import flavors
 from compute.service.compute import Compute
 from compute.service.flavors import FLAVORS
 from compute.service.work import Caller, Ref
 
-PATH = f"{VERSION}/flavors"
-ONE = f"{PATH}/{{flavor_id}}"
-SPECS = f"{ONE}/os-extra_specs"
-_TRUTHS = {"true": True, "1": True, "false": False, "0": False}
-_SORT = {"flavorid": "id", "memory_mb": "memory_mib", "root_gb": "disk_gib"}
-LISTING = Listing(
-    also=("is_public", "minRam", "minDisk", "sort_key"),
-    sort=("id", "name", "vcpus", "created_at", *_SORT),
-)
+_SORT = {
+    **{name: name for name in ("id", "name", "vcpus", "created_at", "description", "rxtx_factor")},
+    "flavorid": "id",
+    "memory_mb": "memory_mib",
+    "root_gb": "disk_gib",
+    "ephemeral_gb": "ephemeral_gib",
+    "swap": "swap_mib",
+}
+LISTING = Query(also=("is_public", "minRam", "minDisk"), sort=tuple(_SORT))
+_SPECS = {
+    "hw:live_resize": "(?i)true|false|yes|no",
+    "hw:qemu_guest_agent": "(?i)true|false|yes|no",
+    "hw:cpu_policy": "shared|dedicated|mixed",
+    "hw:cpu_thread_policy": "prefer|isolate|require",
+    "hw:numa_nodes": "[1-9][0-9]*",
+}
+"""Extra specs whose values are checked from 2.86 on."""
+
+FlavorId = Annotated[Text, Field(pattern=r"^[a-zA-Z0-9._-][a-zA-Z0-9._ -]*$")]
+Description = Annotated[str, Field(max_length=65_535)] | None
+Specs = dict[Key, Annotated[Text | int | float, AfterValidator(lambda value: f"{value}")]]
+
+
+class NewFlavor(Body):
+    """A new flavor."""
+
+    name: Name
+    ram: Count
+    vcpus: Count
+    disk: Amount
+    id: Annotated[FlavorId | int | None, EMPTY_IS_NULL] = None
+    ephemeral: Amount = Field(default=0, alias="OS-FLV-EXT-DATA:ephemeral")
+    swap: Annotated[Amount | None, EMPTY_IS_NULL] = 0
+    rxtx_factor: Annotated[float, Field(gt=0, lt=3.4e38)] = 1.0
+    is_public: bool = Field(default=True, alias="os-flavor-access:is_public")
+    description: Annotated[Description, Versions(55)] = None
+
+
+class FlavorChanges(Body):
+    """What can be changed of a flavor."""
+
+    description: Description
+
+
+class ExtraSpec(RootModel[Specs]):
+    """One extra spec."""
+
+
+class ProjectAccess(Body):
+    """A project that sees a flavor."""
+
+    tenant: Annotated[str, Field(min_length=1, max_length=64)]
+
+
+def _summary(call: Call[Any], row: Ref) -> Ref:
+    shown = {"id": row["id"], "name": row["name"], "links": links(call, f"flavors/{row['id']}")}
+    return shown | since(call, 55, description=row["description"] or None)
 
 
 def show(call: Call[Any], row: Ref) -> Ref:
     """Return a flavor as Nova shows it."""
     return {
-        "id": row["id"],
-        "name": row["name"],
+        **_summary(call, row),
         "ram": row["memory_mib"],
         "disk": row["disk_gib"],
         "vcpus": row["vcpus"],
@@ -40,17 +102,15 @@ def show(call: Call[Any], row: Ref) -> Ref:
         "OS-FLV-EXT-DATA:ephemeral": row["ephemeral_gib"],
         "OS-FLV-DISABLED:disabled": False,
         "os-flavor-access:is_public": row["is_public"],
-        "links": links(call, f"flavors/{row['id']}"),
+        **since(call, 61, extra_specs=row["extra_specs"]),
+        **since(call, 75, swap=row["swap_mib"]),
     }
 
 
 async def list_flavors(compute: Compute, call: Call[None]) -> Json:
     """List flavors."""
     rows = await _find(compute, call)
-    shown = [
-        {"id": row["id"], "name": row["name"], "links": links(call, f"flavors/{row['id']}")}
-        for row in rows
-    ]
+    shown = [_summary(call, row) for row in rows]
     return {"flavors": shown, **next_links(call, "flavors", rows)}
 
 
@@ -62,22 +122,17 @@ async def list_details(compute: Compute, call: Call[None]) -> Json:
 
 async def _find(compute: Compute, call: Call[None]) -> list[Ref]:
     caller = caller_of(call)
-    return await compute.read(caller, flavors.list_flavors, call.page, *_conditions(call, caller))
+    page = replace(call.page, sort=tuple((_SORT[name], way) for name, way in call.page.sort))
+    return await compute.read(caller, flavors.list_flavors, page, *_conditions(call, caller))
 
 
 def _conditions(call: Call[None], caller: Caller) -> Iterator[ColumnElement[bool]]:
     """Yield what a query asks for; only administrators see others than those they can use."""
-    query = call.request.query_params
-    is_public = query.get("is_public", "true").lower()
-    if not caller.is_admin or is_public not in ("none", *_TRUTHS):
-        yield true()
-    elif is_public in _TRUTHS:
-        yield FLAVORS.c.is_public.is_(_TRUTHS[is_public])
-    for name, column in (("minRam", "memory_mib"), ("minDisk", "disk_gib")):
-        if name in query:
-            if not query[name].isdecimal():
-                raise InvalidError(f"Invalid {name} filter [{query[name][:50]}]")
-            yield FLAVORS.c[column] >= int(query[name][:10])
+    is_public = call.request.query_params.get("is_public")
+    if caller.is_admin and (is_public or "").lower() != "none":
+        yield FLAVORS.c.is_public.is_(is_public is None or flag(call, "is_public"))
+    yield FLAVORS.c.memory_mib >= number(call, "minRam")
+    yield FLAVORS.c.disk_gib >= number(call, "minDisk")
 
 
 async def get_flavor(compute: Compute, call: Call[None]) -> Json:
@@ -88,19 +143,26 @@ async def get_flavor(compute: Compute, call: Call[None]) -> Json:
 
 async def create_flavor(compute: Compute, call: Call[Any]) -> Json:
     """Create a flavor."""
-    asked: NewFlavor = call.body.flavor
+    told: NewFlavor = call.body.flavor
     row = {
-        "id": "" if asked.id in (None, "auto") else str(asked.id),
-        "name": asked.name,
-        "vcpus": asked.vcpus,
-        "memory_mib": asked.ram,
-        "disk_gib": asked.disk,
-        "ephemeral_gib": asked.ephemeral,
-        "swap_mib": asked.swap or 0,
-        "rxtx_factor": asked.rxtx_factor,
-        "is_public": asked.is_public,
+        "id": "" if told.id in (None, "auto") else str(told.id),
+        "name": told.name,
+        "vcpus": told.vcpus,
+        "memory_mib": told.ram,
+        "disk_gib": told.disk,
+        "ephemeral_gib": told.ephemeral,
+        "swap_mib": told.swap or 0,
+        "rxtx_factor": told.rxtx_factor,
+        "is_public": told.is_public,
+        "description": told.description or "",
     }
     return {"flavor": show(call, await compute.write(caller_of(call), flavors.create, row))}
+
+
+async def update_flavor(compute: Compute, call: Call[Any]) -> Json:
+    """Change the description of a flavor."""
+    what = call.path["flavor_id"], asked(call).description or ""
+    return {"flavor": show(call, await compute.write(caller_of(call), flavors.describe, *what))}
 
 
 async def delete_flavor(compute: Compute, call: Call[None]) -> Json:
@@ -121,11 +183,16 @@ async def get_spec(compute: Compute, call: Call[None]) -> Json:
     return {call.path["key"]: flavors.spec(row, call.path["key"])}
 
 
-async def set_specs(compute: Compute, call: Call[ExtraSpecs]) -> Json:
-    """Add extra specs to a flavor."""
-    specs = {name: str(value) for name, value in call.body.extra_specs.items()}
+async def set_specs(compute: Compute, call: Call[Any]) -> Json:
+    """Add extra specs to a flavor, or set the one that the path names."""
+    specs = item_of(call, asked(call)) if "key" in call.path else asked(call)
+    for key in specs.keys() & since(call, 86, **_SPECS):
+        if not re.fullmatch(_SPECS[key], specs[key]):
+            raise InvalidError(
+                f"Validation failed; '{specs[key]}' is no value of extra spec {key}."
+            )
     await compute.write(caller_of(call), flavors.set_specs, call.path["flavor_id"], specs)
-    return {"extra_specs": specs}
+    return specs if "key" in call.path else {"extra_specs": specs}
 
 
 async def delete_spec(compute: Compute, call: Call[None]) -> Json:
@@ -160,22 +227,22 @@ async def _show_access(compute: Compute, call: Call[Any]) -> Json:
     return {"flavor_access": [{"flavor_id": flavor_id, "tenant_id": one} for one in found]}
 
 
-def _access_route(action: str, handler: Any, body: Any) -> Route[Compute, Any]:
-    permission = "compute:update_flavor_access"
-    return Route("POST", f"{ONE}/action", handler, permission, body=body, action=action)
-
-
+_ONE = "flavors/{flavor_id}"
+_ALL_SPECS, _SPEC = f"{_ONE}/os-extra_specs", f"{_ONE}/os-extra_specs/{{key}}"
+_CHANGES, _ACCESS = enclosed("flavor", FlavorChanges), "update_flavor_access"
 ROUTES = (
-    Route("GET", PATH, list_flavors, "compute:list_flavors", listing=LISTING),
-    Route("GET", f"{PATH}/detail", list_details, "compute:list_flavors", listing=LISTING),
-    Route("POST", PATH, create_flavor, "compute:create_flavor", body=FlavorBody),
-    Route("GET", ONE, get_flavor, "compute:get_flavor"),
-    Route("DELETE", ONE, delete_flavor, "compute:delete_flavor", status=202),
-    Route("GET", SPECS, list_specs, "compute:get_flavor"),
-    Route("POST", SPECS, set_specs, "compute:update_flavor", body=ExtraSpecs),
-    Route("GET", f"{SPECS}/{{key}}", get_spec, "compute:get_flavor"),
-    Route("DELETE", f"{SPECS}/{{key}}", delete_spec, "compute:update_flavor"),
-    Route("GET", f"{ONE}/os-flavor-access", list_access, "compute:update_flavor_access"),
-    _access_route("addTenantAccess", add_access, AddAccessBody),
-    _access_route("removeTenantAccess", remove_access, RemoveAccessBody),
+    route("GET", "flavors", list_flavors, "list_flavors", listing=LISTING),
+    route("GET", "flavors/detail", list_details, "list_flavors", listing=LISTING),
+    route("POST", "flavors", create_flavor, "create_flavor", body=enclosed("flavor", NewFlavor)),
+    route("GET", _ONE, get_flavor, "get_flavor"),
+    route("PUT", _ONE, update_flavor, "update_flavor", body=_CHANGES, since=55),
+    route("DELETE", _ONE, delete_flavor, "delete_flavor", 202),
+    route("GET", _ALL_SPECS, list_specs, "get_flavor"),
+    route("POST", _ALL_SPECS, set_specs, "update_flavor", body=enclosed("extra_specs", Specs)),
+    route("GET", _SPEC, get_spec, "get_flavor"),
+    route("PUT", _SPEC, set_specs, "update_flavor", body=ExtraSpec),
+    route("DELETE", _SPEC, delete_spec, "update_flavor"),
+    route("GET", f"{_ONE}/os-flavor-access", list_access, _ACCESS),
+    action("addTenantAccess", add_access, _ACCESS, ProjectAccess, 200, of=_ONE),
+    action("removeTenantAccess", remove_access, _ACCESS, ProjectAccess, 200, of=_ONE),
 )

@@ -2,81 +2,106 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Annotated, Any, Literal
 
-from atoll.web import Call, Json, Listing, Route
-from compute.api.bodies import GroupBody
-from compute.api.calls import VERSION, caller_of, with_quotas
+from pydantic import Field
+
+from atoll.failures import InvalidError
+from atoll.listing import ALL
+from atoll.web import Call, Json, enclosed
+from compute.api.bodies import Body, Count, Name, Versions
+from compute.api.calls import (
+    Query,
+    asked,
+    caller_of,
+    flag,
+    page_of,
+    route,
+    since,
+    until,
+    with_quotas,
+)
 from compute.service import groups
 from compute.service.compute import Compute
 from compute.service.work import Ref, Work
 
-PATH = f"{VERSION}/os-server-groups"
+Policy = Literal["affinity", "anti-affinity", "soft-affinity", "soft-anti-affinity"]
 
 
-def _show(work: Work, row: Ref) -> Ref:
+class Rules(Body):
+    """How many servers of a group with anti-affinity may share a host."""
+
+    max_server_per_host: Count = 0
+
+
+class NewGroup(Body):
+    """A new server group."""
+
+    name: Name
+    policies: Annotated[tuple[Policy] | None, Versions(until=63)] = None
+    policy: Annotated[Policy | None, Versions(64)] = None
+    rules: Annotated[Rules, Versions(64)] = Field(default_factory=Rules)
+
+
+def _show(work: Work, call: Call[Any], row: Ref) -> Ref:
+    rules = {"max_server_per_host": row["per_host_max"]} if row["per_host_max"] else {}
     return {
         "id": row["id"],
         "name": row["name"],
-        "policies": [row["policy"]],
         "members": groups.members(work, row["id"]),
-        "metadata": {},
+        **since(call, 13, project_id=row["project_id"], user_id=row["user_id"]),
+        **until(call, 63, policies=[row["policy"]], metadata={}),
+        **since(call, 64, policy=row["policy"], rules=rules),
     }
 
 
 async def list_groups(compute: Compute, call: Call[None]) -> Json:
     """List server groups."""
     caller = caller_of(call)
-    of_all = caller.is_admin and "all_projects" in call.request.query_params
 
     def work(transaction: Work) -> list[Ref]:
-        rows = groups.list_groups(transaction, call.page, of_all=of_all)
-        return [_show(transaction, row) for row in rows]
+        rows = groups.list_groups(
+            transaction, ALL, of_all=caller.is_admin and flag(call, "all_projects")
+        )
+        return [_show(transaction, call, row) for row in page_of(call, rows)]
 
     return {"server_groups": await compute.read(caller, work)}
 
 
 async def create_group(compute: Compute, call: Call[Any]) -> Json:
     """Create a server group."""
-    asked = call.body.server_group
+    told = asked(call)
+    (policy,), per_host_max = told.policies or (told.policy,), told.rules.max_server_per_host
+    if policy is None:
+        raise InvalidError("Invalid input for server_group: it needs a policy.")
+    if per_host_max and policy != "anti-affinity":
+        raise InvalidError("Only anti-affinity policy supports rules.")
 
     def work(transaction: Work) -> Ref:
-        return _show(transaction, groups.create(transaction, asked.name, asked.policies[0]))
+        return _show(transaction, call, groups.create(transaction, told.name, policy, per_host_max))
 
-    caller = await with_quotas(compute, caller_of(call))
-    return {"server_group": await compute.write(caller, work)}
+    return {"server_group": await compute.write(await with_quotas(compute, caller_of(call)), work)}
 
 
 async def get_group(compute: Compute, call: Call[None]) -> Json:
     """Show a server group."""
 
     def work(transaction: Work) -> Ref:
-        return _show(transaction, groups.get(transaction, call.path["server_group_id"]))
+        return _show(transaction, call, groups.get(transaction, call.path["server_group_id"]))
 
     return {"server_group": await compute.read(caller_of(call), work)}
 
 
-async def delete_group(compute: Compute, call: Call[None]) -> Json:
+async def delete_group(compute: Compute, call: Call[None]) -> None:
     """Delete a server group."""
     await compute.write(caller_of(call), groups.remove, call.path["server_group_id"])
-    return None
 
 
+_ALL, _ONE = "os-server-groups", "os-server-groups/{server_group_id}"
+_LISTING, _NEW = Query(also=("all_projects", "offset")), enclosed("server_group", NewGroup)
 ROUTES = (
-    Route(
-        "GET",
-        PATH,
-        list_groups,
-        "compute:list_server_groups",
-        listing=Listing(also=("all_projects", "offset")),
-    ),
-    Route("POST", PATH, create_group, "compute:create_server_group", body=GroupBody),
-    Route("GET", f"{PATH}/{{server_group_id}}", get_group, "compute:get_server_group"),
-    Route(
-        "DELETE",
-        f"{PATH}/{{server_group_id}}",
-        delete_group,
-        "compute:delete_server_group",
-        status=204,
-    ),
+    route("GET", _ALL, list_groups, "list_server_groups", listing=_LISTING),
+    route("POST", _ALL, create_group, "create_server_group", body=_NEW),
+    route("GET", _ONE, get_group, "get_server_group"),
+    route("DELETE", _ONE, delete_group, "delete_server_group", 204),
 )

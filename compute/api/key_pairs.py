@@ -2,69 +2,115 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Annotated, Any, Literal
+from uuid import UUID
 
 import trio
+from pydantic import Field
+from starlette.responses import Response
 
-from atoll.web import Call, Json, Listing, Route
-from compute.api.bodies import KeyPairBody
-from compute.api.calls import VERSION, caller_of, with_quotas
+from atoll.failures import ForbiddenError, InvalidError
+from atoll.listing import ALL
+from atoll.web import Call, Json, enclosed
+from compute.api.bodies import Body, Name, Versions
+from compute.api.calls import (
+    Query,
+    answer,
+    asked,
+    caller_of,
+    moment,
+    next_links,
+    page_of,
+    parse_ms,
+    route,
+    since,
+    with_quotas,
+)
 from compute.service import key_pairs
+from compute.service.certificates import Authority
 from compute.service.compute import Compute
 from compute.service.work import Ref
 
-PATH = f"{VERSION}/os-keypairs"
-_SHOWN = ("name", "public_key", "fingerprint")
+
+class NewKeyPair(Body):
+    """A new key pair. Until 2.91, one is made where there is no public key."""
+
+    name: Annotated[Name, Field(pattern=r"^[\w .@-]+$")]
+    public_key: Annotated[str, Field(min_length=1, max_length=16_384)] | None = None
+    type: Annotated[Literal["ssh", "x509"], Versions(2)] = "ssh"
+    user_id: Annotated[str, Field(pattern=r"^[ -~]{1,64}$"), Versions(10)] = ""
 
 
-def _show(row: Ref, *more: str) -> Ref:
-    return {name: row[name] for name in (*_SHOWN, *more)}
+def _owner(call: Call[Any], named: str = "") -> str:
+    """Return the user whose key pairs are meant; administrators may name another."""
+    caller = caller_of(call)
+    user_id = named or call.request.query_params.get("user_id") or caller.user_id
+    if user_id != caller.user_id and not caller.is_admin:
+        raise ForbiddenError("Only administrators see and change the key pairs of others.")
+    return user_id
+
+
+def _show(call: Call[Any], row: Ref, *more: str) -> Ref:
+    shown = {name: row[name] for name in ("name", "public_key", "fingerprint", *more)}
+    return shown | since(call, 2, type=row["kind"])
 
 
 async def list_key_pairs(compute: Compute, call: Call[None]) -> Json:
-    """List one's key pairs."""
-    caller = caller_of(call)
-    rows = await compute.read(caller, key_pairs.list_keys, caller.user_id, call.page)
-    return {"keypairs": [{"keypair": _show(row)} for row in rows]}
+    """List key pairs."""
+    every = await compute.read(caller_of(call), key_pairs.list_keys, _owner(call), ALL)
+    rows = page_of(call, sorted(every, key=lambda row: str(row["name"])), "name")
+    more = since(call, 35, **next_links(call, "keypairs", rows, "name"))
+    return {"keypairs": [{"keypair": _show(call, row)} for row in rows], **more}
 
 
-async def create_key_pair(compute: Compute, call: Call[Any]) -> Json:
-    """Create a key pair, or keep the public key of one's own."""
-    caller, asked = await with_quotas(compute, caller_of(call)), call.body.keypair
-    private, public = "", asked.public_key
-    if public is None:
+async def create_key_pair(compute: Compute, call: Call[Any]) -> Response:
+    """Create a key pair, or keep a public key or a certificate."""
+    caller, told = await with_quotas(compute, caller_of(call)), asked(call)
+    user_id, private, public = _owner(call, told.user_id), "", told.public_key
+    if public is None and call.version.minor >= 92:
+        raise InvalidError("Invalid input for keypair: 'public_key' is a required property")
+    if public is None and told.type == "x509":
+        authority = Authority(compute.cloud, compute.authority_key)
+        private, public = await trio.to_thread.run_sync(authority.issue, user_id, compute.now_s())
+    elif public is None:
         private, public = await trio.to_thread.run_sync(key_pairs.generate)
-    row = await compute.write(caller, key_pairs.create, caller.user_id, asked.name, public)
-    shown = _show(row, "user_id")
-    return {"keypair": {**shown, "private_key": private} if private else shown}
+    row = await compute.write(caller, key_pairs.create, user_id, told.name, public, told.type)
+    shown = _show(call, row, "user_id") | ({"private_key": private} if private else {})
+    return answer({"keypair": shown}, 201 if call.version.minor >= 2 else 200)
 
 
 async def get_key_pair(compute: Compute, call: Call[None]) -> Json:
     """Show a key pair."""
-    caller = caller_of(call)
-    row = await compute.read(caller, key_pairs.get, caller.user_id, call.path["keypair_name"])
-    more = {"deleted": False, "deleted_at": None, "updated_at": None, "id": 0}
-    return {"keypair": {**_show(row, "user_id", "created_at"), **more}}
+    row = await compute.read(
+        caller_of(call), key_pairs.get, _owner(call), call.path["keypair_name"]
+    )
+    times = {
+        "created_at": moment(parse_ms(row["created_at"])),
+        "deleted_at": None,
+        "updated_at": None,
+    }
+    number = UUID(row["id"]).int % 2**31
+    return {"keypair": {**_show(call, row, "user_id"), **times, "deleted": False, "id": number}}
 
 
-async def delete_key_pair(compute: Compute, call: Call[None]) -> Json:
+async def delete_key_pair(compute: Compute, call: Call[None]) -> Response:
     """Delete a key pair."""
-    caller = caller_of(call)
-    await compute.write(caller, key_pairs.remove, caller.user_id, call.path["keypair_name"])
-    return None
+    await compute.write(caller_of(call), key_pairs.remove, _owner(call), call.path["keypair_name"])
+    return answer(None, 204 if call.version.minor >= 2 else 202)
 
 
+async def get_authority(compute: Compute, call: Call[None]) -> Json:
+    """Show the certificate of the authority that signs key pairs of the type x509."""
+    call.allow()
+    data = Authority(compute.cloud, compute.authority_key).certificate()
+    return {"certificate": {"data": data, "private_key": None}}
+
+
+_ALL, _ONE, _NEW = "os-keypairs", "os-keypairs/{keypair_name}", enclosed("keypair", NewKeyPair)
 ROUTES = (
-    Route(
-        "GET", PATH, list_key_pairs, "compute:list_key_pairs", listing=Listing(sort=("name", "id"))
-    ),
-    Route("POST", PATH, create_key_pair, "compute:create_key_pair", body=KeyPairBody),
-    Route("GET", f"{PATH}/{{keypair_name}}", get_key_pair, "compute:get_key_pair"),
-    Route(
-        "DELETE",
-        f"{PATH}/{{keypair_name}}",
-        delete_key_pair,
-        "compute:delete_key_pair",
-        status=202,
-    ),
+    route("GET", _ALL, list_key_pairs, "list_key_pairs", listing=Query(also=("user_id",))),
+    route("POST", _ALL, create_key_pair, "create_key_pair", 201, body=_NEW),
+    route("GET", _ONE, get_key_pair, "get_key_pair"),
+    route("DELETE", _ONE, delete_key_pair, "delete_key_pair", 204),
+    route("GET", "os-certificates/root", get_authority, "get_certificate"),
 )

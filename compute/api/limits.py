@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Annotated, Any
 
-from sqlalchemy import select
+from pydantic import Field, create_model
 
-from atoll.web import Call, Json, Listing, Route
-from compute import model
-from compute.api.bodies import QuotaBody
-from compute.api.calls import VERSION, caller_of
-from compute.service import servers
-from compute.service.compute import QUOTAS, Compute
-from compute.service.work import ITSELF, Work, count
+from atoll.failures import InvalidError
+from atoll.web import Call, Json, enclosed
+from compute.api.bodies import Body
+from compute.api.calls import Query, asked, route, until
+from compute.errors import MissingError
+from compute.service import quotas
+from compute.service.compute import Compute
+from compute.service.quotas import QUOTAS
+from compute.service.work import ITSELF
 from identity.service import limits
 
-SETS = f"{VERSION}/os-quota-sets"
+_OF_NETWORKS = {
+    "floating_ips": "floatingip",
+    "security_groups": "security_group",
+    "security_group_rules": "security_group_rule",
+}
+"""Quotas of the service for networks that early microversions show and set."""
 _ABSOLUTE = {
     "instances": "maxTotalInstances",
     "cores": "maxTotalCores",
@@ -25,87 +32,177 @@ _ABSOLUTE = {
     "metadata_items": "maxServerMeta",
     "server_groups": "maxServerGroups",
     "server_group_members": "maxServerGroupMembers",
+    "injected_files": "maxPersonality",
+    "injected_file_content_bytes": "maxPersonalitySize",
+    "floating_ips": "maxTotalFloatingIps",
+    "security_groups": "maxSecurityGroups",
+    "security_group_rules": "maxSecurityGroupRules",
 }
 _USED = {
     "instances": "totalInstancesUsed",
     "cores": "totalCoresUsed",
     "ram": "totalRAMUsed",
     "server_groups": "totalServerGroupsUsed",
+    "floating_ips": "totalFloatingIpsUsed",
+    "security_groups": "totalSecurityGroupsUsed",
 }
+_FIELDS: Any = dict.fromkeys(
+    (*QUOTAS, *_OF_NETWORKS), (Annotated[int, Field(ge=-1, le=2**31 - 1)], -1)
+)
+Quotas = create_model(
+    "Quotas", __base__=Body, __doc__="Quotas; -1 is no limit.", force=(bool, False), **_FIELDS
+)
 
 
-async def used(compute: Compute, project_id: str) -> Mapping[str, int]:
-    """Return what a project has of what counts."""
+def _names(call: Call[Any]) -> list[str]:
+    """Return the quotas that a microversion has."""
+    minor, last_with_networks = call.version.minor, 49 if "class_id" in call.path else 35
+    gone = ("fixed_ips", *_OF_NETWORKS) if minor > last_with_networks else ()
+    return [
+        name
+        for name in _FIELDS
+        if name not in gone and (minor < 57 or not name.startswith("injected"))
+    ]
 
-    def work(transaction: Work) -> dict[str, int]:
-        mine = select(model.groups.c.id).where(model.groups.c.project_id == project_id)
-        return {**servers.used(transaction, project_id), "server_groups": count(transaction, mine)}
 
-    return await compute.read(ITSELF, work)
+def _user(call: Call[Any]) -> str:
+    return call.request.query_params.get("user_id", "")
+
+
+async def _limits(
+    compute: Compute, call: Call[Any], project_id: str, user_id: str = ""
+) -> dict[str, int]:
+    found, names = dict(await compute.quotas(project_id)), _names(call)
+    if "floating_ips" in names:
+        theirs = await compute.neighbours.identity.quotas("network", project_id)
+        found |= {name: theirs.get(other, -1) for name, other in _OF_NETWORKS.items()}
+    if user_id:
+        found |= await compute.read(ITSELF, quotas.of_user, project_id, user_id)
+    return {name: found[name] for name in names}
+
+
+async def _used(compute: Compute, call: Call[Any], project_id: str) -> Mapping[str, int]:
+    found = await compute.read(ITSELF, quotas.used, project_id, _user(call))
+    if "floating_ips" in _names(call):
+        found |= await compute.neighbours.networks.used(project_id)
+    return found
+
+
+def _project(call: Call[Any]) -> str:
+    call.allow(project=call.path["project_id"])
+    return call.path["project_id"]
 
 
 async def get_limits(compute: Compute, call: Call[None]) -> Json:
     """Show what the project may have, and has."""
-    caller, project_id = caller_of(call), call.caller.project_id
-    if caller.is_admin:
-        project_id = call.request.query_params.get("tenant_id", project_id)
-    limit, has = await compute.quotas(project_id), await used(compute, project_id)
+    project_id = call.request.query_params.get("tenant_id", call.caller.project_id)
+    call.allow(project=project_id)
+    limit, has = await _limits(compute, call, project_id), await _used(compute, call, project_id)
     absolute = {
-        **{told: limit[name] for name, told in _ABSOLUTE.items()},
-        **{told: has[name] for name, told in _USED.items()},
+        **{told: limit[name] for name, told in _ABSOLUTE.items() if name in limit},
+        **{told: has[name] for name, told in _USED.items() if name in limit},
+        **until(call, 38, maxImageMeta=limit["metadata_items"]),
     }
     return {"limits": {"rate": [], "absolute": absolute}}
 
 
 async def get_quotas(compute: Compute, call: Call[None]) -> Json:
-    """Show the quotas of a project."""
-    project_id = call.path["project_id"]
-    call.allow(project=project_id)
-    return {"quota_set": {"id": project_id, **await compute.quotas(project_id)}}
+    """Show the quotas of a project, or of a user in it."""
+    project_id = _project(call)
+    return {
+        "quota_set": {"id": project_id, **await _limits(compute, call, project_id, _user(call))}
+    }
 
 
 async def get_default_quotas(compute: Compute, call: Call[None]) -> Json:
     """Show the quotas of projects that have none of their own."""
-    project_id = call.path["project_id"]
-    call.allow(project=project_id)
-    return {"quota_set": {"id": project_id, **await compute.quotas("")}}
+    return {"quota_set": {"id": _project(call), **await _limits(compute, call, "")}}
 
 
 async def get_quota_details(compute: Compute, call: Call[None]) -> Json:
     """Show the quotas of a project, and what of them is used."""
-    project_id = call.path["project_id"]
-    call.allow(project=project_id)
-    limit, has = await compute.quotas(project_id), await used(compute, project_id)
+    project_id = _project(call)
+    limit, has = (
+        await _limits(compute, call, project_id, _user(call)),
+        await _used(compute, call, project_id),
+    )
     shown = {
-        name: {"limit": limit[name], "in_use": has.get(name, 0), "reserved": 0} for name in QUOTAS
+        name: {"limit": limit[name], "in_use": has.get(name, 0), "reserved": 0} for name in limit
     }
     return {"quota_set": {"id": project_id, **shown}}
 
 
+def _wanted(call: Call[Any]) -> dict[str, int]:
+    wanted: dict[str, int] = asked(call).model_dump(exclude_unset=True, exclude={"force"})
+    for name in wanted.keys() - _names(call):
+        raise InvalidError(f"Additional properties are not allowed ('{name}' was unexpected)")
+    return wanted
+
+
+def _by_service(wanted: Mapping[str, int]) -> dict[str, dict[str, int]]:
+    ours = {name: wanted[name] for name in wanted if name in QUOTAS}
+    theirs = {_OF_NETWORKS[name]: wanted[name] for name in wanted if name not in QUOTAS}
+    return {"compute": ours, **({"network": theirs} if theirs else {})}
+
+
 async def set_quotas(compute: Compute, call: Call[Any]) -> Json:
-    """Set quotas of a project."""
+    """Set quotas of a project, or of a user in it; below what is used only with `force`."""
+    project_id, user_id, wanted = _project(call), _user(call), _wanted(call)
+    has = await _used(compute, call, project_id)
+    for name, limit in wanted.items():
+        if 0 <= limit < has.get(name, 0) and not asked(call).force:
+            raise InvalidError(
+                f"Quota limit {limit} for {name} must be greater than or equal to already used and "
+                f"reserved {has[name]}."
+            )
+        if user_id and name not in quotas.COUNTED:
+            raise InvalidError(f"The quota {name} is set for a whole project, not for a user.")
+    if user_id:
+        await compute.write(ITSELF, quotas.set_of_user, project_id, user_id, wanted)
+    else:
+        for kind, some in _by_service(wanted).items():
+            await compute.neighbours.identity.write(limits.set_of_project, kind, project_id, some)
+    return {"quota_set": await _limits(compute, call, project_id, user_id)}
+
+
+async def reset_quotas(compute: Compute, call: Call[None]) -> None:
+    """Give a project the default quotas, or a user those of the project."""
+    await compute.write(ITSELF, quotas.reset_users, _project(call), _user(call))
+    if not _user(call):
+        await compute.neighbours.identity.write(limits.reset_project, "compute", _project(call))
+
+
+async def get_quota_class(compute: Compute, call: Call[Any]) -> Json:
+    """Show the default quotas; there is no other class than `default`."""
     call.allow()
-    project_id = call.path["project_id"]
-    wanted = call.body.quota_set.model_dump(exclude_unset=True, exclude={"force"})
-    await compute.neighbours.identity.write(limits.set_of_project, "compute", project_id, wanted)
-    return {"quota_set": dict(await compute.quotas(project_id))}
+    if call.path["class_id"] != "default":
+        raise MissingError(f"Quota class {call.path['class_id']} could not be found.")
+    return {"quota_class_set": {"id": "default", **await _limits(compute, call, "")}}
 
 
-async def reset_quotas(compute: Compute, call: Call[None]) -> Json:
-    """Give a project the quotas of all others."""
-    call.allow()
-    project_id = call.path["project_id"]
-    await compute.neighbours.identity.write(limits.reset_project, "compute", project_id)
-    return None
+async def set_quota_class(compute: Compute, call: Call[Any]) -> Json:
+    """Set the default quotas."""
+    await get_quota_class(compute, call)
+    for kind, some in _by_service(_wanted(call)).items():
+        await compute.neighbours.identity.write(limits.set_defaults, kind, some)
+    return {"quota_class_set": await _limits(compute, call, "")}
 
 
-_OF = f"{SETS}/{{project_id}}"
-_ANY = Listing(also=("tenant_id", "reserved", "user_id"))
+_SET, _CLASS = "os-quota-sets/{project_id}", "os-quota-class-sets/{class_id}"
+_OF_USER = Query(also=("user_id",))
 ROUTES = (
-    Route("GET", f"{VERSION}/limits", get_limits, "compute:get_limits", listing=_ANY),
-    Route("GET", _OF, get_quotas, "compute:get_quotas", listing=_ANY),
-    Route("GET", f"{_OF}/defaults", get_default_quotas, "compute:get_quotas"),
-    Route("GET", f"{_OF}/detail", get_quota_details, "compute:get_quotas", listing=_ANY),
-    Route("PUT", _OF, set_quotas, "compute:update_quotas", body=QuotaBody),
-    Route("DELETE", _OF, reset_quotas, "compute:update_quotas", status=202),
+    route("GET", "limits", get_limits, "get_limits", listing=Query(also=("tenant_id", "reserved"))),
+    route("GET", _SET, get_quotas, "get_quotas", listing=_OF_USER),
+    route("GET", f"{_SET}/defaults", get_default_quotas, "get_quotas"),
+    route("GET", f"{_SET}/detail", get_quota_details, "get_quotas", listing=_OF_USER),
+    route("PUT", _SET, set_quotas, "update_quotas", body=enclosed("quota_set", Quotas)),
+    route("DELETE", _SET, reset_quotas, "update_quotas", 202),
+    route("GET", _CLASS, get_quota_class, "update_quotas"),
+    route(
+        "PUT",
+        _CLASS,
+        set_quota_class,
+        "update_quotas",
+        body=enclosed("quota_class_set", Annotated[Quotas, "class"]),
+    ),
 )

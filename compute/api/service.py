@@ -2,124 +2,54 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from itertools import chain
+from functools import partial
 
 import trio
-from blake3 import blake3
 
 from atoll.bus import Body, Message
 from atoll.cluster import read_cluster
 from atoll.errors import RefusedError
 from atoll.failures import InvalidError
-from atoll.web import CatalogEntry, Problem, Service, ServiceContext
-from compute.api import (
-    actions,
-    flavors,
-    groups,
-    hosts,
-    key_pairs,
-    limits,
-    security_groups,
-    server_devices,
-    server_parts,
-    servers,
-    usage,
-    versions,
-)
+from atoll.web import CatalogEntry, Duty, Problem, Service, ServiceContext
+from compute.api import flavors, fleet, groups, key_pairs, limits, proxies, servers, usage, versions
 from compute.api.calls import VERSION
-from compute.metadata.answering import tell_guest
+from compute.api.permissions import PERMISSIONS
+from compute.metadata.answering import AGENTS
 from compute.model import SCHEMA
 from compute.report import parse
-from compute.service.building import BUILD, REMOVE
-from compute.service.compute import QUOTAS, Compute, Neighbours
+from compute.service import duties
+from compute.service.compute import Compute, Neighbours
 from compute.service.flavors import prepare
-from compute.service.hosts import Room
-from compute.service.plugging import PLUG, UNPLUG
 from compute.service.purging import purge
-from compute.service.snapshots import SNAPSHOT
-from compute.service.work import ITSELF
-from compute.settings import ComputeSettings
-
-_READER, _MEMBER, _ADMIN = "admin or reader@project", "admin or member@project", "admin"
-PERMISSIONS = {
-    "compute:look": "public",
-    "compute:list_extensions": "authenticated",
-    **dict.fromkeys(
-        (
-            "compute:list_flavors",
-            "compute:get_flavor",
-            "compute:list_key_pairs",
-            "compute:get_key_pair",
-            "compute:list_security_groups",
-            "compute:list_server_groups",
-            "compute:get_server_group",
-            "compute:list_availability_zones",
-            "compute:get_limits",
-            "compute:get_quotas",
-            "compute:get_usage",
-            "compute:list_servers",
-            "compute:get_server",
-            "compute:list_server_actions",
-        ),
-        _READER,
-    ),
-    **dict.fromkeys(
-        (
-            "compute:create_key_pair",
-            "compute:delete_key_pair",
-            "compute:update_security_groups",
-            "compute:create_server_group",
-            "compute:delete_server_group",
-            "compute:create_server",
-            "compute:update_server",
-            "compute:delete_server",
-            "compute:start_server",
-            "compute:stop_server",
-            "compute:reboot_server",
-            "compute:pause_server",
-            "compute:lock_server",
-            "compute:create_server_image",
-            "compute:get_console_output",
-            "compute:update_server_metadata",
-            "compute:update_server_security_groups",
-            "compute:update_server_volumes",
-            "compute:update_server_interfaces",
-        ),
-        _MEMBER,
-    ),
-    **dict.fromkeys(
-        (
-            "compute:create_flavor",
-            "compute:update_flavor",
-            "compute:delete_flavor",
-            "compute:update_flavor_access",
-            "compute:list_hypervisors",
-            "compute:list_services",
-            "compute:list_usage",
-            "compute:update_quotas",
-        ),
-        _ADMIN,
-    ),
-}
-
-_SUBJECTS = (
-    versions,
-    flavors,
-    key_pairs,
-    groups,
-    hosts,
-    limits,
-    usage,
-    servers,
-    server_parts,
-    server_devices,
-    actions,
-    security_groups,
+from compute.service.quotas import QUOTAS
+from compute.service.sagas import (
+    building,
+    evacuating,
+    live_migration,
+    plugging,
+    rebuilding,
+    removing,
+    rescuing,
+    resizing,
+    shelving,
+    snapshots,
 )
-ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
-_METADATA_CONTEXT = "atoll 2026 tokens with which guests ask for metadata"
+from compute.service.sagas.running import RESUME_INTERVAL_S, Runner
+from compute.service.work import ITSELF
+from volume.wanted import EXTENDED
+
+_SUBJECTS = (versions, servers, flavors, key_pairs, groups, limits, usage, fleet, proxies)
+ROUTES = tuple(route for subject in _SUBJECTS for route in subject.ROUTES)
+SAGAS = (
+    *(building.BUILD, rebuilding.REBUILD, removing.REMOVE, plugging.PLUG, plugging.UNPLUG),
+    *(snapshots.SNAPSHOT, snapshots.BY_REFERENCE, snapshots.BACKUP),
+    *(resizing.RESIZE, resizing.GROW, resizing.REVERT),
+    *(live_migration.MIGRATE, evacuating.EVACUATE, evacuating.RECOVER),
+    *(shelving.SHELVE, shelving.OFFLOAD, shelving.UNSHELVE, rescuing.RESCUE, rescuing.UNRESCUE),
+)
 _ENVELOPES = {
     400: "badRequest",
     401: "unauthorized",
@@ -150,6 +80,11 @@ async def answer(compute: Compute, message: Message) -> Body:
     return await compute.hear(report)
 
 
+async def _hear_of_growth(compute: Compute, message: Message) -> None:
+    told = {name: message.body[name] for name in ("server_id", "volume_id", "size_gib")}
+    await compute.write(ITSELF, plugging.note_growth, **told)
+
+
 async def _begin_with_flavors(_context: ServiceContext, _compute: Compute) -> None:
     """Have nothing ready but flavors."""
     await trio.lowlevel.checkpoint()
@@ -171,26 +106,14 @@ def service(
         cluster = read_cluster(context.world.disk, context.data)
         if cluster is None:
             raise RefusedError(f"{context.data}: there is no cloud here")
-        secret, settings = bytes.fromhex(cluster.token_secret), context.config[ComputeSettings]
-        room = Room(
-            vcpus_a_processor=settings.vcpus_a_processor,
-            memory_reserved_mib=settings.memory_reserved_mib,
-        )
+        secret = bytes.fromhex(cluster.token_secret)
+        compute = Compute(context, cluster.cluster_id, secret, find_neighbours(context))
         async with trio.open_nursery() as nursery:
-            compute = Compute(
-                cluster.cluster_id,
-                blake3(secret, derive_key_context=_METADATA_CONTEXT).digest(),
-                context.epoch,
-                context.database,
-                find_neighbours(context),
-                context.bus,
-                context.sagas,
-                context.world,
-                room,
-                nursery,
-            )
-            for saga in (BUILD, REMOVE, PLUG, UNPLUG, SNAPSHOT):
-                context.sagas.know(saga, compute)
+            runner = Runner(compute, SAGAS, f"{os.uname().nodename}:{context.data}"[:255], nursery)
+            compute.on_saga = runner.start
+            context.duties.add("compute.sagas", runner.resume, interval_s=RESUME_INTERVAL_S)
+            grown = partial(_hear_of_growth, compute)
+            await nursery.start(context.bus.listen, "compute-volumes", EXTENDED, grown)
             await begin(context, compute)
             await compute.write(ITSELF, prepare)
             yield compute
@@ -207,5 +130,11 @@ def service(
         catalog=(CatalogEntry("compute", "nova", VERSION),),
         purge=purge,
         quotas=QUOTAS,
-        agents={"compute": answer, "compute.metadata": tell_guest},
+        agents={"compute": answer, **AGENTS},
+        duties=(
+            Duty("watch", duties.watch, interval_s=5),
+            Duty("reopen_disks", duties.reopen_disks, interval_s=3),
+            Duty("reclaim", duties.reclaim, interval_s=60),
+            Duty("check_ports", duties.check_ports, interval_s=30),
+        ),
     )

@@ -3,128 +3,126 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
-from typing import Any
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from itertools import groupby
 
-from sqlalchemy import or_, select
+from sqlalchemy import ColumnElement, or_
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, Listing, Route
-from compute import model
-from compute.api.calls import VERSION, caller_of
-from compute.service import states
+from atoll.listing import ALL
+from atoll.web import Call, Json
+from compute.api.calls import Query, caller_of, flag, moment, next_links, parse_ms, route, since
+from compute.errors import MissingError
+from compute.service import servers
 from compute.service.compute import Compute
-from compute.service.work import Ref, Work, time_of
+from compute.service.fleet import hosts
+from compute.service.servers import SERVERS
+from compute.service.work import ITSELF, Ref, time_of
 
-PATH = f"{VERSION}/os-simple-tenant-usage"
-_MONTH_S = 30 * 86_400
-_HOUR_S = 3600
+_HOUR_MS = 3_600_000
+_MONTH_MS = 30 * 24 * _HOUR_MS
 
 
 async def list_usage(compute: Compute, call: Call[None]) -> Json:
     """List how long projects had servers."""
-    is_detailed = call.request.query_params.get("detailed") == "1"
-
-    def work(transaction: Work) -> list[Ref]:
-        begin_s, end_s = _period(call, transaction.now_ms / 1000)
-        rows = _rows(transaction, begin_s, end_s)
-        projects = sorted({row["project_id"] for row in rows})
-        return [
-            _usage(project, [row for row in rows if row["project_id"] == project], begin_s, end_s)
-            for project in projects
-        ]
-
-    found = await compute.read(caller_of(call), work)
-    if not is_detailed:
-        for usage in found:
+    call.allow()
+    usages, rows = await _find(compute, call)
+    if not flag(call, "detailed"):
+        for usage in usages:
             del usage["server_usages"]
-    return {"tenant_usages": found}
+    return {"tenant_usages": usages, **since(call, 40, **next_links(call, "tenant_usages", rows))}
 
 
 async def get_usage(compute: Compute, call: Call[None]) -> Json:
     """Show how long a project had servers."""
-    project_id = call.path["project_id"]
-    call.allow(project=project_id)
-
-    def work(transaction: Work) -> Ref:
-        begin_s, end_s = _period(call, transaction.now_ms / 1000)
-        rows = _rows(transaction, begin_s, end_s, model.servers.c.project_id == project_id)
-        return _usage(project_id, rows, begin_s, end_s)
-
-    usage = await compute.read(caller_of(call), work)
-    return {"tenant_usage": usage if usage["server_usages"] else {}}
+    call.allow(project=call.path["project_id"])
+    usages, rows = await _find(compute, call, SERVERS.c.project_id == call.path["project_id"])
+    more = since(call, 40, **next_links(call, "tenant_usage", rows))
+    return {"tenant_usage": usages[0] if usages else {}, **more}
 
 
-def _period(call: Call[None], now_s: float) -> tuple[float, float]:
-    """Return from when to when is asked; by default the last thirty days."""
-    query = call.request.query_params
-    end_s = _time_s(query["end"]) if "end" in query else now_s
-    begin_s = _time_s(query["start"]) if "start" in query else end_s - _MONTH_S
-    if begin_s >= end_s:
+async def _find(
+    compute: Compute, call: Call[None], *conditions: ColumnElement[bool]
+) -> tuple[list[Ref], list[Ref]]:
+    """Return the usage of projects, by default in the last thirty days, and their servers."""
+    query, now_ms = call.request.query_params, compute.now_ms()
+    if call.request.url.path.endswith("/"):
+        raise MissingError("The resource could not be found.")
+    end_ms = parse_ms(query["end"]) if "end" in query else now_ms
+    begin_ms = parse_ms(query["start"]) if "start" in query else end_ms - _MONTH_MS
+    if begin_ms >= end_ms:
         raise InvalidError("Invalid start time. The start time cannot occur after the end time.")
-    return begin_s, end_s
-
-
-def _time_s(text: str) -> float:
-    try:
-        moment = datetime.fromisoformat(text.strip())
-    except ValueError as error:
-        raise InvalidError(f"Datetime is in invalid format: {text[:50]!r}") from error
-    return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
-
-
-def _rows(work: Work, begin_s: float, end_s: float, *conditions: Any) -> list[Ref]:
-    """Return the servers that ran in a period."""
-    table = model.servers
+    end_ms = min(end_ms, now_ms)
     overlaps = (
-        table.c.launched_at != "",
-        table.c.launched_at <= time_of(int(end_s * 1000)),
-        or_(table.c.deleted_at == "", table.c.deleted_at > time_of(int(begin_s * 1000))),
+        SERVERS.c.launched_at != "",
+        SERVERS.c.launched_at <= time_of(end_ms),
+        or_(SERVERS.c.deleted_at == "", SERVERS.c.deleted_at > time_of(begin_ms)),
     )
-    return work.rows(select(table).where(*overlaps, *conditions).order_by(table.c.launched_at))
+    page = replace(call.page if call.version.minor >= 40 else ALL, sort=(("project_id", False),))
+    rows = await compute.read(ITSELF, servers.list_servers, page, *overlaps, *conditions)
+    shown = (_server(row, begin_ms, end_ms) for row in rows)
+    period = {"start": moment(max(1, begin_ms)), "stop": moment(end_ms)}
+    return [
+        _sum(list(some)) | period for _, some in groupby(shown, lambda one: one["tenant_id"])
+    ], rows
 
 
-def _usage(project_id: str, rows: Sequence[Ref], begin_s: float, end_s: float) -> Ref:
+def _sum(shown: Sequence[Ref]) -> Ref:
     """Return what a project used, as Nova sums it up."""
-    shown = [_server(row, begin_s, end_s) for row in rows]
     return {
-        "tenant_id": project_id,
-        "start": _moment(begin_s),
-        "stop": _moment(end_s),
+        "tenant_id": shown[0]["tenant_id"],
         "total_hours": sum(one["hours"] for one in shown),
-        "total_vcpus_usage": sum(one["hours"] * one["vcpus"] for one in shown),
-        "total_memory_mb_usage": sum(one["hours"] * one["memory_mb"] for one in shown),
-        "total_local_gb_usage": sum(one["hours"] * one["local_gb"] for one in shown),
+        **{
+            f"total_{name}_usage": sum(one["hours"] * one[name] for one in shown)
+            for name in ("vcpus", "memory_mb", "local_gb")
+        },
         "server_usages": shown,
     }
 
 
-def _server(row: Ref, begin_s: float, end_s: float) -> Ref:
-    launched_s = _time_s(row["launched_at"])
-    ended_s = _time_s(row["deleted_at"]) if row["deleted_at"] else end_s
-    flavor = row["flavor"]
+def _server(row: Ref, begin_ms: int, end_ms: int) -> Ref:
+    launched_ms, flavor = parse_ms(row["launched_at"]), row["flavor"]
+    ended_ms = parse_ms(row["deleted_at"]) if row["deleted_at"] else end_ms
     return {
         "instance_id": row["id"],
         "name": row["name"],
         "tenant_id": row["project_id"],
-        "state": states.status_of(row["vm_state"], "").lower(),
+        "state": "terminated" if row["deleted_at"] else row["vm_state"],
         "flavor": flavor["name"],
         "vcpus": flavor["vcpus"],
         "memory_mb": flavor["memory_mib"],
-        "local_gb": flavor["disk_gib"],
-        "started_at": _moment(launched_s),
-        "ended_at": _moment(ended_s) if row["deleted_at"] else None,
-        "hours": max(0.0, min(ended_s, end_s) - max(launched_s, begin_s)) / _HOUR_S,
-        "uptime": int(ended_s - launched_s),
+        "local_gb": flavor["disk_gib"] + flavor["ephemeral_gib"],
+        "started_at": moment(launched_ms),
+        "ended_at": moment(ended_ms) if row["deleted_at"] else None,
+        "hours": max(0, min(ended_ms, end_ms) - max(launched_ms, begin_ms)) / _HOUR_MS,
+        "uptime": (ended_ms - launched_ms) // 1000,
     }
 
 
-def _moment(time_s: float) -> str:
-    return f"{time_of(int(time_s * 1000)).removesuffix('Z')}.000000"
+async def get_audit_log(compute: Compute, call: Call[None]) -> Json:
+    """Show that no host ran a monthly audit, as Nova does by default; metering counts usage."""
+    names = [host["name"] for host in await compute.read(caller_of(call), hosts.list_hosts)]
+    before_ms = parse_ms(call.path["before"]) if call.path else compute.now_ms()
+    end = datetime.fromtimestamp(before_ms // 1000, UTC).date().replace(day=1)
+    shown = {
+        "period_beginning": f"{(end - timedelta(days=1)).replace(day=1)} 00:00:00",
+        "period_ending": f"{end} 00:00:00",
+        "hosts_not_run": names,
+        "log": {},
+        "overall_status": f"0 of {len(names)} hosts done. 0 errors.",
+        **dict.fromkeys(("num_hosts", "num_hosts_not_run"), len(names)),
+        **dict.fromkeys(
+            ("num_hosts_done", "num_hosts_running", "total_errors", "total_instances"), 0
+        ),
+    }
+    return {"instance_usage_audit_log" if call.path else "instance_usage_audit_logs": shown}
 
 
-_PERIOD = Listing(also=("start", "end", "detailed"))
+_PERIOD, _USAGE = Query(also=("start", "end", "detailed")), "os-simple-tenant-usage"
 ROUTES = (
-    Route("GET", PATH, list_usage, "compute:list_usage", listing=_PERIOD),
-    Route("GET", f"{PATH}/{{project_id}}", get_usage, "compute:get_usage", listing=_PERIOD),
+    route("GET", _USAGE, list_usage, "list_usage", listing=_PERIOD),
+    route("GET", f"{_USAGE}/{{project_id}}", get_usage, "get_usage", listing=_PERIOD),
+    route("GET", "os-instance_usage_audit_log", get_audit_log, "list_usage"),
+    route("GET", "os-instance_usage_audit_log/{before}", get_audit_log, "list_usage"),
 )

@@ -9,7 +9,7 @@ from compute.service.compute import Compute
 from compute.service.work import Ref
 
 MICROVERSIONS = Microversions(
-    "compute", Microversion(2, 1), Microversion(2, 1), "x-openstack-nova-api-version"
+    "compute", Microversion(2, 1), Microversion(2, 96), "x-openstack-nova-api-version"
 )
 _UPDATED = "2013-07-23T11:33:21Z"
 EXTENSIONS = {
@@ -23,10 +23,16 @@ EXTENSIONS = {
     "OS-FLV-EXT-DATA": "FlavorExtraData",
     "OS-SCH-HNT": "SchedulerHints",
     "OS-SRV-USG": "ServerUsage",
+    "os-admin-actions": "AdminActions",
+    "os-aggregates": "Aggregates",
     "os-attach-interfaces": "AttachInterfaces",
     "os-availability-zone": "AvailabilityZone",
     "os-block-device-mapping-v2-boot": "BlockDeviceMappingV2Boot",
+    "os-config-drive": "ConfigDrive",
+    "os-consoles": "Consoles",
     "os-console-output": "ConsoleOutput",
+    "os-deferred-delete": "DeferredDelete",
+    "os-evacuate": "Evacuate",
     "os-extended-volumes": "ExtendedVolumes",
     "os-flavor-access": "FlavorAccess",
     "os-flavor-extra-specs": "FlavorExtraSpecs",
@@ -34,10 +40,13 @@ EXTENSIONS = {
     "os-hypervisors": "Hypervisors",
     "os-instance-actions": "InstanceActions",
     "os-keypairs": "Keypairs",
+    "os-migrations": "Migrations",
     "os-quota-sets": "Quotas",
+    "os-rescue": "Rescue",
     "os-security-groups": "SecurityGroups",
     "os-server-groups": "ServerGroups",
     "os-services": "Services",
+    "os-shelve": "Shelve",
     "os-simple-tenant-usage": "SimpleTenantUsage",
     "os-user-data": "UserData",
     "os-volumes": "Volumes",

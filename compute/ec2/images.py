@@ -17,7 +17,7 @@ from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.ec2.records import Fact
 from compute.service import servers, states
-from compute.service.snapshots import begin_snapshot
+from compute.service.sagas.snapshots import begin_snapshot
 from image import service
 from image.service import Query
 from storage.auth.account_ids import account_id
@@ -27,6 +27,8 @@ _STATES: Final = {
     service.DEACTIVATED: "disabled",
     service.QUEUED: "pending",
     service.SAVING: "pending",
+    service.UPLOADING: "pending",
+    service.IMPORTING: "pending",
 }
 IMAGES = Listing(
     id="imageId",

@@ -26,7 +26,7 @@ from compute.ec2.topology import Topology, topology
 from compute.metadata.documents import ec2_id
 from compute.networks import Port
 from compute.service import servers, states
-from compute.service.documents import LEAVING, OPEN
+from compute.service.servers import LEAVING, OPEN
 from compute.service.work import Ref
 
 ROOT_DEVICE: Final = "/dev/vda"
@@ -45,7 +45,13 @@ _OF_STATE: Final = {
     states.ACTIVE: RUNNING,
     states.PAUSED: RUNNING,
     states.STOPPED: STOPPED,
+    states.RESCUED: RUNNING,
+    states.RESIZED: RUNNING,
+    states.SUSPENDED: STOPPED,
+    states.SHELVED: STOPPED,
+    states.OFFLOADED: STOPPED,
     states.ERROR: STOPPED,
+    states.SOFT_DELETED: TERMINATED,
     states.DELETED: TERMINATED,
 }
 
@@ -114,7 +120,7 @@ async def show_instances(account: Account, rows: Sequence[Ref]) -> list[Shown]:
     for disk in found:
         disks[disk["server_id"]].append(disk)
     around = Surroundings(
-        ports=await account.ec2.compute.neighbours.networks.ports(ids),
+        ports=await account.ec2.compute.ports(ids),
         disks=disks,
         devices=await account.facts_of((disk["id"] for disk in found), Fact.DEVICE),
         tokens=await account.facts_of((row["reservation_id"] for row in rows), Fact.TOKEN),

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from atoll.failures import ConflictError
-from compute.api.actions import read_console
+from compute.api.servers.consoles import read_console
 from compute.ec2.account import Account
 from compute.ec2.errors import Refusal
 from compute.ec2.forms import Asked, Filter, Listed, Off, Text, Texts
@@ -27,7 +27,7 @@ from compute.ec2.instance_view import (
 from compute.ec2.listing import Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.service import power, servers
-from compute.service.building import REMOVE
+from compute.service.sagas import removing
 from compute.service.work import Ref, Work, time_of
 
 
@@ -167,18 +167,16 @@ async def terminate_instances(account: Account, asked: TerminateInstances) -> An
     ids = await account.find_all(INSTANCE, asked.instance_id)
     gone = {row["id"]: row for row in await find_instances(account) if row["deleted_at"]}
 
-    def work(transaction: Work) -> tuple[list[tuple[Ref, Ref]], list[str]]:
-        found, news = [], []
+    def work(transaction: Work) -> list[tuple[Ref, Ref]]:
+        found = []
         for id_ in ids:
             before = gone.get(id_) or servers.find(transaction, id_)
-            if id_ not in gone and power.delete(transaction, id_):
-                news.append(id_)
+            if id_ not in gone:
+                removing.delete(transaction, id_)
             found.append((before, gone.get(id_) or servers.find(transaction, id_)))
-        return found, news
+        return found
 
-    found, news = await account.write_compute(work)
-    for server_id in news:
-        account.ec2.compute.begin(REMOVE.name, {"server_id": server_id})
+    found = await account.write_compute(work)
     return _changed(found)
 
 
@@ -213,9 +211,13 @@ class GetPasswordData(Asked):
 async def get_password_data(account: Account, asked: GetPasswordData) -> Answer:
     """Show the password that Windows made for its administrator. No guest here tells one."""
     server_id = await account.find(INSTANCE, asked.instance_id)
-    await account.read_compute(servers.find, server_id)
+    server = await account.read_compute(servers.find, server_id)
     timestamp = time_of(account.ec2.compute.now_s() * 1000)
-    return {"instanceId": asked.instance_id, "timestamp": timestamp, "passwordData": ""}
+    return {
+        "instanceId": asked.instance_id,
+        "timestamp": timestamp,
+        "passwordData": server["password"],
+    }
 
 
 ROUTES = (

@@ -7,7 +7,6 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from compute.api.server_devices import plug_in, unplug
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
 from compute.ec2.addresses import show_addresses
 from compute.ec2.errors import Refusal
@@ -26,6 +25,7 @@ from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.ec2.topology import Topology, topology
 from compute.networks import Asked as Wanted
+from compute.service.sagas.plugging import plug_in, unplug
 from net.service import ports
 from net.service.groups import GROUPS
 from net.service.owners import OURS, ZONE
@@ -235,7 +235,7 @@ async def detach_network_interface(account: Account, asked: DetachNetworkInterfa
     row = await account.read_net(PORTS.see, port_id)
     if not row["device_owner"].startswith("compute:"):
         raise missing(ATTACHMENT, asked.attachment_id)
-    await unplug(account.ec2.compute, account.in_compute(), row["device_id"], port_id)
+    await account.write_compute(unplug, row["device_id"], port_id)
     return None
 
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from hashlib import sha256
+from itertools import cycle
 from typing import Annotated, Final, Literal
 
 from pydantic import Field, ValidationError
 
 from atoll.listing import ALL
 from atoll.web.errors import explain
-from compute.api.bodies import NewServerBody
-from compute.api.new_servers import plan
+from compute.api.servers.bodies import NewServerBody
+from compute.api.servers.planning import plan
 from compute.ec2.account import NAME, Account, tags_for
 from compute.ec2.errors import Refusal, unsupported, wrong_value
 from compute.ec2.forms import Default, Form, Off, Tagged, Text, Texts
@@ -35,7 +36,7 @@ from compute.ec2.records import Fact
 from compute.ec2.topology import topology
 from compute.metadata.documents import ec2_id
 from compute.service import flavors, servers
-from compute.service.building import BUILD
+from compute.service.sagas import building
 from compute.service.servers import NewServer
 from compute.service.work import Ref, Work
 
@@ -166,22 +167,14 @@ def _create(
     there = servers.of_reservation(work, reservation_id)
     if there:
         return there, False
-    count = max(count_min, min(new.count, _room(work, new.attributes["flavor"])))
     reserved = {"reservation_id": reservation_id} if reservation_id else {}
-    ids = servers.create(work, replace(new, count=count, attributes={**new.attributes, **reserved}))
+    ids = building.create(
+        work, replace(new, count_min=count_min, attributes={**new.attributes, **reserved})
+    )
     if not new.attributes["name"]:
         for id_ in ids:
-            servers.change(work, id_, name=ec2_id(INSTANCE.prefix, id_))
+            servers.change(work, id_, name=ec2_id(INSTANCE.prefix, id_), hostname="")
     return [servers.find(work, id_) for id_ in ids], True
-
-
-def _room(work: Work, flavor: Ref) -> int:
-    """Return how many more servers of a size the project may have."""
-    used = servers.used(work, work.caller.project_id)
-    each = {"instances": 1, "cores": flavor["vcpus"], "ram": flavor["memory_mib"]}
-    quotas = {name: work.caller.quotas.get(name, -1) for name in each}
-    rooms = [(most - used[name]) // each[name] for name, most in quotas.items() if most >= 0]
-    return min(rooms, default=COUNT_MAX)
 
 
 async def _follow(
@@ -190,18 +183,16 @@ async def _follow(
     rows: Sequence[Ref],
     tags: Mapping[Kind, Mapping[str, str]],
 ) -> None:
-    """Have new servers built, and keep what only EC2 knows of them."""
+    """Keep what only EC2 knows of new servers."""
     ids = [row["id"] for row in rows]
-    for id_ in ids:
-        account.ec2.compute.begin(BUILD.name, {"server_id": id_})
     if asked.client_token:
         reservation_id = rows[0]["reservation_id"]
         await account.note(Fact.ASKED, {reservation_id: _digest(asked)})
         await account.note(Fact.TOKEN, {reservation_id: asked.client_token})
     disks = await account.read_compute(servers.disks_of, *ids)
     others = [one.device_name for one in _disks(asked) if not _is_root(one)]
-    names = {0: ROOT_DEVICE, **dict(enumerate(others, start=1))}
-    await account.note(Fact.DEVICE, {disk["id"]: names[disk["number"]] for disk in disks})
+    asked_for = [disk["id"] for disk in disks if not disk["role"]]
+    await account.note(Fact.DEVICE, dict(zip(asked_for, cycle((ROOT_DEVICE, *others)))))
     await account.tag(INSTANCE, ids, tags[INSTANCE])
     volumes = [disk["volume_id"] for disk in disks if not disk["is_hidden"]]
     await account.tag(VOLUME, volumes, tags[VOLUME])

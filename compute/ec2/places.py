@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any, Final
 
 from atoll.listing import ALL
-from compute.api.hosts import zones_of
 from compute.ec2.account import Account
 from compute.ec2.errors import wrong_value
 from compute.ec2.forms import Asked, Listed, Text, Texts
@@ -13,7 +12,9 @@ from compute.ec2.ids import VPC, Id
 from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, reads
 from compute.ec2.topology import topology
-from compute.service import flavors, hosts
+from compute.service import flavors
+from compute.service.fleet import hosts
+from compute.service.fleet.hosts import zones_of
 from compute.service.work import Ref
 
 INSTANCE_TYPES = Listing(

@@ -103,6 +103,7 @@ def look(work: Work, cidrs: Mapping[str, str]) -> Topology:
     networks = {row["id"]: row for row in _oldest_first(NETWORKS.list(work))}
     inner = {id_: row for id_, row in networks.items() if not row["is_external"]}
     rows = [row for row in _oldest_first(SUBNETS.list(work)) if row["network_id"] in inner]
+    rows = [row for row in rows if row["ip_version"] == 4]
     homes = {row["id"]: row["network_id"] for row in rows}
     routers = _oldest_first(ROUTERS.list(work))
     for router in routers:

@@ -7,7 +7,6 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
-from compute.api.server_devices import attach, detach
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
 from compute.ec2.errors import Refusal
 from compute.ec2.forms import Asked, Listed, Off, Tagged, Text, Texts
@@ -16,6 +15,7 @@ from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.ec2.records import Fact
 from compute.service import servers
+from compute.service.sagas.plugging import attach, detach
 from compute.service.work import Ref, time_of
 from volume.service import attachments, types, volumes
 from volume.service.volumes import NewVolume
@@ -88,13 +88,14 @@ def moment(time: str) -> str:
 async def _attachments(account: Account, held: Iterable[Ref]) -> list[dict[str, Any]]:
     """Return attachments as EC2 shows them. Those to other things than servers have no instance."""
     rows = list(held)
-    dies = {
-        disk["id"]: disk["dies_with_server"]
+    disks = {
+        disk["attachment_id"]: disk
         for disk in await account.read_compute(
             servers.disks_of, *{row["server_id"] for row in rows if row["server_id"]}
         )
     }
-    devices = await account.facts_of((row["id"] for row in rows), Fact.DEVICE)
+    named = await account.facts_of((disk["id"] for disk in disks.values()), Fact.DEVICE)
+    devices = {id_: named.get(disk["id"]) for id_, disk in disks.items()}
     return [
         {
             "volumeId": Id(VOLUME, row["volume_id"]),
@@ -102,7 +103,7 @@ async def _attachments(account: Account, held: Iterable[Ref]) -> list[dict[str, 
             "device": devices.get(row["id"]) or row["device"],
             "status": "attached" if row["status"] == "attached" else "attaching",
             "attachTime": moment(row["attached_at"]) if row["attached_at"] else None,
-            "deleteOnTermination": dies.get(row["id"], False),
+            "deleteOnTermination": disks.get(row["id"], {}).get("dies_with_server", False),
         }
         for row in rows
     ]
@@ -278,7 +279,7 @@ async def detach_volume(account: Account, asked: DetachVolume) -> Answer:
             told = f"The volume is attached to {held['instanceId']} as {held['device']}."
             raise Refusal("InvalidAttachment.NotFound", told)
     server_id = await account.find(INSTANCE, held["instanceId"])
-    await detach(account.ec2.compute, account.in_compute(), server_id, volume_id)
+    await account.write_compute(detach, server_id, volume_id)
     return _change(account, asked.volume_id, held["instanceId"], held["device"], "detaching")
 
 

@@ -2,48 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from types import MappingProxyType
 from typing import Concatenate, ParamSpec, TypeVar
 
 import trio
-from sqlalchemy import Connection
+from blake3 import blake3
+from sqlalchemy import Connection, select
 
-from atoll.bus import Body, Bus
-from atoll.failures import Failure, UnavailableError
-from atoll.log import get_logger
-from atoll.saga import Facts, Sagas
-from atoll.sql import Database
-from atoll.world import World
-from compute.networks import Networks
+from atoll.bus import Body
+from atoll.web import ServiceContext
+from compute import model
+from compute.networks import Networks, Port
 from compute.report import Report
-from compute.service import documents, hosts
-from compute.service.hosts import Room
+from compute.service import documents
+from compute.service.fleet import hearing
+from compute.service.fleet.hosts import Contact
+from compute.service.quotas import QUOTAS
 from compute.service.work import ITSELF, Caller, Work
-from compute.volumes import Images, Volumes
+from compute.settings import ComputeSettings
+from compute.volumes import Images
 from identity.service.identity import Identity
+from volume.volumes import Volumes
 
+FIRST_REPORT_S = 30.0
 LOOK_S = 1.0
 """After which a change is noticed that another control process was told of."""
 
-QUOTAS: Mapping[str, int] = MappingProxyType(
-    {
-        "instances": 10,
-        "cores": 20,
-        "ram": 51_200,
-        "key_pairs": 100,
-        "metadata_items": 128,
-        "server_groups": 10,
-        "server_group_members": 10,
-    }
-)
-"""What a project may have until an operator says else: what Nova gives. `ram` is in MB."""
-
 P = ParamSpec("P")
 T = TypeVar("T")
-
-log = get_logger()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,53 +55,36 @@ class Compute:
 
     Attributes:
         cloud: its id.
-        neighbours: the services that servers are made with.
         metadata_key: signs the tokens with which guests ask for metadata.
+        authority_key: signs the certificates of key pairs.
+        neighbours: the services that servers are made with.
+        operations: of all services, for work in a user's name.
+        settings: of the operator.
+        contact: since when this process hears hosts.
+        on_saga: is told the id of each server for which a saga was noted.
     """
 
     def __init__(
-        self,
-        cloud: str,
-        metadata_key: bytes,
-        epoch: int,
-        database: Database,
-        neighbours: Neighbours,
-        bus: Bus,
-        sagas: Sagas,
-        world: World,
-        room: Room,
-        nursery: trio.Nursery,
+        self, context: ServiceContext, cloud: str, secret: bytes, neighbours: Neighbours
     ) -> None:
-        """Have servers; see `compute.api.service`.
-
-        Args:
-            cloud: its id.
-            metadata_key: signs the tokens with which guests ask for metadata.
-            epoch: of its tables.
-            database: the tables.
-            neighbours: the services that servers are made with.
-            bus: leads to agents.
-            sagas: changes of several steps.
-            world: clock and random numbers.
-            room: how much of a host guests may have.
-            nursery: that changes run in which nobody waits for.
-        """
+        """Have servers; all keys are derived from the cloud's secret."""
         self.cloud = cloud
-        self.metadata_key = metadata_key
+        self.metadata_key = _derive(secret, "tokens with which guests ask for metadata")
+        self.authority_key = _derive(secret, "certificate authority of key pairs")
         self.neighbours = neighbours
-        self._epoch = epoch
-        self._database = database
-        self._bus = bus
-        self._sagas = sagas
-        self._world = world
-        self._room = room
-        self._nursery = nursery
-        self._change = trio.Event()
+        self.operations = context.operations
+        self.settings = context.config[ComputeSettings]
+        self.on_saga: Callable[[str], None] = lambda _server_id: None
+        self._context = context
+        self._opened_s, self._has_heard = trio.current_time(), trio.Event()
+        self._waiting: dict[trio.Event, str] = {}
+        self.contact = Contact(self.now_ms())
 
     async def read(
         self,
         caller: Caller,
         function: Callable[Concatenate[Work, P], T],
+        /,
         *args: P.args,
         **kwargs: P.kwargs,
     ) -> T:
@@ -123,72 +93,92 @@ class Compute:
         def work(connection: Connection) -> T:
             return function(self._work(connection, caller), *args, **kwargs)
 
-        return await self._database.read(work)
+        return await self._context.database.read(work)
 
     async def write(
         self,
         caller: Caller,
         function: Callable[Concatenate[Work, P], T],
+        /,
         *args: P.args,
         **kwargs: P.kwargs,
     ) -> T:
-        """Commit what a function does, wake the hosts that it matters to, and return its result.
+        """Commit what a function does, wake those that it matters to, and return its result.
 
         On cancel: it may have happened.
         """
 
-        def work(connection: Connection) -> T:
+        def work(connection: Connection) -> tuple[Work, T]:
             transaction = self._work(connection, caller)
             result = function(transaction, *args, **kwargs)
             transaction.finish()
-            return result
+            return transaction, result
 
-        result = await self._database.write(work)
-        self._notice()
+        done, result = await self._context.database.write(work)
+        for event, server_id in self._waiting.items():
+            if server_id in done.changed:
+                event.set()
+        for server_id in done.begun:
+            self.on_saga(server_id)
         return result
+
+    def now_ms(self) -> int:
+        """Return the time, in milliseconds since 1970."""
+        return self._context.world.clock.wall_ns() // 1_000_000
 
     def now_s(self) -> int:
         """Return the time, in seconds since 1970."""
-        return self._world.clock.wall_ns() // 1_000_000_000
+        return self.now_ms() // 1000
 
     async def quotas(self, project_id: str) -> Mapping[str, int]:
         """Return how much of each thing a project may have."""
         return {**QUOTAS, **await self.neighbours.identity.quotas("compute", project_id)}
 
-    def begin(self, saga: str, facts: Facts) -> None:
-        """Have a change made that nobody waits for; it ends well, or says in the tables why not."""
-        self._nursery.start_soon(self._run, saga, facts)
+    async def ports(
+        self, server_ids: Collection[str], *, with_subnets: bool = False
+    ) -> Mapping[str, Sequence[Port]]:
+        """Return the ports of servers, each server's in the order of its interfaces."""
+        found = await self.neighbours.networks.ports(server_ids, with_subnets=with_subnets)
+        table, several = model.interfaces, [id_ for id_, ports in found.items() if len(ports) > 1]
+        numbered = select(table.c.id, table.c.number).where(table.c.server_id.in_(several))
+        rows = await self.read(ITSELF, Work.rows, numbered) if several else []
+        order = {row["id"]: row["number"] for row in rows}
+        return {
+            id_: sorted(ports, key=lambda port: order.get(port.id, 0))
+            for id_, ports in found.items()
+        }
 
-    async def do(self, saga: str, facts: Facts) -> None:
-        """Have a change made, and wait for it. On cancel: it is finished later.
-
-        Raises:
-            Failure: it cannot be made, and nothing of it stays.
-        """
-        await self._sagas.run(saga, facts)
-
-    async def until(
-        self, function: Callable[Concatenate[Work, P], T | None], *args: P.args, **kwargs: P.kwargs
-    ) -> T:
-        """Return what a function finds, as soon as that is anything; cancel it at a deadline."""
+    async def until(self, server_id: str, is_so: Callable[[Work], object]) -> None:
+        """Wait until something is true of a server; cancel it at a deadline."""
         while True:
-            change = self._change
-            found = await self.read(ITSELF, function, *args, **kwargs)
-            if found is not None:
-                return found
-            with trio.move_on_after(LOOK_S):
-                await change.wait()
+            change = trio.Event()
+            self._waiting[change] = server_id
+            try:
+                if await self.read(ITSELF, is_so):
+                    return
+                with trio.move_on_after(LOOK_S):
+                    await change.wait()
+            finally:
+                del self._waiting[change]
+
+    async def wait_for_hosts(self) -> None:
+        """Wait for the first report, if this process has only just started."""
+        with trio.move_on_at(self._opened_s + FIRST_REPORT_S):
+            await self._has_heard.wait()
 
     async def hear(self, report: Report) -> Body:
         """Take note of what an agent tells, and return what it is to know."""
+        epoch = self._context.epoch
+        known = report.revision if report.epoch == epoch else -1
 
         def work(transaction: Work) -> Body:
-            is_current = report.epoch == self._epoch
-            hosts.hear(transaction, report, self._room, is_current=is_current)
-            since = report.revision if is_current else -1
-            return documents.tell(transaction, self.cloud, self._epoch, report.name, since)
+            hearing.hear(transaction, report, self.settings, known)
+            return documents.tell(transaction, self.cloud, epoch, report.name, known)
 
-        return await self.write(ITSELF, work)
+        answer = await self.write(ITSELF, work)
+        self.contact.note(self.now_ms())
+        self._has_heard.set()
+        return answer
 
     async def ask_host(self, host: str, question: Body, deadline_s: float) -> Body:
         """Return what the agent of a host answers.
@@ -196,26 +186,12 @@ class Compute:
         Raises:
             UnavailableError: it does not.
         """
-        return await self._bus.call(f"compute.{host}", question, deadline_s=deadline_s)
-
-    async def _run(self, saga: str, facts: Facts) -> None:
-        try:
-            await self._sagas.run(saga, facts)
-        except UnavailableError as error:
-            log.warning("a server is not as it was to be", saga=saga, reason=str(error), **facts)
-        except Failure as error:
-            log.info("a server cannot be as it was to be", saga=saga, reason=str(error), **facts)
-        except Exception as error:
-            log.error("a change of a server failed", error, saga=saga, **facts)
-
-    def _notice(self) -> None:
-        self._change.set()
-        self._change = trio.Event()
+        return await self._context.bus.call(f"compute.{host}", question, deadline_s=deadline_s)
 
     def _work(self, connection: Connection, caller: Caller) -> Work:
-        return Work(
-            connection=connection,
-            random=self._world.random,
-            now_ms=self._world.clock.wall_ns() // 1_000_000,
-            caller=caller,
-        )
+        random = self._context.world.random
+        return Work(connection=connection, random=random, now_ms=self.now_ms(), caller=caller)
+
+
+def _derive(secret: bytes, purpose: str) -> bytes:
+    return blake3(secret, derive_key_context=f"atoll 2026 {purpose}").digest()

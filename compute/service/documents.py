@@ -4,78 +4,91 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from sqlalchemy import select
+from sqlalchemy import or_, select
 
 from compute import model
+from compute.service import migrations, servers
+from compute.service.fleet import hosts
+from compute.service.servers import OPEN, SERVERS
 from compute.service.work import Ref, Work
-from compute.wanted import Disk, Document, Guest, Power, dump
+from compute.wanted import Disk, Document, Guest, Migration, Power, dump
 
 DOCUMENTS_MAX = 1000
 """In one answer."""
 SERIAL_LENGTH = 20
-OPEN, LEAVING = "open", "leaving"
-"""States of disks and interfaces that are there, and that a guest is to let go of."""
+_GIB = 2**30
+_YES = ("1", "true", "yes", "on")
 
 
 def tell(work: Work, cloud: str, epoch: int, host: str, since: int) -> Ref:
     """Return the documents of a host that are newer than what it knows, oldest first."""
-    servers, ended = model.servers, model.ended
-    wanted = work.rows(
-        select(servers)
-        .where(servers.c.host == host, servers.c.revision > since, servers.c.is_defined)
-        .order_by(servers.c.revision)
-        .limit(DOCUMENTS_MAX)
-    )
-    gone = work.rows(
-        select(ended)
-        .where(ended.c.host == host, ended.c.revision > since)
-        .order_by(ended.c.revision)
-        .limit(DOCUMENTS_MAX)
-    )
-    guests = {row["id"]: guest for row, guest in zip(wanted, _guests(work, wanted), strict=True)}
-    newer = sorted([*wanted, *gone], key=lambda row: int(row["revision"]))[:DOCUMENTS_MAX]
-    documents = [
-        Document(
-            cloud=cloud,
-            epoch=epoch,
-            revision=row["revision"],
-            id=row["id"],
-            guest=guests.get(row["id"]),
-        )
-        for row in newer
-    ]
     last = int(work.connection.scalar(select(model.progress.c.revision)) or 0)
-    is_all = len(newer) < DOCUMENTS_MAX
-    return {
-        "epoch": epoch,
-        "until": last if is_all else newer[-1]["revision"],
-        "documents": [dump(one) for one in documents],
-        "more": not is_all,
-    }
-
-
-def _guests(work: Work, rows: Sequence[Ref]) -> list[Guest]:
-    ids = [row["id"] for row in rows]
-    disks, interfaces = model.disks, model.interfaces
-    found: dict[str, list[Disk]] = {id_: [] for id_ in ids}
-    opened = select(disks).where(disks.c.server_id.in_(ids), disks.c.state == OPEN)
-    for row in work.rows(opened.order_by(disks.c.number)):
-        serial = row["volume_id"][:SERIAL_LENGTH]
-        found[row["server_id"]].append(Disk(id=row["id"], uri=row["uri"], serial=serial))
-    ports: dict[str, list[str]] = {id_: [] for id_ in ids}
-    plugged = select(interfaces).where(interfaces.c.server_id.in_(ids), interfaces.c.state == OPEN)
-    for row in work.rows(plugged.order_by(interfaces.c.number)):
-        ports[row["server_id"]].append(row["id"])
-    return [
-        Guest(
-            id=row["id"],
-            power=Power(row["power"]),
-            starts=row["starts"],
-            grace_s=row["grace_s"],
-            vcpus=row["flavor"]["vcpus"],
-            memory_mib=row["flavor"]["memory_mib"],
-            disks=tuple(found[row["id"]]),
-            ports=tuple(ports[row["id"]]),
+    newer = _newer(work, host, since) if since != last else []
+    documents = [
+        dump(
+            Document(cloud=cloud, epoch=epoch, revision=row["revision"], id=row["id"], guest=guest)
         )
-        for row in rows
+        for row, guest in newer
     ]
+    has_more = len(newer) == DOCUMENTS_MAX
+    until = newer[-1][0]["revision"] if has_more else last
+    return {"epoch": epoch, "until": until, "documents": documents, "more": has_more}
+
+
+def _newer(work: Work, host: str, since: int) -> Sequence[tuple[Ref, Guest | None]]:
+    moving, stones = migrations.running_at(work, host), model.tombstones
+    is_here = or_(SERVERS.c.host == host, SERVERS.c.id.in_(moving))
+    wanted = select(SERVERS).where(is_here, SERVERS.c.revision > since, SERVERS.c.is_defined)
+    gone = select(stones).where(stones.c.host == host, stones.c.revision > since)
+    found: list[tuple[Ref, Guest | None]] = [
+        (row, _guest(work, row, host, moving.get(row["id"])))
+        for row in work.rows(wanted.order_by(SERVERS.c.revision).limit(DOCUMENTS_MAX))
+    ]
+    found += [
+        (row, None) for row in work.rows(gone.order_by(stones.c.revision).limit(DOCUMENTS_MAX))
+    ]
+    return sorted(found, key=lambda one: int(one[0]["revision"]))[:DOCUMENTS_MAX]
+
+
+def _guest(work: Work, server: Ref, host: str, migration: Ref | None) -> Guest:
+    is_arriving = host != server["host"]
+    disks = tuple(
+        Disk(
+            id=row["id"],
+            uri=(row["spare"] if is_arriving else row)["uri"],
+            serial=row["volume_id"][:SERIAL_LENGTH],
+            size_bytes=row["size_gib"] * _GIB,
+            is_read_only=row["is_read_only"],
+        )
+        for row in servers.disks_of(work, server["id"])
+        if row["state"] == OPEN
+    )
+    ports = servers.interfaces_of(work, server["id"])
+    return Guest(
+        id=server["id"],
+        power=Power(server["power"]),
+        starts=server["starts"],
+        grace_s=server["grace_s"],
+        vcpus=server["flavor"]["vcpus"],
+        memory_mib=server["flavor"]["memory_mib"],
+        grows=has_option(server, "live_resize"),
+        disks=disks,
+        ports=tuple(row["id"] for row in ports if row["state"] == OPEN),
+        has_config_drive=server["has_config_drive"],
+        has_agent=has_option(server, "qemu_guest_agent"),
+        migration=None if migration is None else _migration(work, migration, host),
+    )
+
+
+def _migration(work: Work, row: Ref, host: str) -> Migration:
+    is_source = host == row["source"]
+    address = hosts.get(work, row["destination"])["facts"]["address"] if is_source else ""
+    return Migration(
+        id=row["id"], key=row["secret"], destination=address, is_forced=row["is_forced"]
+    )
+
+
+def has_option(server: Ref, name: str) -> bool:
+    """Return whether a server's flavor (`hw:NAME`), or else its image (`hw_NAME`), says yes."""
+    of_image = server["image_properties"].get(f"hw_{name}")
+    return str(server["flavor"]["extra_specs"].get(f"hw:{name}", of_image)).lower() in _YES

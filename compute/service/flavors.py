@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from sqlalchemy import ColumnElement, and_, delete, exists, insert, or_, select, true, update
 
-from atoll.failures import ConflictError
+from atoll.failures import ConflictError, InvalidError
 from atoll.listing import Page
 from atoll.sql.paging import read_page
 from compute import model
@@ -14,6 +14,16 @@ from compute.errors import FlavorMissingError, MissingError
 from compute.service.work import Ref, Work
 
 FLAVORS, ACCESS = model.flavors, model.flavor_access
+_COPIED = (
+    "id",
+    "name",
+    "vcpus",
+    "memory_mib",
+    "disk_gib",
+    "ephemeral_gib",
+    "swap_mib",
+    "extra_specs",
+)
 
 FIRST: Sequence[Ref] = (
     {"id": "42", "name": "m1.nano", "vcpus": 1, "memory_mib": 128, "disk_gib": 1},
@@ -65,13 +75,42 @@ def get(work: Work, flavor_id: str) -> Ref:
     return found
 
 
+def copy_of(work: Work, reference: str) -> Ref:
+    """Return what a server keeps of the flavor that a request names by its id or address.
+
+    Raises:
+        InvalidError: there is none.
+    """
+    try:
+        flavor = get(work, reference.rpartition("/")[2])
+    except FlavorMissingError as error:
+        raise InvalidError(str(error)) from error
+    return {name: flavor[name] for name in _COPIED}
+
+
+def check_size(flavor: Ref) -> None:
+    """See that a guest can be as large as a flavor; its host would refuse all documents otherwise.
+
+    Raises:
+        InvalidError: none can.
+    """
+    if flavor["vcpus"] > 255 or not 16 <= flavor["memory_mib"] <= 2**24:
+        raise InvalidError("A server has at most 255 vCPU, and from 16 MB to 16 TB of memory.")
+
+
+def describe(work: Work, flavor_id: str, description: str) -> Ref:
+    """Change the description of a flavor."""
+    work.update(FLAVORS, FLAVORS.c.id == flavor_id, description=description)
+    return get(work, flavor_id)
+
+
 def create(work: Work, ref: Ref) -> Ref:
     """Make a flavor.
 
     Raises:
         ConflictError: there is one of that id or name.
     """
-    ref = {"id": ref.pop("id", None) or work.new_id(), **ref, "created_at": work.now()}
+    ref = {**ref, "id": ref.get("id") or work.new_id(), "created_at": work.now()}
     for name, told in (("id", "ID"), ("name", "name")):
         if work.row(select(FLAVORS.c.id).where(FLAVORS.c[name] == ref[name])):
             raise ConflictError(f"Flavor with {told} {ref[name]} already exists.")

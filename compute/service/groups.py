@@ -8,17 +8,10 @@ from atoll.listing import Page
 from atoll.sql.paging import read_page
 from compute import model
 from compute.errors import MissingError
-from compute.placement.choosing import Request
-from compute.service.work import Ref, Work, count
+from compute.service import quotas
+from compute.service.work import Ref, Work
 
 GROUPS, SERVERS = model.groups, model.servers
-_COMPANY = {
-    "affinity": "near",
-    "anti-affinity": "apart_from",
-    "soft-affinity": "prefers_near",
-    "soft-anti-affinity": "prefers_apart",
-}
-POLICIES = tuple(_COMPANY)
 
 
 def list_groups(work: Work, page: Page, *, of_all: bool = False) -> list[Ref]:
@@ -41,18 +34,18 @@ def get(work: Work, group_id: str) -> Ref:
     return found
 
 
-def create(work: Work, name: str, policy: str) -> Ref:
+def create(work: Work, name: str, policy: str, per_host_max: int = 0) -> Ref:
     """Make a server group.
 
     Raises:
         QuotaError: the project has as many as it may.
     """
-    mine = select(GROUPS.c.id).where(GROUPS.c.project_id == work.caller.project_id)
-    work.check_quota("server_groups", 1, count(work, mine))
+    quotas.admit(work, {"server_groups": 1})
     row = {
         "id": work.new_id(),
         "name": name,
         "policy": policy,
+        "per_host_max": per_host_max,
         "project_id": work.caller.project_id,
         "user_id": work.caller.user_id,
     }
@@ -64,6 +57,7 @@ def remove(work: Work, group_id: str) -> None:
     """Delete a server group; its servers stay where they are."""
     get(work, group_id)
     work.connection.execute(delete(GROUPS).where(GROUPS.c.id == group_id))
+    work.update(SERVERS, SERVERS.c.group_id == group_id, group_id="")
 
 
 def members(work: Work, group_id: str) -> list[str]:
@@ -71,24 +65,3 @@ def members(work: Work, group_id: str) -> list[str]:
     there = (SERVERS.c.group_id == group_id) & (SERVERS.c.deleted_at == "")
     found = select(SERVERS.c.id).where(there).order_by(SERVERS.c.created_at, SERVERS.c.id)
     return [row["id"] for row in work.rows(found)]
-
-
-def request_of(work: Work, server: Ref) -> Request:
-    """Return what a server asks of its host."""
-    hints = server["hints"]
-    company = {
-        "near": set(hints.get("same_host", ())),
-        "apart_from": set(hints.get("different_host", ())),
-    }
-    if server["group_id"]:
-        policy = get(work, server["group_id"])["policy"]
-        placed = SERVERS.c.id.in_(members(work, server["group_id"])) & (SERVERS.c.host != "")
-        others = {row["id"] for row in work.rows(select(SERVERS.c.id).where(placed))}
-        company.setdefault(_COMPANY[policy], set()).update(others - {server["id"]})
-    return Request(
-        vcpus=server["flavor"]["vcpus"],
-        memory_mib=server["flavor"]["memory_mib"],
-        zone=hints.get("zone", ""),
-        host=hints.get("host", ""),
-        **{name: frozenset(ids) for name, ids in company.items()},
-    )

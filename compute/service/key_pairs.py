@@ -20,6 +20,7 @@ from atoll.listing import Page
 from atoll.sql.paging import read_page
 from compute import model
 from compute.errors import MissingError
+from compute.service import certificates
 from compute.service.work import Ref, Work, count
 
 KEYS = model.key_pairs
@@ -79,8 +80,8 @@ def get(work: Work, user_id: str, name: str) -> Ref:
     return found
 
 
-def create(work: Work, user_id: str, name: str, public_key: str) -> Ref:
-    """Keep a public key.
+def create(work: Work, user_id: str, name: str, public_key: str, kind: str = "ssh") -> Ref:
+    """Keep a public key, or a certificate ("x509").
 
     Raises:
         ConflictError: the user has one of that name.
@@ -90,13 +91,14 @@ def create(work: Work, user_id: str, name: str, public_key: str) -> Ref:
     if work.row(mine.where(KEYS.c.name == name)):
         raise ConflictError(f"Key pair '{name}' already exists.")
     work.check_quota("key_pairs", 1, count(work, mine))
+    public_key = public_key.removeprefix("\N{BYTE ORDER MARK}")
     row = {
         "id": work.new_id(),
         "user_id": user_id,
         "name": name,
-        "kind": "ssh",
+        "kind": kind,
         "public_key": public_key,
-        "fingerprint": fingerprint(public_key),
+        "fingerprint": (fingerprint if kind == "ssh" else certificates.fingerprint)(public_key),
         "created_at": work.now(),
     }
     work.connection.execute(insert(KEYS).values(row))

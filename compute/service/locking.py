@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from atoll.failures import ForbiddenError
-from compute.service import servers
+from compute.service import actions, servers
 from compute.service.work import Work
 
 OWNER, ADMIN = "owner", "admin"
 
 
-def lock(work: Work, server_id: str) -> None:
+def lock(work: Work, server_id: str, reason: str = "") -> None:
     """Have nothing done to a server. What an administrator locked stays theirs."""
     server = servers.find(work, server_id)
     if server["locked_by"] != ADMIN:
         locked_by = ADMIN if work.caller.is_admin else OWNER
-        servers.change(work, server_id, locked_by=locked_by)
-        servers.note_done(work, server_id, "lock")
+        servers.change(work, server_id, locked_by=locked_by, locked_reason=reason)
+        actions.note_done(work, server, "lock")
 
 
 def unlock(work: Work, server_id: str) -> None:
@@ -27,5 +27,5 @@ def unlock(work: Work, server_id: str) -> None:
     server = servers.find(work, server_id)
     if server["locked_by"] == ADMIN and not work.caller.is_admin:
         raise ForbiddenError(f"Instance {server_id} was locked by an administrator.")
-    servers.change(work, server_id, locked_by="")
-    servers.note_done(work, server_id, "unlock")
+    servers.change(work, server_id, locked_by="", locked_reason="")
+    actions.note_done(work, server, "unlock")

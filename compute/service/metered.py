@@ -49,7 +49,7 @@ def usage_of(server: Ref) -> Usage:
         project_id=server["project_id"],
         user_id=server["user_id"],
         amounts={} if server["deleted_at"] else has,
-        since_ms=_ms(server["deleted_at"] or server["launched_at"]),
+        since_ms=_ms(server["deleted_at"] or flavor.get("since") or server["launched_at"]),
         about={"display_name": server["name"], "flavor_name": flavor["name"]},
     )
 

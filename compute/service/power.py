@@ -2,34 +2,47 @@
 
 from __future__ import annotations
 
+from sqlalchemy import select
+
 from atoll.failures import ConflictError
-from compute.service import servers, states
+from compute.errors import StateError
+from compute.service import actions, servers, states
+from compute.service.fleet import hosts
+from compute.service.servers import SERVERS
 from compute.service.work import Ref, Work
 from compute.wanted import Power
 
-SHUTDOWN_S = 60.0
-"""So long a guest may take to switch itself off, before its power is cut."""
+SHUTDOWN_S, SHUTDOWN_S_MAX = 60, 600
+"""So long a guest may take to switch itself off, unless its image says else; and at most."""
+TASK_MS_MAX = 900_000
+
+
+def grace_s(server: Ref) -> float:
+    """Return how long a guest may take to switch itself off, before its power is cut."""
+    told = str(server["image_properties"].get("os_shutdown_timeout", ""))
+    return min(int(told[:9]), SHUTDOWN_S_MAX) if told.isdecimal() else SHUTDOWN_S
 
 
 def start(work: Work, server_id: str) -> None:
     """Switch a server on."""
-    server = servers.find_unlocked(work, server_id)
-    servers.check_state(server, "start", states.STOPPED)
+    server = servers.find_ready(work, server_id, "start", states.STOPPED)
     _act(work, server, "start", states.POWERING_ON, power=Power.ON, starts=server["starts"] + 1)
 
 
 def stop(work: Work, server_id: str) -> None:
     """Have a server switch itself off."""
-    server = servers.find_unlocked(work, server_id)
-    servers.check_state(server, "stop", states.ACTIVE, states.ERROR)
-    _act(work, server, "stop", states.POWERING_OFF, power=Power.OFF, grace_s=SHUTDOWN_S)
+    server = servers.find_ready(work, server_id, "stop", states.ACTIVE, states.ERROR)
+    _act(work, server, "stop", states.POWERING_OFF, power=Power.OFF, grace_s=grace_s(server))
 
 
 def reboot(work: Work, server_id: str, *, is_hard: bool) -> None:
     """Switch a server off and on again; softly, it may do the first itself."""
     server = servers.find_unlocked(work, server_id)
-    others = (states.STOPPED, states.PAUSED, states.ERROR) if is_hard else ()
-    servers.check_state(server, "reboot", states.ACTIVE, *others)
+    if is_hard and server["task_state"] in states.POWER_TASKS:
+        actions.end_power(work, server_id, "A hard reboot took its place.")
+    else:
+        others = (*states.OF_POWER.values(), states.ERROR) if is_hard else ()
+        servers.check_state(server, "reboot", states.ACTIVE, *others)
     _act(
         work,
         server,
@@ -37,36 +50,82 @@ def reboot(work: Work, server_id: str, *, is_hard: bool) -> None:
         states.REBOOTING_HARD if is_hard else states.REBOOTING,
         power=Power.ON,
         starts=server["starts"] + 1,
-        grace_s=0.0 if is_hard else SHUTDOWN_S,
+        grace_s=0.0 if is_hard else grace_s(server),
     )
 
 
 def pause(work: Work, server_id: str) -> None:
     """Stop a server's processors; its memory stays."""
-    server = servers.find_unlocked(work, server_id)
-    servers.check_state(server, "pause", states.ACTIVE)
+    server = servers.find_ready(work, server_id, "pause", states.ACTIVE)
     _act(work, server, "pause", states.PAUSING, power=Power.PAUSED)
 
 
 def unpause(work: Work, server_id: str) -> None:
     """Let a paused server go on."""
-    server = servers.find_unlocked(work, server_id)
-    servers.check_state(server, "unpause", states.PAUSED)
+    server = servers.find_ready(work, server_id, "unpause", states.PAUSED)
     _act(work, server, "unpause", states.UNPAUSING, power=Power.ON)
+
+
+def suspend(work: Work, server_id: str) -> None:
+    """Save a server's memory on its host, and end its process."""
+    server = servers.find_ready(work, server_id, "suspend", states.ACTIVE)
+    if actions.has_saga(work, server_id):
+        raise ConflictError(f"Cannot 'suspend' instance {server_id} while a device comes or goes")
+    _act(work, server, "suspend", states.SUSPENDING, power=Power.SUSPENDED)
+
+
+def resume(work: Work, server_id: str) -> None:
+    """Let a suspended server go on."""
+    server = servers.find_ready(work, server_id, "resume", states.SUSPENDED)
+    _act(work, server, "resume", states.RESUMING, power=Power.ON)
+
+
+def restore(work: Work, server_id: str) -> None:
+    """Bring back a server that was deleted softly."""
+    server = servers.find_ready(work, server_id, "restore", states.SOFT_DELETED)
+    again = {"vm_state": states.STOPPED, "power": Power.ON, "starts": server["starts"] + 1}
+    _act(work, server, "restore", states.RESTORING, **again)
 
 
 def _act(work: Work, server: Ref, action: str, task: str, **wanted: object) -> None:
     if not server["is_defined"]:
         raise ConflictError(f"Instance {server['id']} has no host that it could run on.")
-    servers.note_action(work, server["id"], action)
-    servers.tell_host(work, server, task_state=task, **wanted)
+    actions.note(work, server, action)
+    servers.tell_host(work, server, task_state=task, acted_ms=work.now_ms, fault=None, **wanted)
 
 
-def delete(work: Work, server_id: str) -> bool:
-    """Note that a server is to go; return whether that is news."""
-    server = servers.find_unlocked(work, server_id)
-    if server["task_state"] == states.DELETING:
-        return False
-    servers.note_action(work, server_id, "delete")
-    servers.change(work, server_id, task_state=states.DELETING)
-    return True
+def reset_state(work: Work, server_id: str, vm_state: str) -> None:
+    """Set a server's state by hand. What is active follows its guest again from then on.
+
+    Raises:
+        StateError: that would cut a saga short, or lose the way back from a state.
+    """
+    server = servers.find(work, server_id)
+    if server["task_state"] not in ("", *states.POWER_TASKS):
+        raise StateError("reset_state", server_id, "task_state", server["task_state"])
+    idle = {**server, "task_state": ""}
+    servers.check_state(idle, "reset_state", *states.OF_POWER.values(), states.ERROR)
+    reason = "An administrator has reset its state."
+    actions.end_power(work, server_id, reason)
+    servers.change(work, server_id, vm_state=vm_state, task_state="", fault=None)
+    if vm_state == states.ERROR:
+        servers.blame(work, server_id, reason)
+
+
+def overdue(work: Work) -> list[Ref]:
+    """Return the servers whose hosts are late with a task, or down."""
+    rows = work.rows(select(SERVERS).where(SERVERS.c.task_state.in_(states.POWER_TASKS)))
+    return [
+        row
+        for row in rows
+        if work.now_ms - row["acted_ms"]
+        > (TASK_MS_MAX if hosts.is_heard(work, row["host"]) else hosts.SILENCE_MS_MAX)
+    ]
+
+
+def end_overdue(work: Work) -> None:
+    """End the tasks that are overdue. A host that carries one out after all is still followed."""
+    for server in overdue(work):
+        reason = f"Its host has not finished {server['task_state']}; it does so when it can."
+        actions.end_power(work, server["id"], reason)
+        servers.blame(work, server["id"], reason, states.TRANSIENT, task_state="")

@@ -1,27 +1,29 @@
-"""Servers as rows: found, noted, changed. What takes several steps is in `building` and others."""
+"""Servers as rows: found, noted, changed. What takes several steps is in `sagas`."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
-from sqlalchemy import ColumnElement, func, insert, or_, select, update
+from sqlalchemy import ColumnElement, Table, case, or_, select
 
-from atoll.failures import ConflictError
+from atoll.failures import ConflictError, ForbiddenError
 from atoll.listing import Page
 from atoll.sql.paging import read_page
 from compute import model
 from compute.errors import LockedError, ServerMissingError, StateError
 from compute.networks import Asked
 from compute.service import metered, states
-from compute.service.work import Ref, Work, count
-from compute.wanted import Power
+from compute.service.work import Ref, Work
+from compute.wanted import DEVICES_MAX
 
 SERVERS, DISKS, INTERFACES = model.servers, model.disks, model.interfaces
-PLANNED = "planned"
-"""State of a disk or interface that is yet to be made."""
+PLANNED, OPEN, LEAVING = "planned", "open", "leaving"
+"""States of disks and interfaces: yet to be made, there, and to be let go of by the guest."""
+EPHEMERAL, SWAP, RESCUE = "ephemeral", "swap", "rescue"
+"""Roles of disks."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,6 +37,10 @@ class NewDisk:
         size_gib: of it.
         is_hidden: whether it is a part of the server, and no volume for its user.
         dies_with_server: whether it is deleted with the server.
+        role: what a hidden one is for, unless the server boots from it.
+        tag: by which the guest finds it in its metadata.
+        home: the only host that can have it, if it is bound to one.
+        is_read_only: whether the guest may only read it.
     """
 
     volume_id: str = ""
@@ -42,6 +48,10 @@ class NewDisk:
     size_gib: int = 0
     is_hidden: bool = False
     dies_with_server: bool = False
+    role: str = ""
+    tag: str = ""
+    home: str = ""
+    is_read_only: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,7 +60,9 @@ class NewServer:
 
     Attributes:
         attributes: columns of their rows.
-        count: how many.
+        count: how many, as far as quotas allow.
+        count_min: how many at least.
+        tags: of each.
         disks: of each; it boots from the first.
         interfaces: of each.
         groups: security groups of its ports.
@@ -58,19 +70,23 @@ class NewServer:
 
     attributes: Ref
     count: int = 1
+    count_min: int = 1
+    tags: Sequence[str] = ()
     disks: Sequence[NewDisk] = ()
     interfaces: Sequence[Asked] = ()
     groups: Sequence[str] = ()
 
 
-def find(work: Work, server_id: str) -> Ref:
+def find(work: Work, server_id: str, *, or_deleted: bool = False) -> Ref:
     """Return a server that the caller sees.
 
     Raises:
         ServerMissingError: there is none.
     """
-    found = work.row(select(SERVERS).where(SERVERS.c.id == server_id, SERVERS.c.deleted_at == ""))
-    if found is None or not (work.caller.is_admin or found["project_id"] == work.caller.project_id):
+    found = work.row(select(SERVERS).where(SERVERS.c.id == server_id))
+    if found is None or (found["deleted_at"] and not or_deleted):
+        raise ServerMissingError(server_id)
+    if not (work.caller.is_admin or found["project_id"] == work.caller.project_id):
         raise ServerMissingError(server_id)
     return found
 
@@ -86,6 +102,13 @@ def find_unlocked(work: Work, server_id: str) -> Ref:
     if found["locked_by"] and not work.caller.is_admin:
         raise LockedError(server_id)
     return found
+
+
+def find_ready(work: Work, server_id: str, action: str, *vm_states: str) -> Ref:
+    """Return a server that an action fits; raises as `find_unlocked` and `check_state` do."""
+    server = find_unlocked(work, server_id)
+    check_state(server, action, *vm_states)
+    return server
 
 
 def hostname_of(server: Ref) -> str:
@@ -118,87 +141,24 @@ def of_reservation(work: Work, reservation_id: str) -> list[Ref]:
     return work.rows(mine.order_by(SERVERS.c.launch_index))
 
 
-def create(work: Work, new: NewServer) -> list[str]:
-    """Note servers that are to be made; return their ids.
-
-    Raises:
-        QuotaError: the project has as much as it may.
-    """
-    _check_quotas(work, new)
-    reservation = work.random.randbytes(4).hex()
-    ids = []
-    for index in range(new.count):
-        attributes = dict(new.attributes)
-        if new.count > 1:
-            attributes["name"] = f"{attributes['name']}-{index + 1}"
-        server_id = work.new_id()
-        row = {
-            "id": server_id,
-            "project_id": work.caller.project_id,
-            "user_id": work.caller.user_id,
-            "created_at": work.now(),
-            "updated_at": work.now(),
-            "vm_state": states.BUILDING,
-            "task_state": "scheduling",
-            "reservation_id": f"r-{reservation}",
-            "launch_index": index,
-            "power": Power.OFF,
-            **attributes,
-        }
-        work.connection.execute(insert(SERVERS).values(row))
-        for number, disk in enumerate(new.disks):
-            add_disk(work, server_id, number, disk)
-        for number, asked in enumerate(new.interfaces):
-            add_interface(work, server_id, number, asked, new.groups)
-        note_action(work, server_id, "create")
-        ids.append(server_id)
-    return ids
-
-
-def used(work: Work, project_id: str) -> dict[str, int]:
-    """Return what the servers of a project take of its quotas."""
-    there = select(SERVERS.c.flavor).where(
-        SERVERS.c.project_id == project_id, SERVERS.c.deleted_at == ""
-    )
-    flavors = [row["flavor"] for row in work.rows(there)]
-    return {
-        "instances": len(flavors),
-        "cores": sum(flavor["vcpus"] for flavor in flavors),
-        "ram": sum(flavor["memory_mib"] for flavor in flavors),
-    }
-
-
-def _check_quotas(work: Work, new: NewServer) -> None:
-    present, flavor = used(work, work.caller.project_id), new.attributes["flavor"]
-    wanted = {"instances": 1, "cores": flavor["vcpus"], "ram": flavor["memory_mib"]}
-    for name, each in wanted.items():
-        work.check_quota(name, each * new.count, present[name])
-    group_id = new.attributes.get("group_id")
-    if group_id:
-        there = select(SERVERS.c.id).where(
-            SERVERS.c.group_id == group_id, SERVERS.c.deleted_at == ""
-        )
-        work.check_quota("server_group_members", new.count, count(work, there))
-
-
 def add_disk(work: Work, server_id: str, number: int, disk: NewDisk) -> str:
-    """Note a disk that a server is to have; return the id of its attachment."""
-    attachment_id = work.new_id()
-    work.connection.execute(
-        insert(DISKS).values(
-            id=attachment_id,
-            server_id=server_id,
-            number=number,
-            volume_id=disk.volume_id or work.new_id(),
-            source=None if disk.volume_id else disk.source,
-            size_gib=disk.size_gib,
-            device=device_name(number),
-            is_hidden=disk.is_hidden,
-            dies_with_server=disk.dies_with_server,
-            state=PLANNED,
-        )
-    )
-    return attachment_id
+    """Note a disk that a server is to have; return its id."""
+    disk_id = work.new_id()
+    made = {"source": None} if disk.volume_id else {"volume_id": work.new_id()}
+    place = {"server_id": server_id, "number": number, "device": device_name(max(number, 0))}
+    row = {**asdict(disk), **made, **place}
+    work.insert(DISKS, id=disk_id, attachment_id=disk_id, state=PLANNED, **row)
+    return disk_id
+
+
+def disks_of_flavor(flavor: Ref) -> list[NewDisk]:
+    """Return the blank disks that come with a flavor."""
+    sizes_gib = {EPHEMERAL: flavor["ephemeral_gib"], SWAP: -(-flavor["swap_mib"] // 1024)}
+    return [
+        NewDisk(size_gib=size_gib, role=role, is_hidden=True, dies_with_server=True)
+        for role, size_gib in sizes_gib.items()
+        if size_gib
+    ]
 
 
 def add_interface(
@@ -206,18 +166,18 @@ def add_interface(
 ) -> str:
     """Note an interface that a server is to have; return the id of its port."""
     port_id = asked.port_id or work.new_id()
-    told = {"network_id": asked.network_id, "address": asked.address, "groups": list(groups)}
-    row = {
-        "id": port_id,
-        "server_id": server_id,
-        "number": number,
-        "asked": told,
-        "dies_with_server": not asked.port_id,
-        "state": PLANNED,
-    }
-    if work.row(select(INTERFACES.c.id).where(INTERFACES.c.id == port_id)):
+    if asked.port_id and work.row(select(INTERFACES.c.id).where(INTERFACES.c.id == port_id)):
         raise ConflictError(f"Port {port_id} is still in use.")
-    work.connection.execute(insert(INTERFACES).values(row))
+    work.insert(
+        INTERFACES,
+        id=port_id,
+        server_id=server_id,
+        number=number,
+        asked={"network_id": asked.network_id, "address": asked.address, "groups": list(groups)},
+        dies_with_server=not asked.port_id,
+        state=PLANNED,
+        tag=asked.tag,
+    )
     return port_id
 
 
@@ -231,8 +191,14 @@ def device_name(number: int) -> str:
     return f"/dev/vd{letters}"
 
 
-def free_number(work: Work, table: Any, server_id: str) -> int:
-    """Return the lowest number that no disk, or no interface, of a server has."""
+def free_number(work: Work, table: Table, server_id: str) -> int:
+    """Return the lowest number that no disk, or no interface, of a server has.
+
+    Raises:
+        ForbiddenError: it has no room for one more device.
+    """
+    if len(disks_of(work, server_id)) + len(interfaces_of(work, server_id)) >= DEVICES_MAX:
+        raise ForbiddenError(f"An instance has at most {DEVICES_MAX} disks and interfaces.")
     rows = work.rows(select(table.c.number).where(table.c.server_id == server_id))
     taken = {row["number"] for row in rows}
     return next(number for number in range(len(taken) + 1) if number not in taken)
@@ -250,15 +216,16 @@ def interfaces_of(work: Work, server_id: str) -> list[Ref]:
     return work.rows(mine.order_by(INTERFACES.c.number))
 
 
-def change(work: Work, server_id: str, **values: Any) -> None:
+def change(work: Work, /, server_id: str, **values: Any) -> None:
     """Change columns of a server that its host need not hear of."""
     values["updated_at"] = work.now()
-    work.connection.execute(update(SERVERS).where(SERVERS.c.id == server_id).values(values))
+    work.update(SERVERS, SERVERS.c.id == server_id, **values)
+    work.changed.add(server_id)
     if not metered.COLUMNS.isdisjoint(values):
         metered.tell(work, server_id)
 
 
-def tell_host(work: Work, server: Ref, **values: Any) -> None:
+def tell_host(work: Work, /, server: Ref, **values: Any) -> None:
     """Change a server so that its host hears of it."""
     change(work, server["id"], revision=work.next_revision(), **values)
     if server["host"]:
@@ -275,44 +242,17 @@ def check_state(server: Ref, action: str, *vm_states: str) -> None:
         raise StateError(action, server["id"], "task_state", server["task_state"])
     if server["vm_state"] not in vm_states:
         raise StateError(action, server["id"], "vm_state", server["vm_state"])
+    if not server["launched_at"]:
+        raise StateError(action, server["id"], "launched_at", "None")
 
 
-def note_action(work: Work, server_id: str, name: str) -> None:
-    """Note what is done to a server, and who does it."""
-    work.connection.execute(
-        insert(model.actions).values(
-            server_id=server_id,
-            request_id=work.caller.request_id,
-            name=name,
-            user_id=work.caller.user_id,
-            project_id=work.caller.project_id,
-            began_ms=work.now_ms,
-        )
-    )
+def set_task(work: Work, server_id: str, task: str, **values: Any) -> None:
+    """Say what is being done to a server, unless it is being deleted."""
+    kept = case((SERVERS.c.task_state == states.DELETING, states.DELETING), else_=task)
+    change(work, server_id, task_state=kept, **values)
 
 
-def end_action(work: Work, server_id: str, message: str = "") -> None:
-    """Note how what was done to a server last ended.
-
-    Args:
-        work: the transaction.
-        server_id: of the server.
-        message: what went wrong, if anything.
-    """
-    table = model.actions
-    last = select(func.max(table.c.number)).where(table.c.server_id == server_id)
-    ended = {"message": message, "ended_ms": work.now_ms}
-    is_last = table.c.number == last.scalar_subquery()
-    work.connection.execute(update(table).where(is_last).values(ended))
-
-
-def note_done(work: Work, server_id: str, name: str) -> None:
-    """Note what was done to a server at once."""
-    note_action(work, server_id, name)
-    end_action(work, server_id)
-
-
-def blame(work: Work, server_id: str, reason: str, code: int = 500) -> None:
+def blame(work: Work, server_id: str, reason: str, code: int = 500, **values: Any) -> None:
     """Keep why something went wrong with a server, for its user."""
-    change(work, server_id, fault={"code": code, "message": reason, "created": work.now()})
-    end_action(work, server_id, reason)
+    fault = {"code": code, "message": reason, "created": work.now()}
+    change(work, server_id, fault=fault, **values)

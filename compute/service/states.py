@@ -8,56 +8,79 @@ from compute.driver.interface import Found, Phase
 from compute.wanted import Power
 
 BUILDING, ACTIVE, STOPPED, PAUSED = "building", "active", "stopped", "paused"
-ERROR, DELETED = "error", "deleted"
+SUSPENDED, RESCUED, RESIZED = "suspended", "rescued", "resized"
+SHELVED, OFFLOADED = "shelved", "shelved_offloaded"
+ERROR, SOFT_DELETED, DELETED = "error", "soft-delete", "deleted"
+OF_POWER: dict[str, str] = {
+    Power.ON: ACTIVE,
+    Power.OFF: STOPPED,
+    Power.PAUSED: PAUSED,
+    Power.SUSPENDED: SUSPENDED,
+}
+"""The states that say no more than what the guest does."""
 
-DELETING = "deleting"
-POWERING_ON, POWERING_OFF = "powering-on", "powering-off"
+POWERING_ON, POWERING_OFF, RESTORING = "powering-on", "powering-off", "restoring"
 REBOOTING, REBOOTING_HARD = "rebooting", "rebooting_hard"
-PAUSING, UNPAUSING = "pausing", "unpausing"
-SNAPSHOTTING = "image_snapshot"
-_OF_SAGAS = frozenset((DELETING, SNAPSHOTTING))
-"""What ends otherwise than by what hosts tell."""
+PAUSING, UNPAUSING, SUSPENDING, RESUMING = "pausing", "unpausing", "suspending", "resuming"
+POWER_TASKS = (
+    *(POWERING_ON, POWERING_OFF, RESTORING, REBOOTING, REBOOTING_HARD),
+    *(PAUSING, UNPAUSING, SUSPENDING, RESUMING),
+)
+"""Tasks that end by what hosts tell. All others are sagas."""
+DELETING, REBUILDING, MIGRATING = "deleting", "rebuilding", "migrating"
+RESIZING, REVERTING, RECOVERING = "resize_migrating", "resize_reverting", "reboot_started_hard"
 
-_STATUSES = {
-    (ACTIVE, REBOOTING): "REBOOT",
-    (ACTIVE, REBOOTING_HARD): "HARD_REBOOT",
-    (STOPPED, REBOOTING_HARD): "HARD_REBOOT",
-    (ERROR, REBOOTING_HARD): "HARD_REBOOT",
-    (BUILDING, ""): "BUILD",
-    (ACTIVE, ""): "ACTIVE",
-    (STOPPED, ""): "SHUTOFF",
-    (PAUSED, ""): "PAUSED",
-    (ERROR, ""): "ERROR",
-    (DELETED, ""): "DELETED",
+TRANSIENT = 503
+"""The code of a fault that ends by itself, as soon as the guest is as it should be."""
+
+STATUS_OF_TASK = {
+    REBOOTING: "REBOOT",
+    REBOOTING_HARD: "HARD_REBOOT",
+    RECOVERING: "HARD_REBOOT",
+    REBUILDING: "REBUILD",
+    MIGRATING: "MIGRATING",
+    RESIZING: "RESIZE",
+    REVERTING: "REVERT_RESIZE",
 }
-_POWER_STATES = {
-    Phase.RUNNING: 1,
-    Phase.STALLED: 1,
-    Phase.PAUSED: 3,
-    Phase.HALTED: 4,
-    Phase.DEAD: 4,
+STATUS_OF_STATE = {
+    BUILDING: "BUILD",
+    ACTIVE: "ACTIVE",
+    STOPPED: "SHUTOFF",
+    PAUSED: "PAUSED",
+    SUSPENDED: "SUSPENDED",
+    RESCUED: "RESCUE",
+    RESIZED: "VERIFY_RESIZE",
+    SHELVED: "SHELVED",
+    OFFLOADED: "SHELVED_OFFLOADED",
+    ERROR: "ERROR",
+    SOFT_DELETED: "SOFT_DELETED",
+    DELETED: "DELETED",
+}
+_PHASES: dict[str, tuple[Phase, ...]] = {
+    Power.ON: (Phase.RUNNING,),
+    Power.PAUSED: (Phase.PAUSED, Phase.READY, Phase.ARRIVED),
+    Power.SUSPENDED: (Phase.SAVED,),
+}
+POWER_STATES: dict[str, int] = {
+    **dict.fromkeys((Phase.RUNNING, Phase.STALLED), 1),
+    **dict.fromkeys(_PHASES[Power.PAUSED], 3),
+    **dict.fromkeys((Phase.HALTED, Phase.DEAD), 4),
     Phase.BROKEN: 6,
+    Phase.SAVED: 7,
 }
-_NO_STATE = 0
+"""The numbers that Nova has for what a guest does; 0 is for all else."""
 
 
 def status_of(vm_state: str, task_state: str) -> str:
     """Return the status that users see."""
-    return _STATUSES.get((vm_state, task_state)) or _STATUSES[vm_state, ""]
+    return STATUS_OF_TASK.get(task_state) or STATUS_OF_STATE[vm_state]
 
 
-def states_of(status: str) -> list[tuple[str, str | None]]:
-    """Return what rows have a status: their vm_state, and task_state where that matters."""
-    return [
-        (vm_state, task_state or None)
-        for (vm_state, task_state), told in _STATUSES.items()
-        if told == status.upper()
-    ]
-
-
-def power_state(phase: str) -> int:
-    """Return the number that Nova has for what a guest does."""
-    return _POWER_STATES.get(Phase(phase), _NO_STATE) if phase else _NO_STATE
+def is_as_wanted(power: str, starts: int, found: Found | None) -> bool:
+    """Return whether a guest does what it is to do, since the start that it is to have."""
+    if power == Power.OFF:
+        return found is None or found.phase is Phase.DEAD
+    return found is not None and found.starts >= starts and found.phase in _PHASES[power]
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,27 +98,20 @@ class State:
     power: str
 
 
-def settle(state: State, starts: int, found: Found | None) -> State:
+def settle(state: State, starts: int, found: Found | None, *, may_heal: bool = False) -> State:
     """Return where a server stands once its host has told how the guest is.
 
     Args:
         state: where it stood.
         starts: how often it was to be started.
         found: the guest; None where there is none.
+        may_heal: whether it is in an error that is transient.
     """
-    phase = found.phase if found else Phase.DEAD
-    is_fresh = found is not None and found.starts >= starts
-    if state.vm in (BUILDING, DELETED) or state.task in _OF_SAGAS:
-        return state  # its saga sees to that
-    if state.power == Power.OFF:
-        return State(STOPPED, "", state.power) if phase is Phase.DEAD else state
-    if not is_fresh:
+    is_idle = not state.task and (may_heal or state.vm in OF_POWER.values())
+    if not is_idle and state.task not in POWER_TASKS:
         return state
-    if phase is Phase.HALTED:  # its user switched it off from inside
+    if is_as_wanted(state.power, starts, found):
+        return State(OF_POWER[state.power], "", state.power)
+    if found and found.starts >= starts and found.phase is Phase.HALTED:  # from inside
         return State(STOPPED, "", Power.OFF)
-    if state.power == Power.PAUSED:  # one that was started again waits for its first breath
-        is_paused = phase in (Phase.PAUSED, Phase.READY)
-        return State(PAUSED, "", state.power) if is_paused else state
-    if phase is Phase.RUNNING:
-        return State(ACTIVE, "", state.power)
     return state

@@ -8,7 +8,17 @@ from datetime import UTC, datetime
 from typing import Any, TypeAlias
 from uuid import UUID
 
-from sqlalchemy import Connection, Select, func, insert, select, update
+from sqlalchemy import (
+    ColumnElement,
+    Connection,
+    Select,
+    Table,
+    delete,
+    func,
+    insert,
+    select,
+    update,
+)
 
 from atoll.sql import notify
 from atoll.world import Random
@@ -52,6 +62,8 @@ class Work:
         now_ms: when this happens, since 1970.
         caller: who asks.
         hosts: those for which something changed.
+        changed: ids of the servers that changed.
+        begun: ids of the servers for which a saga begins.
     """
 
     connection: Connection
@@ -59,6 +71,8 @@ class Work:
     now_ms: int
     caller: Caller = ITSELF
     hosts: set[str] = field(default_factory=set)
+    changed: set[str] = field(default_factory=set)
+    begun: set[str] = field(default_factory=set)
 
     def new_id(self) -> str:
         """Return an id that nothing has."""
@@ -76,6 +90,23 @@ class Work:
         """Return the first thing that a query finds."""
         found = self.connection.execute(statement).mappings().first()
         return None if found is None else dict(found)
+
+    def column(self, statement: Select[Any]) -> list[Any]:
+        """Return the first column of what a query finds."""
+        return list(self.connection.scalars(statement))
+
+    def insert(self, table: Table, /, **values: object) -> Any:
+        """Add a row; return the first column of its key."""
+        key = self.connection.execute(insert(table), values).inserted_primary_key
+        return key and key[0]
+
+    def update(self, table: Table, /, *conditions: ColumnElement[bool], **values: object) -> int:
+        """Change rows; return how many."""
+        return self.connection.execute(update(table).where(*conditions).values(values)).rowcount
+
+    def delete(self, table: Table, *conditions: ColumnElement[bool]) -> int:
+        """Delete rows; return how many."""
+        return self.connection.execute(delete(table).where(*conditions)).rowcount
 
     def next_revision(self) -> int:
         """Return the revision of a change that hosts are to hear of."""

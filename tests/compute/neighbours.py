@@ -10,7 +10,21 @@ import trio
 
 from atoll.failures import ConflictError, InvalidError, NotFoundError, UnavailableError
 from compute.networks import Address, Asked, Owner, Port
-from compute.volumes import Attachment, Image, NewImage, Source, Volume
+from compute.volumes import Attachment, Image, NewImage, Source
+
+
+@dataclass(frozen=True)
+class Volume:
+    """As much of `volume.volumes.Volume` as servers read."""
+
+    id: str
+    status: str
+    size_gib: int
+    is_bootable: bool
+    host: str = ""
+    image_metadata: Mapping[str, str] = field(default_factory=dict)
+    is_multiattach: bool = False
+    is_read_only: bool = False
 
 
 @dataclass
@@ -20,7 +34,7 @@ class Stored:
     volume: Volume
     project_id: str
     is_hidden: bool = False
-    attachment: Attachment | None = None
+    attachments: dict[str, Attachment] = field(default_factory=dict)
 
 
 @dataclass
@@ -65,6 +79,9 @@ class Shelf:
         await trio.lowlevel.checkpoint()
         self.images.pop(image_id, None)
 
+    async def find_images(self, _project_id: str, wanted: Mapping[str, str]) -> list[Image]:
+        return [one for one in self.images.values() if wanted.items() <= one.properties.items()]
+
     async def become_image(self, volume_id: str, image_id: str) -> None:
         await trio.lowlevel.checkpoint()
         if self.volumes.pop(volume_id, None) is not None:
@@ -86,6 +103,8 @@ class Shelf:
         *,
         name: str = "",
         is_hidden: bool = False,
+        host: str = "",
+        volume_type: str = "",
     ) -> None:
         await trio.lowlevel.checkpoint()
         if self.broken:
@@ -93,18 +112,51 @@ class Shelf:
         assert not source.image_id or source.image_id in self.images
         assert not source.volume_id or source.volume_id in self.volumes
         volume = Volume(
-            id=volume_id, status="available", size_gib=size_gib, is_bootable=bool(source.image_id)
+            id=volume_id,
+            status="available",
+            size_gib=size_gib,
+            is_bootable=bool(source.image_id),
+            image_metadata={"image_id": source.image_id},
         )
         self.volumes.setdefault(volume_id, Stored(volume, project_id, is_hidden))
 
     async def attach(self, attachment: Attachment) -> str:
         await trio.lowlevel.checkpoint()
         stored = self.volumes[attachment.volume_id]
-        if stored.attachment not in (None, attachment):
+        if stored.attachments.keys() - {attachment.id}:
             raise ConflictError(f"Volume {attachment.volume_id} is in use.")
-        stored.attachment = attachment
+        return await self.attach_beside(attachment)
+
+    async def take_over(self, attachment: Attachment) -> str:
+        self.volumes[attachment.volume_id].attachments.clear()
+        return await self.attach_beside(attachment)
+
+    async def attach_beside(self, attachment: Attachment) -> str:
+        stored = self.volumes[attachment.volume_id]
+        stored.attachments[attachment.id] = attachment
         stored.volume = replace(stored.volume, status="attaching")
-        return f"nbd+unix:///{attachment.id}?socket=/served/{attachment.id}"
+        return await self.served(attachment.id)
+
+    async def served(self, attachment_id: str) -> str:
+        await trio.lowlevel.checkpoint()
+        return f"nbd+unix:///{attachment_id}?socket=/served/{attachment_id}"
+
+    reopen = served
+
+    async def host_of(self, volume_id: str) -> str:
+        return self.volumes[volume_id].volume.host
+
+    async def extend(self, volume_id: str, size_gib: int) -> None:
+        self.change(volume_id, size_gib=size_gib)
+
+    async def reimage(self, volume_id: str, image_id: str) -> None:
+        if self.broken:
+            raise UnavailableError(self.broken)
+        self.change(volume_id, image_metadata={"image_id": image_id})
+
+    def change(self, volume_id: str, **facts: Any) -> None:
+        """Have a volume be otherwise."""
+        self.volumes[volume_id].volume = replace(self.volumes[volume_id].volume, **facts)
 
     async def complete(self, attachment_id: str) -> None:
         await trio.lowlevel.checkpoint()
@@ -114,20 +166,17 @@ class Shelf:
     async def detach(self, attachment_id: str) -> None:
         await trio.lowlevel.checkpoint()
         for stored in self._with(attachment_id):
-            stored.attachment = None
-            stored.volume = replace(stored.volume, status="available")
+            del stored.attachments[attachment_id]
+            if not stored.attachments:
+                stored.volume = replace(stored.volume, status="available")
 
     async def delete(self, volume_id: str) -> None:
         await trio.lowlevel.checkpoint()
         stored = self.volumes.pop(volume_id, None)
-        assert stored is None or stored.attachment is None, "it was deleted while it was attached"
+        assert stored is None or not stored.attachments, "it was deleted while it was attached"
 
     def _with(self, attachment_id: str) -> list[Stored]:
-        return [
-            one
-            for one in self.volumes.values()
-            if one.attachment is not None and one.attachment.id == attachment_id
-        ]
+        return [one for one in self.volumes.values() if attachment_id in one.attachments]
 
 
 class Images:
@@ -135,6 +184,7 @@ class Images:
 
     def __init__(self, shelf: Shelf) -> None:
         self.get, self.create, self.delete = shelf.get_image, shelf.new_copy, shelf.delete_image
+        self.find = shelf.find_images
 
 
 @dataclass
@@ -145,6 +195,7 @@ class Plugged:
     owner: Owner | None
     ip: str
     groups: dict[str, str]
+    others: set[str] = field(default_factory=set)
 
 
 @dataclass
@@ -218,10 +269,23 @@ class Wires:
                 found.setdefault(port.owner.server_id, []).append(shown)
         return found
 
-    async def groups(self, server_id: str) -> Sequence[Mapping[str, Any]]:
-        found = await self.of_servers([server_id])
-        names = {name for port in found.get(server_id, ()) for name in port.groups}
-        return [{"id": name, "name": name} for name in sorted(names)]
+    async def used(self, _project_id: str) -> Mapping[str, int]:
+        return {"floating_ips": 0, "security_groups": len(self.groups_known)}
+
+    async def bind_also(self, server_id: str, host: str) -> None:
+        for port in self._of(server_id):
+            port.others.add(host)
+
+    async def activate(self, server_id: str, host: str) -> None:
+        for port in self._of(server_id):
+            port.others = (port.others | {port.owner.host}) - {host, ""}
+            port.owner = replace(port.owner, host=host)
+
+    async def unbind(self, server_id: str, host: str) -> None:
+        for port in self._of(server_id):
+            port.others.discard(host)
+            if port.owner.host == host:
+                port.owner = replace(port.owner, host="")
 
     async def join(self, _project_id: str, server_id: str, group: str) -> None:
         await trio.lowlevel.checkpoint()
@@ -249,5 +313,6 @@ class Networks:
 
     def __init__(self, wires: Wires) -> None:
         self.check, self.plug, self.unplug = wires.check, wires.plug, wires.unplug
-        self.ports, self.groups = wires.of_servers, wires.groups
+        self.ports, self.used = wires.of_servers, wires.used
+        self.bind_also, self.activate, self.unbind = wires.bind_also, wires.activate, wires.unbind
         self.join, self.leave = wires.join, wires.leave

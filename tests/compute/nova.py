@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -24,6 +24,7 @@ from atoll.policy import Caller
 from atoll.roles import RoleContext
 from atoll.world import World, real_world
 from compute.agent.agent import Agent
+from compute.agent.door import Door
 from compute.agent.following import Following
 from compute.api.service import service
 from compute.driver.interface import Driver
@@ -51,11 +52,16 @@ class Project:
     app: Any
     name: str
     roles: tuple[str, ...] = ("reader", "member")
+    version: str = "2.1"
+
+    def at(self, version: str) -> "Project":
+        """Return the same, speaking a microversion."""
+        return replace(self, version=version)
 
     async def ask(self, method: str, path: str, body: object = None) -> Answer:
         """Return what the API answers; paths are below /v2.1."""
         said = {"user_id": f"{self.name}-user", "project_id": self.name, "roles": self.roles}
-        own = {"x-auth-token": json.dumps(said)}
+        own = {"x-auth-token": json.dumps(said), "x-openstack-nova-api-version": self.version}
         return await ask(self.app, method, f"/v2.1/{path}", headers=own, body=body)
 
     async def get(self, path: str) -> Any:
@@ -114,6 +120,8 @@ class Nova:
     shelf: Shelf
     wires: Wires
     nursery: trio.Nursery
+    compute: Compute
+    running: dict[str, trio.CancelScope] = field(default_factory=dict)
     hosts: dict[str, SimulatedDriver] = field(default_factory=dict)
     alice: Project = field(init=False)
     bob: Project = field(init=False)
@@ -126,8 +134,15 @@ class Nova:
     async def join(self, name: str, driver: Driver, take_tap: Callable[..., Any]) -> Agent:
         """Have one more host."""
         following = Following(self.cloud, self.bus, self.world.disk, self.data / f"epoch-{name}")
-        agent = Agent(self.cloud, name, driver, take_tap, following, self.bus)
-        self.nursery.start_soon(agent.run)
+        door = Door(self.world, str(self.data / f"door-{name}"))
+        agent = Agent(self.cloud, name, driver, take_tap, following, self.bus, door)
+        scope = self.running[name] = trio.CancelScope()
+
+        async def run() -> None:
+            with scope:
+                await agent.run()
+
+        self.nursery.start_soon(run)
         with trio.fail_after(PATIENCE_S):
             while name not in [one["host"] for one in await self.admin.get("os-services")]:
                 await trio.sleep(0.01)
@@ -152,9 +167,12 @@ async def _believe(_compute: Compute, request: Request, _kind: str) -> Caller:
 
 
 @asynccontextmanager
-async def nova(data: Path) -> AsyncIterator[Nova]:
-    """Have servers without any host."""
-    world, limits, shelf, wires = real_world(), Limits(), Shelf(), Wires()
+async def nova(
+    data: Path, settings: Mapping[str, object] | None = None, after: Nova | None = None
+) -> AsyncIterator[Nova]:
+    """Have servers without any host; perhaps with the neighbours of a control that has ended."""
+    world, limits = real_world(), Limits()
+    shelf, wires = (after.shelf, after.wires) if after else (Shelf(), Wires())
     if read_cluster(world.disk, data) is None:
         write_cluster(world.disk, data, create_cluster(world))
     cluster = read_cluster(world.disk, data)
@@ -166,7 +184,9 @@ async def nova(data: Path) -> AsyncIterator[Nova]:
         networks=Networks(wires),
     )
     declared = replace(service(lambda _context: neighbours), authenticate=_believe)
-    context = RoleContext(config=Config(), data=data, world=world, name="control")
+    context = RoleContext(
+        config=Config().replace("the test", settings or {}), data=data, world=world, name="control"
+    )
     async with (
         open_chassis(context) as chassis,
         open_services(context, chassis, {"compute": declared}, 8774) as apps,
@@ -183,5 +203,6 @@ async def nova(data: Path) -> AsyncIterator[Nova]:
             shelf,
             wires,
             nursery,
+            apps["compute"].state,
         )
         nursery.cancel_scope.cancel()

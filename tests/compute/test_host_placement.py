@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from compute.placement.choosing import FILTERS, Candidate, NobodyFitsError, Request, choose
+from compute.placement.choosing import FILTERS, Candidate, Request, choose, explain
 
 HOST = Candidate(
     name="a",
@@ -45,18 +45,22 @@ SMALL = Request(vcpus=1, memory_mib=1024)
 )
 def test_the_reason_is_told(changes: list[dict[str, object]], request_: Request, told: str) -> None:
     hosts = [replace(HOST, name=str(n), **one) for n, one in enumerate(changes)]  # type: ignore[arg-type]
-    with pytest.raises(NobodyFitsError) as refusal:
-        choose(hosts, request_)
-    assert str(refusal.value) == told
+    assert choose(hosts, request_) is None
+    assert explain(hosts, request_) == told
 
 
 def test_the_emptiest_host_gets_it_unless_company_counts() -> None:
     full = replace(HOST, name="full", memory_used_mib=4096, servers=frozenset("x"))
     empty = replace(HOST, name="empty")
     assert choose([full, empty], SMALL) is empty
-    assert choose([full, empty], replace(SMALL, prefers_near=frozenset("x"))) is full
+    assert (
+        choose([full, empty], replace(SMALL, policy="soft-affinity", group=frozenset("x"))) is full
+    )
     other = replace(full, name="other", servers=frozenset())
-    assert choose([full, other], replace(SMALL, prefers_apart=frozenset("x"))) is other
+    assert (
+        choose([full, other], replace(SMALL, policy="soft-anti-affinity", group=frozenset("x")))
+        is other
+    )
 
 
 CANDIDATES = st.builds(
@@ -84,7 +88,4 @@ REQUESTS = st.builds(
 @given(st.lists(CANDIDATES, max_size=6), REQUESTS)
 def test_whoever_is_chosen_could_have_it(hosts: list[Candidate], request_: Request) -> None:
     could = [host for host in hosts if not any(one(host, request_) for one in FILTERS)]
-    try:
-        assert choose(hosts, request_) in could
-    except NobodyFitsError:
-        assert not could
+    assert choose(hosts, request_) in (could or [None])

@@ -79,8 +79,8 @@ async def test_security_groups_are_joined_by_name(wired: Wired) -> None:
     assert port.groups == {group["id"]: "web"}
     assert port.addresses[0].ip == "10.1.0.77"
     await wired.networks.join("alice", mine.server_id, "default")
-    names = [one["name"] for one in await wired.networks.groups(mine.server_id)]
-    assert sorted(names) == ["default", "web"]
+    (port,) = (await wired.networks.ports([mine.server_id]))[mine.server_id]
+    assert sorted(port.groups.values()) == ["default", "web"]
     await wired.networks.leave("alice", mine.server_id, group["id"])
     with pytest.raises(ConflictError, match="not associated with the instance"):
         await wired.networks.leave("alice", mine.server_id, "web")
@@ -119,21 +119,3 @@ async def test_a_server_gets_one_more_address_and_loses_it(wired: Wired) -> None
         await networks.remove_address(mine.server_id, first)
     with pytest.raises(InvalidError, match="is not in network"):
         await networks.add_address(mine.server_id, new_id())
-
-
-async def test_projects_have_security_groups_of_their_own(wired: Wired) -> None:
-    networks = wired.networks
-    group = await networks.create_group("alice", "web", "of the shop")
-    rule = {"security_group_id": group["id"], "direction": "ingress", "protocol": "tcp"}
-    made = await networks.create_rule("alice", {**rule, "port_range_min": 80, "port_range_max": 80})
-    await networks.update_group("alice", group["id"], "shop", "")
-    shown = await networks.get_group("alice", group["id"])
-    assert (shown["name"], made in shown["security_group_rules"]) == ("shop", True)
-    for refused in (networks.get_group, networks.delete_group):
-        with pytest.raises(NotFoundError):
-            await refused("bob", group["id"])
-    with pytest.raises(NotFoundError):
-        await networks.delete_rule("bob", made["id"])
-    await networks.delete_rule("alice", made["id"])
-    await networks.delete_group("alice", group["id"])
-    assert [one["name"] for one in await networks.list_groups("alice")] == ["default"]

@@ -12,7 +12,7 @@ sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
 
 from nova import Nova, nova
 
-from compute.api.bodies import ServerChanges
+from compute.api.servers.bodies import ServerChanges
 
 
 @pytest.fixture

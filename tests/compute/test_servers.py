@@ -148,7 +148,7 @@ async def test_nobody_sees_or_touches_what_is_anothers(cloud: Nova) -> None:
         ({"key_name": "none"}, "Keypair none not found"),
         ({"networks": [{"uuid": "11111111-1111-4111-8111-111111111111"}]}, "could not be found"),
         ({"security_groups": [{"name": "none"}]}, "Could not find security group: none."),
-        ({"user_data": "not base64!"}, "Userdata content must be base64 encoded."),
+        ({"user_data": "not base64!"}, "content must be base64 encoded."),
         ({"user_data": "A" * 65_536}, "at most 65535 characters"),
         ({"name": ""}, "at least 1 character"),
         ({"name": " web"}, "neither begin nor end with a space"),
@@ -162,7 +162,10 @@ async def test_nobody_sees_or_touches_what_is_anothers(cloud: Nova) -> None:
             {"block_device_mapping_v2": [{"source_type": "blank", "volume_size": 1}]},
             "Boot sequence",
         ),
-        ({"config_drive": True}, "no config drives here"),
+        ({"tags": ["a"]}, "it is known from 2.52 on"),
+        ({"networks": "auto"}, "is known from 2.37 on"),
+        ({"networks": [{}]}, "Bad networks format"),
+        ({"personality": [{"path": "/a", "contents": "?"}]}, "must be base64 encoded"),
     ],
 )
 async def test_bad_servers_are_refused_with_the_cause(
@@ -180,9 +183,9 @@ async def test_quotas_hold_for_many_at_once(cloud: Nova) -> None:
     cloud.limits.given["alice"] = {"instances": 2}
     image = cloud.shelf.new_image()
     many = {"name": "web", "flavorRef": "42", "imageRef": image.id, "max_count": 3}
-    told = await cloud.alice.refused(403, "POST", "servers", {"server": many})
+    told = await cloud.alice.refused(403, "POST", "servers", {"server": {**many, "min_count": 3}})
     assert told == "Quota exceeded for instances: Requested 3, but already used 0 of 2 instances"
-    await cloud.alice.create(**{**many, "max_count": 2})
+    await cloud.alice.create(**many)  # as many as the quota allows
     names = {server["name"] for server in await cloud.alice.get("servers")}
     assert names == {"web-1", "web-2"}
     await cloud.alice.refused(403, "POST", "servers", {"server": {**many, "max_count": 1}})

@@ -17,7 +17,8 @@ import pytest
 
 sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 
-from real_cloud import CLIENTS, FLAGS, Client, end
+from real_cloud import CLIENTS, FLAGS, end
+from real_user import GLANCE, NEUTRON, User
 from running_cloud import RunningCloud
 
 from compute.names import FIRST_IMAGE
@@ -51,10 +52,10 @@ def cloud(tmp_path: Path, tiny_image: Path) -> Iterator[RunningCloud]:
 
 def configuration(cloud: RunningCloud, folder: Path) -> dict[str, dict[str, Any]]:
     """Return what tempest has to know of a cloud."""
-    client, told = Client(cloud), cloud.credentials()
-    image = client.run("image", "show", FIRST_IMAGE, "-f", "json")["id"]
-    network = client.run("network", "show", PUBLIC, "-f", "json")["id"]
-    extensions = client.run("extension", "list", "--network", "-f", "json")
+    user, told = User(cloud.folder.root), cloud.credentials()
+    image = user.named(f"{GLANCE}/images?status=active", FIRST_IMAGE)["id"]
+    network = user.named(f"{NEUTRON}/networks", PUBLIC)["id"]
+    extensions = user.ask("GET", f"{NEUTRON}/extensions")["extensions"]
     return {
         "DEFAULT": {"log_file": folder / "tempest.log"},
         "oslo_concurrency": {"lock_path": folder},
@@ -91,33 +92,37 @@ def configuration(cloud: RunningCloud, folder: Path) -> dict[str, dict[str, Any]
         "network-feature-enabled": {
             "ipv6": False,
             "floating_ips": True,
-            "api_extensions": ",".join(one["Alias"] for one in extensions),
+            "api_extensions": ",".join(one["alias"] for one in extensions),
         },
         "volume": {"build_interval": 1, "volume_size": 1},
     }
 
 
-def run_smoke(folder: Path, told: dict[str, dict[str, Any]], tests: str) -> str:
-    """Return the report of tempest's tests, one line each."""
+def prepare(folder: Path, told: dict[str, dict[str, Any]]) -> dict[str, str]:
+    """Write tempest's configuration; return its environment."""
     parser = ConfigParser(interpolation=None)
     parser.read_dict(told)
     with (folder / "tempest.conf").open("w") as file:
         parser.write(file)
+    own = folder / "bin"
+    own.mkdir()
+    (own / "ping").symlink_to(str(shutil.which("busybox")))  # a machine may have no other
+    path = os.pathsep.join((str(own), str(PROGRAMS), os.environ["PATH"]))
+    return {**os.environ, "TEMPEST_CONFIG_DIR": str(folder), "PATH": path}
+
+
+def run_smoke(folder: Path, told: dict[str, dict[str, Any]], tests: str) -> str:
+    """Return the report of tempest's tests, one line each."""
     find = "import os, tempest; print(os.path.dirname(tempest.__file__))"
     package = subprocess.check_output([PROGRAMS / "python", "-c", find], text=True).strip()
     (folder / ".stestr.conf").write_text(
         f"[DEFAULT]\ntest_path={package}/test_discover\ntop_dir={Path(package).parent}\n"
         "group_regex=([^\\.]*\\.)*\n"
     )
-    own = folder / "bin"
-    own.mkdir()
-    (own / "ping").symlink_to(str(shutil.which("busybox")))  # a machine may have no other
-    path = os.pathsep.join((str(own), str(PROGRAMS), os.environ["PATH"]))
-    environment = {**os.environ, "TEMPEST_CONFIG_DIR": str(folder), "PATH": path}
     done = subprocess.run(
         [PROGRAMS / "stestr", "run", "--serial", "--exclude-regex", "|".join(LEFT_OUT), tests],
         cwd=folder,
-        env=environment,
+        env=prepare(folder, told),
         capture_output=True,
         text=True,
         timeout=DEADLINE_S,

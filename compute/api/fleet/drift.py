@@ -1,0 +1,41 @@
+"""Drift between the tables and the hosts; `atoll compute` asks here."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from atoll.web import Call, Json
+from compute.api.bodies import Body
+from compute.api.calls import action, asked, caller_of, route
+from compute.service.compute import Compute
+from compute.service.fleet import drift
+
+
+class Mending(Body):
+    """Whether guests that no server stands for are ended."""
+
+    end_unknown: bool = False
+
+
+def _show(found: Iterable[drift.Drift]) -> Json:
+    names = "kind", "host", "server_id", "detail"
+    return {"drift": [{name: getattr(one, name) for name in names} for one in found]}
+
+
+async def list_drift(compute: Compute, call: Call[None]) -> Json:
+    """List where the tables disagree with each other or with the hosts (Atoll's own)."""
+    return await compute.read(caller_of(call), lambda work: _show(drift.find(work)))
+
+
+async def mend_drift(compute: Compute, call: Call[Any]) -> Json:
+    """Mend drift, and list what was mended (Atoll's own)."""
+    return _show(
+        await compute.write(caller_of(call), drift.mend, ends_unknown=asked(call).end_unknown)
+    )
+
+
+ROUTES = (
+    route("GET", "os-drift", list_drift, "list_hypervisors"),
+    action("mend", mend_drift, "mend_drift", Mending, 200, of="os-drift"),
+)

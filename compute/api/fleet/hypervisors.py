@@ -1,0 +1,128 @@
+"""Hosts as hypervisors. Disks are the store's: a host has none for servers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import Any
+
+from sqlalchemy import select
+
+from atoll.web import Call, Json
+from compute.api.calls import Query, caller_of, flag, next_links, page_of, route, since, until
+from compute.api.fleet.services import by_id, identify
+from compute.errors import MissingError
+from compute.service.compute import Compute
+from compute.service.fleet import hosts
+from compute.service.fleet.hosts import HOSTS
+from compute.service.servers import SERVERS
+from compute.service.work import Ref, Work
+
+
+def _with_servers(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    found = {row["name"]: {**row, "servers": []} for row in rows}
+    there = select(SERVERS.c.id, SERVERS.c.host, SERVERS.c.task_state)
+    for server in work.rows(there.where(SERVERS.c.host.in_(found))):
+        found[server["host"]]["servers"].append(server)
+    return list(found.values())
+
+
+def _summary(call: Call[Any], host: Ref) -> Ref:
+    shown = {**identify(call, host), "hypervisor_hostname": host["name"]}
+    is_asked = flag(call, "with_servers") or call.request.url.path.endswith("/servers")
+    if is_asked and (host["servers"] or call.version.minor >= 75):
+        shown["servers"] = [{"uuid": one["id"], "name": one["id"]} for one in host["servers"]]
+    return shown
+
+
+def _sizes(rows: Sequence[Ref]) -> dict[str, int]:
+    def total(name: str) -> int:
+        return sum(row[name] for row in rows)
+
+    return {
+        "vcpus": total("vcpus"),
+        "vcpus_used": total("vcpus_used"),
+        "memory_mb": total("memory_mib"),
+        "memory_mb_used": total("memory_used_mib"),
+        "free_ram_mb": total("memory_mib") - total("memory_used_mib"),
+        **dict.fromkeys(("local_gb", "local_gb_used", "free_disk_gb", "disk_available_least"), 0),
+        "running_vms": sum(len(row["servers"]) for row in rows),
+        "current_workload": sum(bool(one["task_state"]) for row in rows for one in row["servers"]),
+    }
+
+
+def _uptime(host: Ref) -> str:
+    heard_s = host["heard_ms"] // 1000
+    return f"up {timedelta(seconds=heard_s - (host['facts'].get('booted_s') or heard_s))}"
+
+
+def _details(call: Call[Any], host: Ref) -> Ref:
+    facts, shown = host["facts"], _summary(call, host)
+    cpu = {"model": facts["cpu"], "accelerator": facts["accelerator"]}
+    reason = host["disabled_reason"] or None
+    return {
+        **shown,
+        "hypervisor_type": facts["kind"],
+        "hypervisor_version": facts["version"],
+        "host_ip": hosts.address_of(host)[0],
+        "service": {"id": shown["id"], "host": host["name"], "disabled_reason": reason},
+        **until(call, 87, cpu_info=cpu, **_sizes([host])),
+        **until(call, 27, cpu_info=json.dumps(cpu)),
+        **since(call, 88, uptime=_uptime(host) if host["is_up"] else None),
+    }
+
+
+async def list_hypervisors(compute: Compute, call: Call[None]) -> Json:
+    """List hypervisors, or those with some text in their name."""
+    part = call.path.get("hypervisor_id") or call.request.query_params.get(
+        "hypervisor_hostname_pattern", ""
+    )
+
+    def work(transaction: Work) -> list[Ref]:
+        rows = hosts.list_hosts(transaction, HOSTS.c.name.contains(part, autoescape=True))
+        if part and not rows:
+            raise MissingError(f"No hypervisor matching '{part}' could be found.")
+        key = "id" if call.version.minor >= 53 else "number"
+        return _with_servers(
+            transaction, page_of(call, rows, key) if call.version.minor >= 33 else rows
+        )
+
+    show = _details if call.request.url.path.endswith("/detail") else _summary
+    shown = [show(call, row) for row in await compute.read(caller_of(call), work)]
+    return {"hypervisors": shown, **since(call, 33, **next_links(call, "hypervisors", shown))}
+
+
+def _one(work: Work, hypervisor_id: str) -> Ref:
+    return _with_servers(work, [by_id(work, "Hypervisor", hypervisor_id)])[0]
+
+
+async def get_hypervisor(compute: Compute, call: Call[None]) -> Json:
+    """Show a hypervisor."""
+    return {"hypervisor": _details(call, await compute.read(caller_of(call), _one, **call.path))}
+
+
+async def get_uptime(compute: Compute, call: Call[None]) -> Json:
+    """Show how long a host had been up when it was last heard."""
+    host = await compute.read(caller_of(call), _one, **call.path)
+    return {"hypervisor": {**_summary(call, host), "uptime": _uptime(host)}}
+
+
+async def get_statistics(compute: Compute, call: Call[None]) -> Json:
+    """Sum up the hypervisors that are enabled."""
+    enabled = await compute.read(caller_of(call), hosts.list_hosts, HOSTS.c.is_enabled)
+    rows = await compute.read(caller_of(call), _with_servers, enabled)
+    return {"hypervisor_statistics": {"count": len(rows), **_sizes(rows)}}
+
+
+_ALL, _ONE, _SEE = "os-hypervisors", "os-hypervisors/{hypervisor_id}", "list_hypervisors"
+_LISTING = Query(also=("hypervisor_hostname_pattern", "with_servers"))
+ROUTES = (
+    route("GET", _ALL, list_hypervisors, _SEE, listing=_LISTING),
+    route("GET", f"{_ALL}/detail", list_hypervisors, _SEE, listing=_LISTING),
+    route("GET", f"{_ALL}/statistics", get_statistics, _SEE, until=87),
+    route("GET", _ONE, get_hypervisor, _SEE),
+    route("GET", f"{_ONE}/uptime", get_uptime, _SEE, until=87),
+    route("GET", f"{_ONE}/search", list_hypervisors, _SEE, until=52),
+    route("GET", f"{_ONE}/servers", list_hypervisors, _SEE, until=52),
+)

@@ -1,0 +1,158 @@
+"""Security groups in Nova's old words; the API of networks has them in full."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated, Any
+
+from pydantic import BeforeValidator, Field
+
+from atoll.failures import InvalidError
+from atoll.web import Call, HttpError, Json, enclosed
+from compute.api.bodies import Body, Id, Name, OptionalId, Text
+from compute.api.calls import SERVER, asked, caller_of, flag, route, server_of
+from compute.api.proxies.forwarding import forward, without_id
+from compute.api.proxies.networks import listed
+from compute.service.compute import Compute
+from compute.service.work import Ref
+
+GROUPS, RULES = "security-groups", "security-group-rules"
+EVERYWHERE = "0.0.0.0/0"
+ANY = -1
+"""Stands for all ports, and for all types and codes of ICMP."""
+_PORTS = (1, 65_535)
+
+
+class Group(Body):
+    """What one says of a security group."""
+
+    name: Name
+    description: Text = ""
+
+
+class NewRule(Body):
+    """A new rule for what comes in."""
+
+    parent_group_id: Id
+    ip_protocol: Text | None = None
+    from_port: Annotated[int | None, Field(ge=ANY, le=65_535)] = None
+    to_port: Annotated[int | None, Field(ge=ANY, le=65_535)] = None
+    cidr: Annotated[Text | None, BeforeValidator(lambda text: text or None)] = None
+    group_id: OptionalId = None
+
+
+GroupBody = enclosed("security_group", Group)
+RuleBody = enclosed("security_group_rule", NewRule)
+
+
+def _show(group: Mapping[str, Any], names: Mapping[str, str]) -> Ref:
+    told = {name: group[name] for name in ("id", "name", "description", "tenant_id")}
+    rules = [one for one in group["security_group_rules"] if one["direction"] == "ingress"]
+    return {
+        **told,
+        "rules": [_show_rule(one, names) for one in rules],
+    }
+
+
+def _show_rule(rule: Mapping[str, Any], names: Mapping[str, str]) -> Ref:
+    first, last = rule["port_range_min"], rule["port_range_max"]
+    if first is None and last is None and rule["protocol"]:
+        first, last = _PORTS if rule["protocol"] in ("tcp", "udp") else (ANY, ANY)
+    member_of = rule["remote_group_id"]
+    members = {"name": names.get(member_of, ""), "tenant_id": rule["tenant_id"]}
+    return {
+        "id": rule["id"],
+        "parent_group_id": rule["security_group_id"],
+        "ip_protocol": rule["protocol"],
+        "from_port": first,
+        "to_port": last,
+        "group": members if member_of else {},
+        "ip_range": {} if member_of else {"cidr": rule["remote_ip_prefix"] or EVERYWHERE},
+    }
+
+
+async def _ask(compute: Compute, call: Call[Any], plural: str, **body: Ref) -> Any:
+    """Pass a request on, with its method and its id. Conflicts are bad requests in Nova."""
+    try:
+        target = call.request.method.replace("HEAD", "GET"), plural, *call.path.values()
+        found = await forward(compute, call, "network", *target, body=body or None)
+    except HttpError as error:
+        if error.status == 409:
+            raise InvalidError(str(error)) from error
+        raise
+    return found and next(iter(found.values()))
+
+
+async def _names(compute: Compute, call: Call[Any], project_id: str) -> Mapping[str, str]:
+    """Return the names of a project's groups, by which rules refer to them."""
+    return {
+        one["id"]: one["name"] for one in await listed(compute, call, GROUPS, project_id=project_id)
+    }
+
+
+async def list_groups(compute: Compute, call: Call[None]) -> Json:
+    """List security groups."""
+    is_of_all = caller_of(call).is_admin and flag(call, "all_tenants")
+    found = await listed(
+        compute, call, GROUPS, **({} if is_of_all else {"project_id": call.caller.project_id})
+    )
+    names = {one["id"]: one["name"] for one in found}
+    return {"security_groups": [_show(one, names) for one in found]}
+
+
+async def list_groups_of_server(compute: Compute, call: Call[None]) -> Json:
+    """List the security groups of a server."""
+    server = await server_of(compute, call)
+    ports = (await compute.ports([server["id"]])).get(server["id"], ())
+    ids = [id_ for port in ports for id_ in port.groups]
+    found = await listed(compute, call, GROUPS, id=ids) if ids else []
+    names = await _names(compute, call, server["project_id"])
+    return {"security_groups": [_show(one, names) for one in found]}
+
+
+async def pass_group(compute: Compute, call: Call[Any]) -> Json:
+    """Create, show, rename or delete a security group."""
+    body = {"security_group": asked(call).model_dump(exclude_unset=True)} if call.body else {}
+    if found := await _ask(compute, call, GROUPS, **body):
+        return {"security_group": _show(found, await _names(compute, call, found["tenant_id"]))}
+    return None
+
+
+async def create_rule(compute: Compute, call: Call[Any]) -> Json:
+    """Let something in to a security group."""
+    told = asked(call)
+    if told.cidr and told.group_id:
+        raise InvalidError("A rule has either a cidr or a group_id.")
+    first, last = (None if one == ANY else one for one in (told.from_port, told.to_port))
+    rule = {
+        "security_group_id": told.parent_group_id,
+        "direction": "ingress",
+        "ethertype": "IPv6" if ":" in (told.cidr or "") else "IPv4",
+        "protocol": told.ip_protocol,
+        "port_range_min": first,
+        "port_range_max": last,
+        "remote_ip_prefix": None if told.group_id else told.cidr or EVERYWHERE,
+        "remote_group_id": told.group_id,
+    }
+    made = await _ask(compute, call, RULES, security_group_rule=rule)
+    return {"security_group_rule": _show_rule(made, await _names(compute, call, made["tenant_id"]))}
+
+
+async def delete_rule(compute: Compute, call: Call[None]) -> None:
+    """Delete a rule of a security group."""
+    await _ask(compute, call, RULES)
+
+
+_SEE, _CHANGE = "list_security_groups", "update_security_groups"
+_GROUP, _RULE = f"os-{GROUPS}/{{security_group_id}}", f"os-{RULES}/{{security_group_rule_id}}"
+ROUTES = (
+    route("GET", f"{SERVER}/os-{GROUPS}", list_groups_of_server, "get_server"),
+    route("GET", f"os-{GROUPS}", list_groups, _SEE, until=35),
+    route("POST", f"os-{GROUPS}", pass_group, _CHANGE, body=GroupBody, until=35),
+    route("GET", _GROUP, pass_group, _SEE, until=35),
+    route("PUT", _GROUP, pass_group, _CHANGE, body=GroupBody, until=35),
+    route("DELETE", _GROUP, pass_group, _CHANGE, 202, until=35),
+    without_id(f"os-{GROUPS}"),
+    route("POST", f"os-{RULES}", create_rule, _CHANGE, body=RuleBody, until=35),
+    route("DELETE", _RULE, delete_rule, _CHANGE, 202, until=35),
+)

@@ -1,0 +1,255 @@
+"""The ways into a guest: its consoles, its password, and its counters."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict
+from typing import Annotated, Any, Literal
+
+from pydantic import Field
+
+from atoll.failures import ConflictError, InvalidError, NotFoundError, UnavailableError
+from atoll.web import Call, Json, enclosed
+from atoll.web.call import origin
+from compute.api.bodies import EMPTY_IS_NULL, Body, Line
+from compute.api.calls import SERVER, action, asked, caller_of, route, server_of
+from compute.console.tokens import console_url, read_token
+from compute.driver.interface import Console, Diagnostics
+from compute.errors import MissingError
+from compute.questions import Questions
+from compute.service import actions, documents, servers, states
+from compute.service.compute import Compute
+from compute.service.fleet import hosts
+from compute.service.work import Ref
+from compute.wanted import Power
+
+CONSOLE_SIZE_BYTES_MAX = 100 * 1024
+"""As much as Nova shows."""
+_CONSOLES = {"novnc": Console.VNC, "serial": Console.SERIAL}
+_NIC_COUNTERS = [
+    f"{way}_{name}"
+    for way in ("rx", "tx")
+    for name in ("octets", "packets", "errors", "drop", "rate")
+]
+
+
+class ConsoleOutput(Body):
+    """How many lines of a console log."""
+
+    length: Annotated[Annotated[int, Field(ge=-1)] | None, EMPTY_IS_NULL] = None
+
+
+class ConsoleType(Body):
+    """A console; there are `novnc` and `serial`."""
+
+    type: Literal["novnc", "serial", "xvpvnc", "spice-html5", "rdp-html5", "webmks"]
+
+
+class RemoteConsole(ConsoleType):
+    """A console, and its protocol."""
+
+    protocol: Literal["vnc", "serial", "spice", "rdp", "mks"]
+
+
+class Password(Body):
+    """The new password of a guest's administrator."""
+
+    adminPass: Line  # noqa: N815 - Nova's
+
+
+@contextmanager
+def _asking(compute: Compute, server: Ref) -> Iterator[Questions]:
+    """Ask a server's host.
+
+    Raises:
+        ConflictError: it has no guest, or the host does not answer.
+    """
+    unready = ConflictError(f"Instance {server['id']} is not ready")
+    if not server["is_defined"]:
+        raise unready
+    try:
+        yield Questions(compute.ask_host, server["host"], server["id"])
+    except NotFoundError as error:
+        raise unready from error
+    except UnavailableError as error:
+        raise ConflictError(f"The host of instance {server['id']} does not answer.") from error
+
+
+async def _running(compute: Compute, call: Call[Any]) -> Ref:
+    """Return a server whose guest has a process."""
+    server = await server_of(compute, call)
+    if not server["is_defined"] or server["power"] not in (Power.ON, Power.PAUSED):
+        raise ConflictError(f"Instance {server['id']} is not running.")
+    return server
+
+
+async def read_console(compute: Compute, server: Ref) -> str:
+    """Return the end of what a server wrote to its console; raises ConflictError."""
+    with _asking(compute, server) as guest:
+        return await guest.read_console(CONSOLE_SIZE_BYTES_MAX)
+
+
+async def get_console_output(compute: Compute, call: Call[Any]) -> Json:
+    """Show the end of what a server wrote to its console."""
+    lines = (await read_console(compute, await server_of(compute, call))).split("\n")
+    length = asked(call).length
+    return {
+        "output": "\n".join(lines if length in (None, -1) else lines[max(0, len(lines) - length) :])
+    }
+
+
+async def open_console(compute: Compute, call: Call[Any]) -> Json:
+    """Return the address of a server's screen or serial console; it is good for ten minutes."""
+    server, told = await _running(compute, call), asked(call).model_dump()
+    console = _CONSOLES.get(told["type"])
+    if console is None or console != told.get("protocol", console):
+        raise InvalidError(f"Unavailable console type {told['type']}.")
+    url = console_url(
+        compute.metadata_key, origin(call.request), console, server["id"], compute.now_s()
+    )
+    return {"remote_console" if "protocol" in told else "console": {**told, "url": url}}
+
+
+async def get_console_token(compute: Compute, call: Call[None]) -> Json:
+    """Show where the token of a console leads."""
+    caller = caller_of(call)
+    access = read_token(compute.metadata_key, call.path["token"], compute.now_s())
+    if access is None:
+        raise MissingError("Token not found")
+    server = await compute.read(caller, servers.find, access.server_id)
+    address, port = hosts.address_of(await compute.read(caller, hosts.get, server["host"]))
+    where = {"host": address, "port": port, "internal_access_path": None}
+    return {"console": {"instance_uuid": server["id"], **where}}
+
+
+async def change_password(compute: Compute, call: Call[Any]) -> None:
+    """Set the password of a guest's administrator, through QEMU's guest agent."""
+    caller, name = caller_of(call), "changePassword"
+    server = await compute.read(
+        caller, servers.find_ready, call.path["server_id"], name, states.ACTIVE
+    )
+    if not documents.has_option(server, "qemu_guest_agent"):
+        raise ConflictError(
+            "QEMU guest agent is not enabled: set hw_qemu_guest_agent=yes on the image."
+        )
+    said = server["image_properties"]
+    user = said.get(
+        "os_admin_user", "Administrator" if said.get("os_type") == "windows" else "root"
+    )
+    with _asking(compute, server) as guest:
+        await guest.set_password(user, asked(call).adminPass)
+    await compute.write(caller, actions.note_done, server, name)
+
+
+async def get_password(compute: Compute, call: Call[None]) -> Json:
+    """Show the encrypted password that a guest has posted."""
+    return {"password": (await server_of(compute, call))["password"]}
+
+
+async def clear_password(compute: Compute, call: Call[None]) -> None:
+    """Forget the password that a guest has posted."""
+    server = await server_of(compute, call)
+    await compute.write(caller_of(call), servers.change, server["id"], password="")
+
+
+async def trigger_crash_dump(compute: Compute, call: Call[Any]) -> None:
+    """Send a guest a non-maskable interrupt."""
+    caller, server = caller_of(call), await _running(compute, call)
+    await compute.read(caller, servers.find_unlocked, server["id"])
+    with _asking(compute, server) as guest:
+        await guest.interrupt()
+    await compute.write(caller, actions.note_done, server, "trigger_crash_dump")
+
+
+async def get_load(compute: Compute, call: Call[None]) -> Json:
+    """Show the counters of a running server to its users (Atoll's own)."""
+    with _asking(compute, await _running(compute, call)) as guest:
+        return _load(await guest.diagnose())
+
+
+def _load(found: Diagnostics) -> Ref:
+    times = enumerate(found.cpu_times_ns)
+    return {
+        "uptime": found.uptime_s,
+        "num_cpus": len(found.cpu_times_ns),
+        "num_disks": len(found.disks),
+        "num_nics": len(found.macs),
+        "cpu_details": [
+            {"id": id_, "time": time_ns, "utilisation": None} for id_, time_ns in times
+        ],
+        "memory_details": {"maximum": found.memory_mib, "used": found.memory_used_mib},
+        "disk_details": [asdict(disk) for disk in found.disks.values()],
+        "nic_details": [{"mac_address": mac, **dict.fromkeys(_NIC_COUNTERS)} for mac in found.macs],
+    }
+
+
+async def get_diagnostics(compute: Compute, call: Call[None]) -> Json:
+    """Show the counters of a running server."""
+    caller, server = caller_of(call), await _running(compute, call)
+    with _asking(compute, server) as guest:
+        found = await guest.diagnose()
+    if call.version.minor < 48:
+        return _old_diagnostics(found, await compute.read(caller, servers.disks_of, server["id"]))
+    facts = (await compute.read(caller, hosts.get, server["host"]))["facts"]
+    return _load(found) | {
+        "state": "running" if server["power"] == Power.ON else "paused",
+        "driver": "libvirt",  # of the names that clients accept, the one for QEMU
+        "hypervisor": "kvm" if facts["accelerator"] == "kvm" else facts["kind"].lower(),
+        "hypervisor_os": "linux",
+        "config_drive": server["has_config_drive"],
+    }
+
+
+def _old_diagnostics(found: Diagnostics, disks: list[Ref]) -> Ref:
+    shown = {f"cpu{number}_time": time_ns for number, time_ns in enumerate(found.cpu_times_ns)}
+    for disk in disks:
+        if counters := found.disks.get(disk["id"]):
+            name = disk["device"].removeprefix("/dev/")
+            shown |= {
+                f"{name}_read": counters.read_bytes,
+                f"{name}_read_req": counters.read_requests,
+                f"{name}_write": counters.write_bytes,
+                f"{name}_write_req": counters.write_requests,
+                f"{name}_errors": counters.errors_count,
+            }
+    return shown | {"memory": found.memory_mib * 1024, "memory-rss": found.memory_used_mib * 1024}
+
+
+async def get_topology(compute: Compute, call: Call[None]) -> Json:
+    """Show the NUMA nodes of a server: guests have none."""
+    await server_of(compute, call)
+    return {"nodes": [], "pagesize_kb": None}
+
+
+_PASSWORD = f"{SERVER}/os-server-password"
+ROUTES = (
+    action(
+        "os-getConsoleOutput",
+        get_console_output,
+        "get_console_output",
+        ConsoleOutput,
+        200,
+        is_change=False,
+    ),
+    *(
+        action(f"os-get{name}Console", open_console, "open_console", ConsoleType, 200, until=5)
+        for name in ("VNC", "Serial", "SPICE")
+    ),
+    route(
+        "POST",
+        f"{SERVER}/remote-consoles",
+        open_console,
+        "open_console",
+        body=enclosed("remote_console", RemoteConsole),
+        since=6,
+    ),
+    route("GET", "os-console-auth-tokens/{token}", get_console_token, "get_console_token"),
+    action("changePassword", change_password, "update_server_password", Password),
+    route("GET", _PASSWORD, get_password, "get_server"),
+    route("DELETE", _PASSWORD, clear_password, "update_server_password", 204),
+    action("trigger_crash_dump", trigger_crash_dump, "trigger_crash_dump", since=17),
+    route("GET", f"{SERVER}/diagnostics", get_diagnostics, "get_diagnostics"),
+    route("GET", f"{SERVER}/os-load", get_load, "get_server"),
+    route("GET", f"{SERVER}/topology", get_topology, "get_server", since=78),
+)

@@ -1,0 +1,261 @@
+"""Volumes and interfaces that come to servers and go again, and news of them from outside."""
+
+from __future__ import annotations
+
+# ruff: noqa: N815 - the names are Nova's
+from collections.abc import Sequence
+from typing import Annotated, Any, Literal
+
+from pydantic import Field
+from starlette.responses import Response
+
+from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
+from atoll.web import Call, Json, enclosed
+from compute.api.bodies import EMPTY_IS_NULL, Body, Id, OptionalId, Tag, Text, Versions
+from compute.api.calls import (
+    SERVER,
+    Query,
+    answer,
+    asked,
+    caller_of,
+    page_of,
+    route,
+    server_of,
+    since,
+)
+from compute.api.servers.bodies import Address
+from compute.errors import MissingError
+from compute.networks import Asked
+from compute.service import power, servers
+from compute.service.compute import Compute
+from compute.service.sagas import plugging
+from compute.service.servers import DISKS
+from compute.service.work import Caller, Ref, Work
+
+
+class NewVolumeAttachment(Body):
+    """A volume for a server. As with libvirt, the guest names the device."""
+
+    volumeId: Id
+    device: Annotated[Text | None, EMPTY_IS_NULL] = None
+    tag: Annotated[Tag | None, Versions(49)] = None
+    delete_on_termination: Annotated[bool, Versions(79)] = False
+
+
+class VolumeAttachmentChanges(NewVolumeAttachment):
+    """An attachment, of which only `delete_on_termination` may differ."""
+
+    delete_on_termination: Annotated[bool, Versions(85)] = False
+    serverId: Id = ""
+    id: Id = ""
+
+
+class FixedAddress(Body):
+    """An address that an interface is to have."""
+
+    ip_address: Address
+
+
+class NewInterface(Body):
+    """An interface for a server."""
+
+    net_id: OptionalId = None
+    port_id: OptionalId = None
+    fixed_ips: Annotated[Sequence[FixedAddress], Field(max_length=1)] = ()
+    tag: Annotated[Tag, Versions(49)] = ""
+
+
+class Event(Body):
+    """Something that happened to what a server has."""
+
+    server_uuid: Id
+    name: Literal[
+        "network-changed",
+        "network-vif-plugged",
+        "network-vif-unplugged",
+        "network-vif-deleted",
+        "volume-extended",
+        "volume-reimaged",
+        "power-update",
+        "accelerator-request-bound",
+    ]
+    status: Literal["completed", "failed", "in-progress"] = "completed"
+    tag: Text | None = None
+
+
+def _show_disk(call: Call[Any], row: Ref) -> Ref:
+    ids = {"id": row["volume_id"]}
+    if call.version.minor >= 89 and call.request.method == "GET":
+        ids = {"attachment_id": row["attachment_id"], "bdm_uuid": row["id"]}
+    return {
+        **ids,
+        "volumeId": row["volume_id"],
+        "serverId": row["server_id"],
+        "device": row["device"],
+        **since(call, 70, tag=row["tag"] or None),
+        **since(call, 79, delete_on_termination=row["dies_with_server"]),
+    }
+
+
+async def list_volumes(compute: Compute, call: Call[None]) -> Json:
+    """List the volumes of a server."""
+    server = await server_of(compute, call)
+    rows = await compute.read(caller_of(call), servers.disks_of, server["id"])
+    page = page_of(call, [row for row in rows if not row["is_hidden"]])
+    return {"volumeAttachments": [_show_disk(call, row) for row in page]}
+
+
+async def get_volume(compute: Compute, call: Call[None]) -> Json:
+    """Show how a server has a volume."""
+    row = await compute.read(caller_of(call), plugging.find_disk, **call.path)
+    return {"volumeAttachment": _show_disk(call, row)}
+
+
+async def attach_volume(compute: Compute, call: Call[Any]) -> Json:
+    """Attach a volume to a server."""
+    told = asked(call)
+    what = caller_of(call), call.path["server_id"], told.volumeId
+    row = await plugging.attach(
+        compute, *what, tag=told.tag or "", dies_with_server=told.delete_on_termination
+    )
+    return {"volumeAttachment": _show_disk(call, row)}
+
+
+async def update_volume(compute: Compute, call: Call[Any]) -> None:
+    """Say whether a volume is deleted with its server."""
+
+    def work(transaction: Work) -> None:
+        row = plugging.find_disk(transaction, **call.path)
+        servers.find_unlocked(transaction, row["server_id"])
+        told = asked(call).model_dump(exclude_unset=True)
+        dies = told.pop("delete_on_termination", row["dies_with_server"])
+        if told["volumeId"] != row["volume_id"]:
+            raise ConflictError("Volumes are not swapped: detach one, and attach the other.")
+        for name, _ in told.items() - _show_disk(call, row).items():
+            raise InvalidError(f"The {name} property is immutable.")
+        transaction.update(DISKS, DISKS.c.id == row["id"], dies_with_server=dies)
+
+    await compute.write(caller_of(call), work)
+
+
+async def detach_volume(compute: Compute, call: Call[None]) -> None:
+    """Detach a volume from a server."""
+    await compute.write(caller_of(call), plugging.detach, **call.path)
+
+
+async def _interfaces(compute: Compute, call: Call[Any]) -> dict[str, Ref]:
+    server_id = (await server_of(compute, call))["id"]
+    rows = await compute.read(caller_of(call), servers.interfaces_of, server_id)
+    tags = {row["id"]: row["tag"] for row in rows}
+    return {
+        port.id: {
+            "port_id": port.id,
+            "net_id": port.network_id,
+            "mac_addr": port.mac,
+            "port_state": port.status,
+            "fixed_ips": [
+                {"ip_address": one.ip, "subnet_id": one.subnet_id}
+                for one in port.addresses
+                if not one.is_floating
+            ],
+            **since(call, 70, tag=tags.get(port.id) or None),
+        }
+        for port in (await compute.ports([server_id])).get(server_id, ())
+    }
+
+
+async def list_interfaces(compute: Compute, call: Call[None]) -> Json:
+    """List the interfaces of a server."""
+    return {"interfaceAttachments": list((await _interfaces(compute, call)).values())}
+
+
+async def get_interface(compute: Compute, call: Call[Any], port_id: str = "") -> Json:
+    """Show an interface of a server."""
+    found, port_id = await _interfaces(compute, call), port_id or call.path["port_id"]
+    if port_id not in found:
+        raise MissingError(
+            f"Instance {call.path['server_id']} does not have a port with id {port_id}"
+        )
+    return {"interfaceAttachment": found[port_id]}
+
+
+async def attach_interface(compute: Compute, call: Call[Any]) -> Json:
+    """Give a server an interface: a port that is there, or a new one in a network."""
+    told = asked(call)
+    if told.net_id and told.port_id:
+        raise InvalidError("Must not input both network_id and port_id")
+    if told.fixed_ips and not told.net_id:
+        raise InvalidError("Must input network_id when request IP address")
+    wanted = Asked(
+        network_id=told.net_id or "",
+        port_id=told.port_id or "",
+        address=told.fixed_ips[0].ip_address if told.fixed_ips else "",
+        tag=told.tag,
+    )
+    port_id = await plugging.plug_in(compute, caller_of(call), call.path["server_id"], wanted)
+    return await get_interface(compute, call, port_id)
+
+
+async def detach_interface(compute: Compute, call: Call[None]) -> None:
+    """Take an interface from a server."""
+    await compute.write(caller_of(call), plugging.unplug, **call.path)
+
+
+async def create_events(compute: Compute, call: Call[Any]) -> Response:
+    """Tell servers that a port is gone, a volume has grown, or that they are to look again."""
+    shown = []
+    for event in asked(call):
+        try:
+            await _deliver(compute, caller_of(call), event)
+            outcome: Ref = {"code": 200}
+        except Failure as failure:
+            outcome = {
+                "code": 404 if isinstance(failure, NotFoundError) else 422,
+                "status": "failed",
+            }
+        shown.append(event.model_dump(exclude_none=True) | outcome)
+    return answer({"events": shown}, 200 if all(one["code"] == 200 for one in shown) else 207)
+
+
+async def _deliver(compute: Compute, caller: Caller, event: Event) -> None:
+    server = await compute.read(caller, servers.find, event.server_uuid)
+    if not server["host"]:
+        raise ConflictError("It has no host.")
+    match event.name, event.tag:
+        case "network-vif-deleted", _:
+            await plugging.forget_lost_ports(compute, [server["id"]])
+        case "volume-extended", str(volume_id):
+            volume = await compute.neighbours.volumes.get(server["project_id"], volume_id)
+            await compute.write(
+                caller, plugging.note_growth, server["id"], volume_id, volume.size_gib
+            )
+        case "power-update", "POWER_ON" | "POWER_OFF":
+            await compute.write(
+                caller, power.start if event.tag == "POWER_ON" else power.stop, server["id"]
+            )
+        case "power-update" | "volume-extended" | "accelerator-request-bound", _:
+            raise InvalidError("It names nothing that the server has.")
+        case _:
+            await compute.write(caller, servers.tell_host, server)
+
+
+_VOLUMES, _INTERFACES = f"{SERVER}/os-volume_attachments", f"{SERVER}/os-interface"
+_VOLUME, _INTERFACE = f"{_VOLUMES}/{{volume_id}}", f"{_INTERFACES}/{{port_id}}"
+_NEW_VOLUME = enclosed("volumeAttachment", NewVolumeAttachment)
+_CHANGES = enclosed("volumeAttachment", VolumeAttachmentChanges)
+_NEW_INTERFACE = enclosed("interfaceAttachment", NewInterface)
+_EVENTS = enclosed("events", Annotated[list[Event], Field(min_length=1)])
+ROUTES = (
+    route("GET", _VOLUMES, list_volumes, "get_server", listing=Query(also=("offset",))),
+    route("POST", _VOLUMES, attach_volume, "update_server_volumes", body=_NEW_VOLUME),
+    route("GET", _VOLUME, get_volume, "get_server"),
+    route("PUT", _VOLUME, update_volume, "update_server_volumes", 202, body=_CHANGES),
+    route("DELETE", _VOLUME, detach_volume, "update_server_volumes", 202),
+    route("GET", _INTERFACES, list_interfaces, "get_server"),
+    route("POST", _INTERFACES, attach_interface, "update_server_interfaces", body=_NEW_INTERFACE),
+    route("GET", _INTERFACE, get_interface, "get_server"),
+    route("DELETE", _INTERFACE, detach_interface, "update_server_interfaces", 202),
+    route(
+        "POST", "os-server-external-events", create_events, "create_external_events", body=_EVENTS
+    ),
+)

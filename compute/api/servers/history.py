@@ -1,0 +1,200 @@
+"""What was done to servers: their actions with the events of each, and their migrations."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from sqlalchemy import or_, select
+
+from atoll.sql.paging import read_page
+from atoll.web import Call, Json
+from compute.api.calls import (
+    SERVER,
+    Query,
+    action,
+    caller_of,
+    changes_ms,
+    flag,
+    links,
+    moment,
+    next_links,
+    page_of,
+    route,
+    since,
+)
+from compute.api.servers.views import host_id
+from compute.errors import MissingError
+from compute.service import actions, migrations, servers
+from compute.service.compute import Compute
+from compute.service.migrations import MIGRATIONS
+from compute.service.sagas import live_migration
+from compute.service.work import Ref, Work
+
+_PERIOD = ("changes-since", "changes-before")
+_FILTERS = {
+    "instance_uuid": "server_id",
+    "migration_type": "kind",
+    "source_compute": "source",
+    **{name: name for name in ("status", "user_id", "project_id")},
+}
+
+
+def _actions(work: Work, call: Call[None]) -> tuple[Ref, list[Ref]]:
+    server = servers.find(work, call.path["server_id"], or_deleted=call.version.minor >= 21)
+    return server, actions.of_server(work, server["id"])
+
+
+async def list_actions(compute: Compute, call: Call[None]) -> Json:
+    """List what was done to a server, newest first."""
+    _, rows = await compute.read(caller_of(call), _actions, call)
+    first_ms, last_ms = changes_ms(call)
+    wanted = [row for row in rows if first_ms <= (row["ended_ms"] or row["began_ms"]) <= last_ms]
+    page = page_of(call, wanted, "request_id")
+    more = since(call, 58, **next_links(call, "", page, "request_id"))
+    return {"instanceActions": [_show_action(call, row) for row in page], **more}
+
+
+async def get_action(compute: Compute, call: Call[None]) -> Json:
+    """Show something that was done to a server, step by step."""
+    caller, wanted = caller_of(call), call.path["request_id"]
+    server, rows = await compute.read(caller, _actions, call)
+    for row in rows:
+        if row["request_id"] == wanted:
+            named = {"host": row["host"]} if caller.is_admin else {}
+            where = since(call, 62, hostId=host_id(server["project_id"], row["host"]), **named)
+            events = [_show_event(call, one) | where for one in (row, *reversed(row["events"]))]
+            return {"instanceAction": {**_show_action(call, row), "events": events}}
+    raise MissingError(f"Action {wanted} on instance {server['id']} not found")
+
+
+def _show_action(call: Call[None], row: Ref) -> Ref:
+    return {
+        "action": row["name"],
+        "instance_uuid": row["server_id"],
+        **{name: row[name] for name in ("request_id", "user_id", "project_id")},
+        "start_time": moment(row["began_ms"]),
+        "message": row["message"] or None,
+        **since(call, 58, updated_at=moment(row["ended_ms"] or row["began_ms"])),
+    }
+
+
+def _show_event(call: Call[None], event: Ref) -> Ref:
+    result = "Error" if event["message"] else "Success"
+    return {
+        "event": f"compute_{event['name']}",
+        "start_time": moment(event["began_ms"]),
+        "finish_time": moment(event["ended_ms"]),
+        "result": result if event["ended_ms"] else None,
+        "traceback": None,
+        **(since(call, 84, details=event["message"]) if event["message"] else {}),
+    }
+
+
+def _show_migration(call: Call[None], row: Ref) -> Ref:
+    return {
+        "id": row["number"],
+        "status": row["status"],
+        **dict.fromkeys(("source_compute", "source_node"), row["source"]),
+        **dict.fromkeys(("dest_compute", "dest_node", "dest_host"), row["destination"]),
+        "created_at": moment(row["created_ms"]),
+        "updated_at": moment(row["updated_ms"]),
+        **since(call, 59, uuid=row["id"]),
+        **since(call, 80, user_id=row["user_id"], project_id=row["project_id"]),
+    }
+
+
+async def list_migrations(compute: Compute, call: Call[None]) -> Json:
+    """List migrations, resizes and evacuations, newest first."""
+    query, table = call.request.query_params, MIGRATIONS.c
+    equal = {column: query[name] for name, column in _FILTERS.items() if name in query}
+    wanted = (
+        select(MIGRATIONS).filter_by(**equal).where(table.updated_ms.between(*changes_ms(call)))
+    )
+    if "host" in query:
+        wanted = wanted.where(
+            or_(table.source == query["host"], table.destination == query["host"])
+        )
+
+    def work(transaction: Work) -> list[Ref]:
+        page = replace(call.page, sort=(("number", True),))
+        return [
+            dict(row) for row in read_page(transaction.connection, wanted, MIGRATIONS, page).entries
+        ]
+
+    rows = [] if flag(call, "hidden") else await compute.read(caller_of(call), work)
+    shown = []
+    for row in rows:
+        one = _show_migration(call, row) | since(call, 23, migration_type=row["kind"])
+        if row["status"] in migrations.LIVE_STATUSES:
+            one |= since(
+                call,
+                23,
+                links=links(call, f"servers/{row['server_id']}/migrations/{row['number']}"),
+            )
+        flavors = dict.fromkeys(("old_instance_type_id", "new_instance_type_id"))
+        shown.append({**one, **flavors, "instance_uuid": row["server_id"]})
+    return {"migrations": shown, **since(call, 59, **next_links(call, "migrations", rows))}
+
+
+def _under_way(work: Work, call: Call[None]) -> list[Ref]:
+    server = servers.find(work, call.path["server_id"])
+    progress = server["found"].get("progress", {})
+    counters = {
+        "server_uuid": server["id"],
+        "memory_total_bytes": progress.get("total_bytes"),
+        "memory_processed_bytes": progress.get("sent_bytes"),
+        "memory_remaining_bytes": progress.get("remaining_bytes"),
+        **{f"disk_{name}_bytes": 0 for name in ("total", "processed", "remaining")},
+    }
+    mine = select(MIGRATIONS).filter_by(server_id=server["id"])
+    rows = work.rows(mine.where(MIGRATIONS.c.status.in_(migrations.LIVE_STATUSES)))
+    return [_show_migration(call, row) | counters for row in rows]
+
+
+async def list_live_migrations(compute: Compute, call: Call[None]) -> Json:
+    """List the live migrations of a server that are under way."""
+    return {"migrations": await compute.read(caller_of(call), _under_way, call)}
+
+
+async def get_live_migration(compute: Compute, call: Call[None]) -> Json:
+    """Show how far a live migration is."""
+    for shown in await compute.read(caller_of(call), _under_way, call):
+        if str(shown["id"]) == call.path["migration_id"]:
+            return {"migration": shown}
+    raise MissingError(f"In-progress live migration {call.path['migration_id']} is not found.")
+
+
+def _migration(work: Work, call: Call[Any]) -> Ref:
+    server_id, wanted = servers.find(work, call.path["server_id"])["id"], call.path["migration_id"]
+    for row in work.rows(select(MIGRATIONS).filter_by(server_id=server_id)):
+        if wanted in (str(row["number"]), row["id"]):
+            return row
+    raise MissingError(f"Migration {wanted} not found for instance {server_id}")
+
+
+async def abort_migration(compute: Compute, call: Call[None]) -> None:
+    """End a live migration, with the server where it was."""
+    await compute.write(
+        caller_of(call), lambda work: live_migration.cancel(work, _migration(work, call))
+    )
+
+
+async def force_migration(compute: Compute, call: Call[Any]) -> None:
+    """Pause a server until its live migration has ended."""
+    await compute.write(
+        caller_of(call), lambda work: live_migration.force(work, _migration(work, call))
+    )
+
+
+_ACTIONS, _MIGRATION = f"{SERVER}/os-instance-actions", f"{SERVER}/migrations/{{migration_id}}"
+_LISTING = Query(also=(*_FILTERS, *_PERIOD, "host", "hidden"))
+ROUTES = (
+    route("GET", _ACTIONS, list_actions, "list_server_actions", listing=Query(also=_PERIOD)),
+    route("GET", f"{_ACTIONS}/{{request_id}}", get_action, "list_server_actions"),
+    route("GET", "os-migrations", list_migrations, "list_migrations", listing=_LISTING),
+    route("GET", f"{SERVER}/migrations", list_live_migrations, "list_migrations", since=23),
+    route("GET", _MIGRATION, get_live_migration, "list_migrations", since=23),
+    route("DELETE", _MIGRATION, abort_migration, "migrate_server", 202, since=24),
+    action("force_complete", force_migration, "migrate_server", of=_MIGRATION, since=22),
+)

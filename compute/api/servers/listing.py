@@ -1,0 +1,178 @@
+"""Which servers a query asks for, and in which order."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from sqlalchemy import ColumnElement, and_, case, or_, select
+
+from atoll.failures import ForbiddenError, InvalidError
+from atoll.web import Call
+from compute.api.calls import Query, caller_of, changes_ms, flag, number, parse_ms
+from compute.networks import Port
+from compute.service import servers, states
+from compute.service.compute import Compute
+from compute.service.servers import SERVERS
+from compute.service.tags import COUNT_MAX, TAGS
+from compute.service.work import Caller, Ref, time_of
+
+_SAME = ("key_name", "reservation_id", "task_state", "user_id", "vm_state", "locked_by")
+_EQUAL = {
+    **{name: name for name in _SAME},
+    "uuid": "id",
+    "availability_zone": "zone",
+    "access_ip_v4": "access_ipv4",
+    "access_ip_v6": "access_ipv6",
+    "image_ref": "image_id",
+}
+_MATCHED = {
+    "name": "name",
+    "display_name": "name",
+    "description": "description",
+    "display_description": "description",
+    "hostname": "hostname",
+}
+_TIMES = {"created_at": "created_at", "launched_at": "launched_at", "terminated_at": "deleted_at"}
+_FLAGS = {
+    "locked": SERVERS.c.locked_by != "",
+    "config_drive": SERVERS.c.has_config_drive,
+    "auto_disk_config": SERVERS.c.is_auto_disk,
+}
+_OF_ADMINS = {"host": "host", "node": "host"}
+_TAGGED = ("tags", "tags-any", "not-tags", "not-tags-any")
+_SORT = {
+    **_TIMES,
+    **_EQUAL,
+    **_MATCHED,
+    **_OF_ADMINS,
+    **{name: name for name in ("id", "updated_at", "project_id", "launch_index")},
+    "locked": "locked_by",
+}
+LISTING = Query(
+    also=(
+        *(_EQUAL | _MATCHED | _TIMES | _OF_ADMINS),
+        *_FLAGS,
+        *_TAGGED,
+        *("status", "image", "flavor", "ip", "ip6", "changes-since", "changes-before", "deleted"),
+        *("all_tenants", "project_id", "tenant_id", "launch_index", "power_state", "progress"),
+        "with_first_boot",
+    ),
+    sort=tuple(_SORT),
+)
+_STATUS = case(
+    states.STATUS_OF_TASK,
+    value=SERVERS.c.task_state,
+    else_=case(states.STATUS_OF_STATE, value=SERVERS.c.vm_state),
+)
+_STATUSES = {
+    *states.STATUS_OF_TASK.values(),
+    *states.STATUS_OF_STATE.values(),
+    "PASSWORD",
+    "UNKNOWN",
+}
+_ESCAPED = re.compile(r"\\[\Wdsw]")
+_COSTLY = re.compile(r"[\\{]|\(\?|\)[*+?]|\[\[|\(.*\(|(?:[*+?][^*+?]*){3}", re.DOTALL)
+_PATTERN_LENGTH_MAX = 512
+
+
+async def find_servers(compute: Compute, call: Call[Any]) -> list[Ref]:
+    """Return the servers that a query asks for."""
+    caller, query = caller_of(call), call.request.query_params
+    conditions = [*_seen(caller, call), *_conditions(call)]
+    if not caller.is_admin and any(name in _OF_ADMINS for name, _ in call.page.sort):
+        raise ForbiddenError("Only administrators can sort servers by their host.")
+    is_told = "sort_dir" in query
+    order = tuple((_SORT[name], descends or not is_told) for name, descends in call.page.sort)
+    page = replace(call.page, sort=order)
+    if query.get("limit") == "0":
+        return []
+    patterns = [re.compile(_pattern(query[name])) for name in ("ip", "ip6") if name in query]
+    if not patterns:
+        return await compute.read(caller, servers.list_servers, page, *conditions)
+    found: list[Ref] = []
+    page = replace(page, limit=LISTING.limit_max)
+    while len(found) < call.page.limit and (
+        rows := await compute.read(caller, servers.list_servers, page, *conditions)
+    ):
+        ports = await compute.neighbours.networks.ports([row["id"] for row in rows])
+        found += [row for row in rows if _has_address(ports.get(row["id"], ()), patterns)]
+        page = replace(page, marker=rows[-1]["id"])
+    return found[: call.page.limit]
+
+
+def _has_address(ports: Sequence[Port], patterns: Sequence[re.Pattern[str]]) -> bool:
+    addresses = [address.ip for port in ports for address in port.addresses]
+    return any(pattern.search(ip) for pattern in patterns for ip in addresses)
+
+
+def _seen(caller: Caller, call: Call[Any]) -> Iterator[ColumnElement[bool]]:
+    """Yield whose servers are asked for; what only administrators may ask is left out."""
+    query = call.request.query_params
+    if not flag(call, "all_tenants"):
+        yield SERVERS.c.project_id == caller.project_id
+    elif not caller.is_admin:
+        raise ForbiddenError("Policy doesn't allow servers:get_all_tenants to be performed.")
+    elif project_id := query.get("project_id") or query.get("tenant_id"):
+        yield SERVERS.c.project_id == project_id
+    if caller.is_admin:
+        yield from (SERVERS.c.host == query[name] for name in _OF_ADMINS if name in query)
+    is_deleted = SERVERS.c.vm_state.in_((states.DELETED, states.SOFT_DELETED))
+    has_period = "changes-since" in query or "changes-before" in query
+    if has_period:
+        first, last = map(time_of, changes_ms(call))
+        yield SERVERS.c.updated_at.between(first, last)
+    if caller.is_admin and flag(call, "deleted"):
+        yield is_deleted
+    elif not has_period and "status" not in query:
+        yield ~is_deleted
+
+
+def _conditions(call: Call[Any]) -> Iterator[ColumnElement[bool]]:
+    query = call.request.query_params
+    for name, text in query.items():
+        if name in _EQUAL:
+            yield SERVERS.c[_EQUAL[name]] == text
+        elif name in _MATCHED:
+            column = SERVERS.c[_MATCHED[name]]
+            yield (column == text) | column.regexp_match(_pattern(text))
+        elif name in _TIMES:
+            yield SERVERS.c[_TIMES[name]] == time_of(parse_ms(text))
+        elif name in _FLAGS:
+            yield _FLAGS[name] if flag(call, name) else ~_FLAGS[name]
+        elif name in _TAGGED:
+            yield _has_tags(name, ",".join(query.getlist(name)).split(","))
+    if "image" in query:
+        yield SERVERS.c.image_id == query["image"].rpartition("/")[2]
+    if "flavor" in query:
+        yield SERVERS.c.flavor["id"].as_string() == query["flavor"].rpartition("/")[2]
+    if "launch_index" in query:
+        yield SERVERS.c.launch_index == number(call, "launch_index")
+    if "progress" in query:
+        yield case((SERVERS.c.launched_at == "", 0), else_=100) == number(call, "progress")
+    if "power_state" in query:
+        state = case(states.POWER_STATES, value=SERVERS.c.found["phase"].as_string(), else_=0)
+        yield state == number(call, "power_state")
+    if statuses := {one.upper() for one in query.getlist("status")}:
+        if call.version.minor >= 38 and not statuses & _STATUSES:
+            raise InvalidError("Invalid status value")
+        yield _STATUS.in_(statuses & _STATUSES)
+
+
+def _has_tags(name: str, wanted: Sequence[str]) -> ColumnElement[bool]:
+    if len(wanted) > COUNT_MAX:
+        raise InvalidError(f"Invalid {name} filter: it has more than {COUNT_MAX} tags.")
+    each = [SERVERS.c.id.in_(select(TAGS.c.server_id).filter_by(name=tag)) for tag in wanted]
+    has = or_(*each) if name.endswith("any") else and_(*each)
+    return ~has if name.startswith("not") else has
+
+
+def _pattern(text: str) -> str:
+    """Return a regular expression. Text that is none, or one that could take long, means itself."""
+    if len(text) <= _PATTERN_LENGTH_MAX and not _COSTLY.search(_ESCAPED.sub("x", text)):
+        with suppress(re.error):
+            return re.compile(text).pattern
+    return re.escape(text[:_PATTERN_LENGTH_MAX])

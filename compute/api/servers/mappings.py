@@ -1,0 +1,188 @@
+"""The disks of a new server: from its image, its flavor and its block device mappings."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from pydantic import TypeAdapter, ValidationError
+
+from atoll.failures import InvalidError, NotFoundError
+from compute.api.servers.bodies import DiskMapping, NewServer
+from compute.service import servers
+from compute.service.compute import Compute
+from compute.service.sagas.plugging import disk_of_volume
+from compute.service.sagas.snapshots import MAPPING
+from compute.service.servers import NewDisk
+from compute.service.work import Ref
+from compute.volumes import Image, for_guests
+
+_GIB = 2**30
+_LAST = 2**31
+
+
+class _MappingError(InvalidError):
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"Block Device Mapping is Invalid: {reason}")
+
+
+async def find_image(
+    compute: Compute, project_id: str, reference: str, flavor: Ref, *, is_local: bool = False
+) -> Image:
+    """Return the image that a request names, if it fits a flavor; a local one fits its disk too."""
+    image_id = reference.rpartition("/")[2]
+    try:
+        image = await compute.neighbours.images.get(project_id, image_id)
+    except NotFoundError as error:
+        raise InvalidError(f"Can not find requested image {image_id}.") from error
+    if image.status != "active":
+        raise InvalidError(f"Image {image_id} is not active.")
+    if image.memory_mib_min > flavor["memory_mib"]:
+        raise InvalidError("Flavor's memory is too small for requested image.")
+    if is_local and 0 < flavor["disk_gib"] < image.size_gib:
+        raise InvalidError(
+            "Flavor's disk is too small for requested image. Flavor disk is "
+            f"{flavor['disk_gib'] * _GIB} bytes, image is {image.size_gib * _GIB} bytes."
+        )
+    return image
+
+
+def with_bytes(image: Image) -> Image:
+    """Return an image that a disk can be made of."""
+    if _is_by_reference(image):
+        raise InvalidError(f"Image {image.id} only names snapshots of volumes: it has no disk.")
+    return image
+
+
+def _is_by_reference(image: Image) -> bool:
+    return any(one.boot_index == 0 and one.snapshot_id for one in _of_image(image))
+
+
+def _of_image(image: Image) -> list[DiskMapping]:
+    if MAPPING not in image.properties:
+        return []
+    try:
+        return TypeAdapter(list[DiskMapping]).validate_json(image.properties[MAPPING])
+    except ValidationError as error:
+        raise _MappingError(f"image {image.id} has one that cannot be read.") from error
+
+
+async def plan_disks(
+    compute: Compute, project_id: str, asked: NewServer, flavor: Ref
+) -> tuple[list[NewDisk], Ref]:
+    """Return a new server's disks, its root disk first, and the properties of that."""
+    image = (
+        await find_image(compute, project_id, asked.imageRef, flavor) if asked.imageRef else None
+    )
+    mappings = sorted(_merged(asked, image), key=_place)
+    if not mappings:
+        raise InvalidError("Invalid imageRef provided.")
+    boots = [one.boot_index for one in mappings if _place(one) != _LAST]
+    if not boots or boots != list(range(len(boots))):
+        raise _MappingError(
+            "Boot sequence for the instance and image/block device mapping combination is not "
+            "valid."
+        )
+    disks = [
+        replace(await _disk(compute, project_id, one, flavor), tag=one.tag or "")
+        for one in mappings
+    ]
+    brought = [disk.volume_id for disk in disks if disk.volume_id]
+    if len(set(brought)) < len(brought):
+        raise _MappingError("a volume is named twice.")
+    disks[1:1] = _rest_of_flavor(disks, flavor)
+    if disks[0].volume_id:
+        volume = await compute.neighbours.volumes.get(project_id, disks[0].volume_id)
+        return disks, for_guests(volume.image_metadata)
+    if image is None and "image_id" in disks[0].source:
+        image = await find_image(compute, project_id, disks[0].source["image_id"], flavor)
+    return disks, image.for_guests() if image else {}
+
+
+def _merged(asked: NewServer, image: Image | None) -> list[DiskMapping]:
+    """Return the mappings of a request, and those of its image that it does not override."""
+    if asked.block_device_mapping and asked.block_device_mapping_v2:
+        raise InvalidError(
+            "Using different block_device_mapping syntaxes is not allowed in the same request."
+        )
+    own = list(asked.block_device_mapping_v2) or [
+        DiskMapping(
+            **old.model_dump(),
+            source_type="snapshot" if old.snapshot_id else "volume",
+            boot_index=0 if (old.device_name or "").rstrip("1").endswith("da") else None,
+        )
+        for old in asked.block_device_mapping
+    ]
+    if image is not None:
+        # Clients repeat imageRef as a mapping, also where the image has a root of its own.
+        if _is_by_reference(image):
+            own = [one for one in own if (one.uuid, one.destination_type) != (image.id, "local")]
+        root = DiskMapping(
+            source_type="image", destination_type="local", uuid=image.id, boot_index=0
+        )
+        for one in (*_of_image(image), root):
+            is_named = one.device_name and any(
+                one.device_name == other.device_name for other in own
+            )
+            if not is_named and not any(one.boot_index == other.boot_index == 0 for other in own):
+                own.append(one)
+    return [one for one in own if not one.no_device]
+
+
+def _place(one: DiskMapping) -> int:
+    """Return where a disk stands in the order of booting; last if nothing is to boot from it."""
+    return _LAST if one.boot_index is None or one.boot_index < 0 else one.boot_index
+
+
+def _rest_of_flavor(disks: Sequence[NewDisk], flavor: Ref) -> list[NewDisk]:
+    """Return the blank disks of a flavor that a request does not lay out itself."""
+    given = {disk.role: disk for disk in servers.disks_of_flavor(flavor)}
+    for role in (servers.EPHEMERAL, servers.SWAP):
+        sizes_gib = [disk.size_gib for disk in disks if disk.role == role]
+        if sizes_gib and not 0 < sum(sizes_gib) <= given.pop(role, NewDisk()).size_gib:
+            raise _MappingError(f"the {role} disks are larger than the flavor allows.")
+    return list(given.values())
+
+
+async def _disk(compute: Compute, project_id: str, one: DiskMapping, flavor: Ref) -> NewDisk:
+    """Return a disk as a request describes it."""
+    kind = one.source_type
+    named = "" if kind == "blank" else one.uuid or getattr(one, f"{kind}_id")
+    if named is None:
+        raise _MappingError(f"a {kind} needs an id.")
+    if one.volume_type and (kind == "volume" or one.destination_type == "local"):
+        raise _MappingError("only a new volume has a volume_type.")
+    if one.destination_type == "local":
+        return await _local(compute, project_id, one, named, flavor)
+    if kind == "volume":
+        disk = await disk_of_volume(compute, project_id, named, boots=one.boot_index == 0)
+        return replace(disk, dies_with_server=one.delete_on_termination)
+    least_gib = 0
+    if kind == "image":
+        least_gib = with_bytes(await find_image(compute, project_id, named, flavor)).size_gib
+    elif kind == "snapshot":
+        least_gib = await compute.neighbours.volumes.snapshot_size(project_id, named)
+    size_gib = one.volume_size or least_gib
+    if size_gib < max(1, least_gib):
+        raise _MappingError(f"the {kind} needs a volume_size of at least {max(1, least_gib)} GB.")
+    source = {f"{kind}_id": named, "volume_type": one.volume_type}
+    source = {name: value for name, value in source.items() if value}
+    return NewDisk(source=source, size_gib=size_gib, dies_with_server=one.delete_on_termination)
+
+
+async def _local(
+    compute: Compute, project_id: str, one: DiskMapping, named: str, flavor: Ref
+) -> NewDisk:
+    """Return a disk that is a part of its server."""
+    own = NewDisk(is_hidden=True, dies_with_server=True)
+    if one.source_type != ("image" if one.boot_index == 0 else "blank"):
+        raise _MappingError("a local disk is the image that the server boots from, or blank.")
+    if named:
+        image = with_bytes(await find_image(compute, project_id, named, flavor, is_local=True))
+        size_gib = max(1, flavor["disk_gib"], image.size_gib)
+        return replace(own, source={"image_id": named}, size_gib=size_gib)
+    if one.guest_format:
+        return replace(
+            own, role=servers.SWAP, size_gib=-(-(one.volume_size or flavor["swap_mib"]) // 1024)
+        )
+    return replace(own, role=servers.EPHEMERAL, size_gib=one.volume_size or flavor["ephemeral_gib"])

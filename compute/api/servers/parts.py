@@ -1,0 +1,187 @@
+"""What servers have: metadata, tags, addresses, security groups."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pydantic import TypeAdapter, ValidationError
+from starlette.responses import Response
+
+from atoll.failures import InvalidError
+from atoll.web import Call, Json, enclosed
+from compute.api.bodies import AllMetadata, Body, Id, MetadataItem, Tag, Text
+from compute.api.calls import (
+    SERVER,
+    action,
+    answer,
+    asked,
+    caller_of,
+    item_of,
+    route,
+    server_of,
+    with_owners_quotas,
+)
+from compute.api.servers.bodies import GroupName, Tags
+from compute.api.servers.views import addresses
+from compute.errors import MissingError
+from compute.service import metadata, servers, tags
+from compute.service.compute import Compute
+from compute.service.work import Ref, Work
+
+
+class NetworkOfAddress(Body):
+    """The network in which a server is to have one more address."""
+
+    networkId: Id  # noqa: N815 - Nova's
+
+
+class HeldAddress(Body):
+    """An address that a server has."""
+
+    address: Text
+
+
+async def get_metadata(compute: Compute, call: Call[None]) -> Json:
+    """Show the metadata of a server."""
+    return {"metadata": (await server_of(compute, call))["metadata"]}
+
+
+async def set_metadata(compute: Compute, call: Call[AllMetadata]) -> Json:
+    """Add to the metadata of a server (POST), or replace it (PUT)."""
+    caller, replaces = await with_owners_quotas(compute, call), call.request.method == "PUT"
+    what = call.path["server_id"], call.body.metadata
+    return {"metadata": await compute.write(caller, metadata.change, *what, replaces=replaces)}
+
+
+async def get_item(compute: Compute, call: Call[None]) -> Json:
+    """Show an item of the metadata of a server."""
+    server, key = await server_of(compute, call), call.path["key"]
+    return {"meta": {key: metadata.item(server["metadata"], key)}}
+
+
+async def set_item(compute: Compute, call: Call[MetadataItem]) -> Json:
+    """Set an item of the metadata of a server."""
+    caller = await with_owners_quotas(compute, call)
+    await compute.write(
+        caller, metadata.change, call.path["server_id"], item_of(call, call.body.meta)
+    )
+    return {"meta": call.body.meta}
+
+
+async def delete_item(compute: Compute, call: Call[None]) -> None:
+    """Delete an item of the metadata of a server."""
+    await compute.write(caller_of(call), metadata.remove, **call.path)
+
+
+def _tags(work: Work, server_id: str, tag: str = "") -> list[str]:
+    """Return the tags of a server, which has the one that is named."""
+    found = tags.of_servers(work, servers.find(work, server_id)["id"])[server_id]
+    if tag and tag not in found:
+        raise MissingError(f"Server {server_id} has no tag '{tag}'")
+    return found
+
+
+async def list_tags(compute: Compute, call: Call[None]) -> Json:
+    """List the tags of a server."""
+    return {"tags": await compute.read(caller_of(call), _tags, **call.path)}
+
+
+async def check_tag(compute: Compute, call: Call[None]) -> None:
+    """See whether a server has a tag."""
+    await compute.read(caller_of(call), _tags, **call.path)
+
+
+async def replace_tags(compute: Compute, call: Call[Any]) -> Json:
+    """Replace the tags of a server."""
+    server = await server_of(compute, call)
+    await compute.write(caller_of(call), tags.replace, server["id"], asked(call))
+    return {"tags": sorted(set(asked(call)))}
+
+
+async def add_tag(compute: Compute, call: Call[None]) -> Response:
+    """Give a server a tag."""
+    server_id, tag = call.path["server_id"], call.path["tag"]
+    try:
+        TypeAdapter(Tag).validate_python(tag)
+    except ValidationError as error:
+        raise InvalidError("A tag has up to 60 printable characters, and no ',' or '/'.") from error
+
+    def work(transaction: Work) -> bool:
+        before = _tags(transaction, server_id)
+        tags.replace(transaction, server_id, [*before, tag])
+        return tag in before
+
+    return answer(None, 204 if await compute.write(caller_of(call), work) else 201)
+
+
+async def delete_tags(compute: Compute, call: Call[None]) -> None:
+    """Take a tag from a server, or all."""
+
+    def work(transaction: Work) -> None:
+        kept = [one for one in _tags(transaction, **call.path) if one != call.path.get("tag", one)]
+        tags.replace(transaction, call.path["server_id"], kept)
+
+    await compute.write(caller_of(call), work)
+
+
+async def list_addresses(compute: Compute, call: Call[None]) -> Json:
+    """Show the addresses of a server, in all networks or in one."""
+    server_id, label = (await server_of(compute, call))["id"], call.path.get("network_label")
+    found = addresses((await compute.ports([server_id])).get(server_id, ()), is_plain=True)
+    if label is None:
+        return {"addresses": found}
+    if label not in found:
+        raise MissingError("Instance is not a member of specified network")
+    return {label: found[label]}
+
+
+async def _unlocked(compute: Compute, call: Call[Any]) -> Ref:
+    return await compute.read(caller_of(call), servers.find_unlocked, call.path["server_id"])
+
+
+async def add_address(compute: Compute, call: Call[Any]) -> None:
+    """Give a server one more address in a network that it is in."""
+    server = await _unlocked(compute, call)
+    await compute.neighbours.networks.add_address(server["id"], asked(call).networkId)
+
+
+async def remove_address(compute: Compute, call: Call[Any]) -> None:
+    """Take an address from a server."""
+    server = await _unlocked(compute, call)
+    await compute.neighbours.networks.remove_address(server["id"], asked(call).address)
+
+
+async def add_group(compute: Compute, call: Call[Any]) -> None:
+    """Put a server in a security group."""
+    server = await _unlocked(compute, call)
+    await compute.neighbours.networks.join(server["project_id"], server["id"], asked(call).name)
+
+
+async def remove_group(compute: Compute, call: Call[Any]) -> None:
+    """Take a server out of a security group."""
+    server = await _unlocked(compute, call)
+    await compute.neighbours.networks.leave(server["project_id"], server["id"], asked(call).name)
+
+
+_METADATA, _TAGS = f"{SERVER}/metadata", f"{SERVER}/tags"
+_ITEM, _TAG = f"{_METADATA}/{{key}}", f"{_TAGS}/{{tag}}"
+ROUTES = (
+    route("GET", _METADATA, get_metadata, "get_server"),
+    route("POST", _METADATA, set_metadata, "update_server_metadata", body=AllMetadata),
+    route("PUT", _METADATA, set_metadata, "update_server_metadata", body=AllMetadata),
+    route("GET", _ITEM, get_item, "get_server"),
+    route("PUT", _ITEM, set_item, "update_server_metadata", body=MetadataItem),
+    route("DELETE", _ITEM, delete_item, "update_server_metadata", 204),
+    route("GET", _TAGS, list_tags, "get_server", since=26),
+    route("PUT", _TAGS, replace_tags, "update_server_tags", body=enclosed("tags", Tags), since=26),
+    route("DELETE", _TAGS, delete_tags, "update_server_tags", 204, since=26),
+    route("GET", _TAG, check_tag, "get_server", 204, since=26),
+    route("PUT", _TAG, add_tag, "update_server_tags", 201, since=26),
+    route("DELETE", _TAG, delete_tags, "update_server_tags", 204, since=26),
+    route("GET", f"{SERVER}/ips", list_addresses, "get_server"),
+    route("GET", f"{SERVER}/ips/{{network_label}}", list_addresses, "get_server"),
+    action("addFixedIp", add_address, "update_server_interfaces", NetworkOfAddress, until=43),
+    action("removeFixedIp", remove_address, "update_server_interfaces", HeldAddress, until=43),
+    action("addSecurityGroup", add_group, "update_server_security_groups", GroupName),
+    action("removeSecurityGroup", remove_group, "update_server_security_groups", GroupName),
+)

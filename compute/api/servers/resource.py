@@ -1,0 +1,163 @@
+"""Servers: listed, made, shown, changed, rebuilt, deleted."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from starlette.responses import Response
+
+from atoll.failures import InvalidError
+from atoll.web import Call, Json, Limits, enclosed
+from compute.api.calls import (
+    SERVER,
+    action,
+    answer,
+    asked,
+    caller_of,
+    links,
+    next_links,
+    route,
+    server_of,
+    since,
+    with_owners_quotas,
+    with_quotas,
+)
+from compute.api.servers.bodies import NewServerBody, Rebuild, ServerChanges
+from compute.api.servers.listing import LISTING, find_servers
+from compute.api.servers.mappings import find_image, with_bytes
+from compute.api.servers.planning import key_columns, plan
+from compute.api.servers.views import ATTRIBUTE, show, show_one, summary
+from compute.service import servers
+from compute.service.compute import Compute
+from compute.service.sagas import building, rebuilding, removing
+from compute.service.work import Ref, Work
+
+_LARGE = Limits(body_size_bytes_max=256 * 1024)
+"""Room for user data, files and metadata, each at its own limit."""
+
+
+async def list_servers(compute: Compute, call: Call[None]) -> Json:
+    """List servers."""
+    rows = await find_servers(compute, call)
+    return {"servers": [summary(call, row) for row in rows], **next_links(call, "servers", rows)}
+
+
+async def list_details(compute: Compute, call: Call[None]) -> Json:
+    """List servers in full."""
+    rows = await find_servers(compute, call)
+    return {"servers": await show(compute, call, rows), **next_links(call, "servers", rows)}
+
+
+def password_of(call: Call[Any], told: str | None) -> str:
+    """Return the `adminPass` of an answer: the one that was asked for, or a new one."""
+    return told or call.random.randbytes(9).hex()
+
+
+def _check_hostname(call: Call[Any], told: ServerChanges) -> None:
+    if "." in told.hostname and call.version.minor < 94:
+        raise InvalidError("Invalid input for hostname: it may have dots from 2.94 on.")
+
+
+async def create_server(compute: Compute, call: Call[NewServerBody]) -> Json | Response:
+    """Create a server, or several."""
+    call.own_project()
+    caller, told = await with_quotas(compute, caller_of(call)), call.body.server
+    if told.networks is None and call.version.minor >= 37:
+        raise InvalidError("Invalid input for server: 'networks' is a required property")
+    if isinstance(told.networks, str) and call.version.minor < 37:
+        raise InvalidError(f"Invalid input for networks: '{told.networks}' is known from 2.37 on.")
+    _check_hostname(call, told)
+    told.adminPass = password_of(call, told.adminPass)
+    first, *_ = await compute.write(caller, building.create, await plan(compute, caller, call.body))
+    if told.return_reservation_id:
+        return {
+            "reservation_id": (await compute.read(caller, servers.find, first))["reservation_id"]
+        }
+    where = links(call, f"servers/{first}")
+    shown = {
+        "id": first,
+        "links": where,
+        "OS-DCF:diskConfig": told.disk_config,
+        "security_groups": [{"name": one.name} for one in told.security_groups]
+        or [{"name": "default"}],
+        "adminPass": told.adminPass,
+    }
+    return answer({"server": shown}, 202, location=where[0]["href"])
+
+
+async def get_server(compute: Compute, call: Call[None]) -> Json:
+    """Show a server."""
+    return {"server": await show_one(compute, call, await server_of(compute, call))}
+
+
+async def update_server(compute: Compute, call: Call[Any]) -> Json:
+    """Change a server's names, its description, or what is said of its addresses."""
+    _check_hostname(call, asked(call))
+
+    def work(transaction: Work) -> Ref:
+        server = servers.find(transaction, call.path["server_id"])
+        servers.change(transaction, server["id"], **asked(call).columns())
+        return servers.find(transaction, server["id"])
+
+    return {"server": await show_one(compute, call, await compute.write(caller_of(call), work))}
+
+
+async def rebuild(compute: Compute, call: Call[Any]) -> Json:
+    """Give a server an image anew. Its addresses and its other volumes stay."""
+    told: Rebuild = asked(call)
+    caller, server_id = await with_owners_quotas(compute, call), call.path["server_id"]
+    server = await compute.read(
+        caller, servers.find_ready, server_id, "rebuild", *rebuilding.STATES
+    )
+    _check_hostname(call, told)
+    root, *_ = await compute.read(caller, servers.disks_of, server_id)
+    wanted = server["project_id"], told.imageRef, server["flavor"]
+    image = with_bytes(await find_image(compute, *wanted, is_local=root["is_hidden"]))
+    keeps_root = not root["is_hidden"] and call.version.minor < 93
+    if keeps_root and await origin_of(compute, server, root) != image.id:
+        raise InvalidError("Unable to rebuild with a different image for a volume-backed server.")
+    password = password_of(call, told.adminPass)
+
+    def work(transaction: Work) -> Ref:
+        columns = told.columns() | {
+            "admin_password": password if server["has_config_drive"] else ""
+        }
+        if "key_name" in told.model_fields_set:
+            columns |= key_columns(transaction, told.key_name)
+        keeps = {"keeps_root": keeps_root, "keeps_ephemeral": told.preserve_ephemeral}
+        rebuilding.rebuild(transaction, server_id, image, columns, **keeps)
+        return servers.find(transaction, server_id)
+
+    row = await compute.write(caller, work)
+    shown = await show_one(compute, call, row)
+    shown.pop(f"{ATTRIBUTE}user_data", None)
+    shown |= since(call, 54, key_name=row["key_name"] or None)
+    shown |= since(call, 57, user_data=row["user_data"] or None)
+    return {"server": {**shown, "adminPass": password}}
+
+
+async def origin_of(compute: Compute, server: Ref, root: Ref) -> str:
+    """Return the id of the image that a server's root disk was made of, if any."""
+    if root["is_hidden"]:
+        return str(server["image_id"])
+    volume = await compute.neighbours.volumes.get(server["project_id"], root["volume_id"])
+    return volume.image_metadata.get("image_id", "")
+
+
+async def delete_server(compute: Compute, call: Call[None]) -> None:
+    """Delete a server, and what is only its own."""
+    delete = removing.delete_softly if compute.settings.reclaim_after_s else removing.delete
+    await compute.write(caller_of(call), delete, call.path["server_id"])
+
+
+ROUTES = (
+    route("GET", "servers", list_servers, "list_servers", listing=LISTING),
+    route("GET", "servers/detail", list_details, "list_servers", listing=LISTING),
+    route(
+        "POST", "servers", create_server, "create_server", 202, body=NewServerBody, limits=_LARGE
+    ),
+    route("GET", SERVER, get_server, "get_server"),
+    route("PUT", SERVER, update_server, "update_server", body=enclosed("server", ServerChanges)),
+    route("DELETE", SERVER, delete_server, "delete_server", 204),
+    action("rebuild", rebuild, "rebuild_server", Rebuild, limits=_LARGE),
+)

@@ -1,0 +1,194 @@
+"""Servers as Nova shows them, in each microversion."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from sqlalchemy import select
+
+from atoll.web import Call
+from compute.api.calls import caller_of, flag, links, since
+from compute.networks import Port
+from compute.service import servers, states, tags
+from compute.service.compute import Compute
+from compute.service.fleet import hosts
+from compute.service.work import Ref, Work
+
+_PROGRESS = frozenset(("ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", "MIGRATING"))
+ATTRIBUTE = "OS-EXT-SRV-ATTR:"
+
+
+def summary(call: Call[Any], row: Ref) -> Ref:
+    """Return a server in short."""
+    return {"id": row["id"], "name": row["name"], "links": links(call, f"servers/{row['id']}")}
+
+
+async def show_one(compute: Compute, call: Call[Any], row: Ref) -> Ref:
+    """Return a server in full, as it is shown, changed or rebuilt."""
+    (shown,) = await show(compute, call, [row])
+    return shown | since(call, 71, server_groups=[row["group_id"]] if row["group_id"] else [])
+
+
+async def show(compute: Compute, call: Call[Any], rows: Sequence[Ref]) -> list[Ref]:
+    """Return servers in full, with what networks know of them."""
+    caller, ids = caller_of(call), [row["id"] for row in rows]
+    is_extended = call.request.method in ("GET", "HEAD") or call.version.minor >= 75
+    with_first_boot = flag(call, "with_first_boot")
+    ports = await compute.ports(ids)
+    found = []
+    for row in await compute.read(caller, _with_parts, rows):
+        shown = _basics(call, row, ports.get(row["id"], ()))
+        if is_extended:
+            shown |= _extensions(call, row, ports.get(row["id"], ()))
+        if is_extended and caller.is_admin:
+            shown |= _for_admins(call, row)
+        if with_first_boot:
+            shown["atoll:first_boot"] = row["first_boot"] or None
+        found.append(shown)
+    return found
+
+
+def _with_parts(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    """Return servers with their tags, their volumes, and how their hosts are."""
+    labels = tags.of_servers(work, *(row["id"] for row in rows))
+    whole = {row["id"]: {**row, "tags": labels[row["id"]], "volumes": []} for row in rows}
+    disks = servers.DISKS
+    visible = select(disks).where(disks.c.server_id.in_(whole), ~disks.c.is_hidden)
+    for disk in work.rows(visible.order_by(disks.c.number)):
+        whole[disk["server_id"]]["volumes"].append(disk)
+    if work.caller.is_admin:
+        used = hosts.list_hosts(work, hosts.HOSTS.c.name.in_({row["host"] for row in rows}))
+        statuses = {host["name"]: _host_status(host) for host in used}
+        for row in whole.values():
+            row["host_status"] = statuses.get(row["host"], "")
+    return list(whole.values())
+
+
+def _host_status(host: Ref) -> str:
+    if not host["is_enabled"]:
+        return "MAINTENANCE"
+    if host["is_forced_down"]:
+        return "DOWN"
+    return "UP" if host["is_up"] else "UNKNOWN"
+
+
+def _basics(call: Call[Any], row: Ref, ports: Sequence[Port]) -> Ref:
+    status = states.status_of(row["vm_state"], row["task_state"])
+    is_plain = call.request.method in ("PUT", "POST") and call.version.minor < 75
+    shown = {
+        **summary(call, row),
+        "status": status,
+        "tenant_id": row["project_id"],
+        "user_id": row["user_id"],
+        "metadata": row["metadata"],
+        "hostId": host_id(row["project_id"], row["host"]),
+        "image": row["image_id"] and _bookmark(call, "images", row["image_id"]),
+        "flavor": _flavor(call, row["flavor"]),
+        "created": row["created_at"],
+        "updated": row["updated_at"],
+        "addresses": addresses(ports, is_plain=is_plain),
+        "accessIPv4": row["access_ipv4"],
+        "accessIPv6": row["access_ipv6"],
+        "OS-DCF:diskConfig": "AUTO" if row["is_auto_disk"] else "MANUAL",
+        **since(call, 9, locked=bool(row["locked_by"])),
+        **since(call, 19, description=row["description"] or None),
+        **since(call, 26, tags=row["tags"]),
+        **since(call, 63, trusted_image_certificates=None),
+        **since(call, 73, locked_reason=row["locked_reason"] or None),
+        **since(call, 96, pinned_availability_zone=row["hints"].get("zone") or None),
+    }
+    if status in _PROGRESS:
+        shown["progress"] = 100 if row["launched_at"] else 0
+    if fault := row["fault"] or _first_boot_fault(row):
+        shown["fault"] = fault
+    return shown
+
+
+def _first_boot_fault(row: Ref) -> Ref | None:
+    boot = row["first_boot"]
+    if boot.get("state") != "failed":
+        return None
+    step = f" in {boot['step']}" if boot.get("step") else ""
+    code = "" if boot.get("exit_code") is None else f" with exit code {boot['exit_code']}"
+    message = f"The first boot failed{step}{code}. {boot.get('message', '')}".strip()
+    return {"code": 400, "message": message, "created": row["launched_at"] or row["created_at"]}
+
+
+def _extensions(call: Call[Any], row: Ref, ports: Sequence[Port]) -> Ref:
+    shown = {
+        "OS-EXT-AZ:availability_zone": row["zone"],
+        "config_drive": "True" if row["has_config_drive"] else "",
+        "key_name": row["key_name"] or None,
+        "OS-SRV-USG:launched_at": row["launched_at"].replace("Z", ".000000") or None,
+        "OS-SRV-USG:terminated_at": row["deleted_at"].replace("Z", ".000000") or None,
+        "OS-EXT-STS:task_state": row["task_state"] or None,
+        "OS-EXT-STS:vm_state": row["vm_state"],
+        "OS-EXT-STS:power_state": states.POWER_STATES.get(row["found"].get("phase"), 0),
+        "os-extended-volumes:volumes_attached": [
+            {
+                "id": disk["volume_id"],
+                **since(call, 3, delete_on_termination=disk["dies_with_server"]),
+            }
+            for disk in row["volumes"]
+        ],
+    }
+    if groups := [{"name": name} for port in ports for name in port.groups.values()]:
+        shown["security_groups"] = groups
+    if call.version.minor >= 90:
+        shown[f"{ATTRIBUTE}hostname"] = servers.hostname_of(row)
+    return shown
+
+
+def _for_admins(call: Call[Any], row: Ref) -> Ref:
+    host = row["host"] or None
+    told = {"host": host, "hypervisor_hostname": host, "instance_name": row["id"]} | since(
+        call,
+        3,
+        hostname=servers.hostname_of(row),
+        reservation_id=row["reservation_id"],
+        launch_index=row["launch_index"],
+        kernel_id="",
+        ramdisk_id="",
+        root_device_name=servers.device_name(0),
+        user_data=row["user_data"] or None,
+    )
+    named = {f"{ATTRIBUTE}{name}": value for name, value in told.items()}
+    return named | since(call, 16, host_status=row["host_status"])
+
+
+def _bookmark(call: Call[Any], kind: str, id_: str) -> Ref:
+    return {"id": id_, "links": links(call, f"{kind}/{id_}")[1:]}
+
+
+def _flavor(call: Call[Any], flavor: Ref) -> Ref:
+    if call.version.minor < 47:
+        return _bookmark(call, "flavors", flavor["id"])
+    return {
+        "original_name": flavor["name"],
+        "vcpus": flavor["vcpus"],
+        "ram": flavor["memory_mib"],
+        "disk": flavor["disk_gib"],
+        "ephemeral": flavor["ephemeral_gib"],
+        "swap": flavor["swap_mib"],
+        "extra_specs": flavor["extra_specs"],
+    }
+
+
+def addresses(ports: Sequence[Port], *, is_plain: bool) -> Mapping[str, list[Ref]]:
+    """Return the addresses of a server, by the name of the network."""
+    found: dict[str, list[Ref]] = {}
+    for port in ports:
+        for address in port.addresses:
+            shown: Ref = {"version": 6 if ":" in address.ip else 4, "addr": address.ip}
+            if not is_plain:
+                shown["OS-EXT-IPS:type"] = "floating" if address.is_floating else "fixed"
+                shown["OS-EXT-IPS-MAC:mac_addr"] = port.mac
+            found.setdefault(port.network, []).append(shown)
+    return found
+
+
+def host_id(project_id: str, host: str) -> str:
+    """Return what tells a project's servers on one host, and not which host that is."""
+    return host and hashlib.sha224(f"{project_id}{host}".encode()).hexdigest()

@@ -1,0 +1,124 @@
+"""Starts the servers of a dead host elsewhere, with their addresses and all that they wrote.
+
+Nobody asks the old host. Its disks are fenced before the new guest starts, and a tombstone waits
+for its agent.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sqlalchemy import ColumnElement, select
+
+from atoll.failures import InvalidError
+from atoll.saga import Facts, Step
+from compute.errors import NoHostError
+from compute.service import migrations, servers, states
+from compute.service.fleet import hosts, placing
+from compute.service.fleet.hosts import HOSTS
+from compute.service.sagas import devices, guests, resizing
+from compute.service.sagas.running import Job, ServerSaga
+from compute.service.servers import SERVERS
+from compute.service.work import Ref, Work, count, time_of
+from compute.wanted import Power
+
+REST_MS = 30_000
+"""After which what failed is tried again."""
+
+
+def evacuate(work: Work, server_id: str, host: str = "", *, stops: bool = False) -> None:
+    """Begin to move a server away from a host that is down; it runs there if it ran."""
+    movable = *states.OF_POWER.values(), states.ERROR
+    server = servers.find_ready(work, server_id, "evacuate", *movable)
+    if host and hosts.get(work, host)["name"] == server["host"]:
+        raise InvalidError("The target host can't be the same one.")
+    if hosts.is_heard(work, server["host"]):
+        raise InvalidError(f"Compute service of {server['host']} is still in use.")
+    request = replace(placing.request_of(work, server), host=host, leaves=server["host"])
+    host = placing.place(work, server_id, request)
+    migrations.create(work, server, migrations.EVACUATION, host)
+    guests.undefine(work, server)
+    power = Power.ON if server["power"] == Power.ON and not stops else Power.OFF
+    servers.change(work, server_id, power=power)
+    EVACUATE.begin(work, server, host=host, left=[server["host"]], power=power)
+
+
+def _is_due(work: Work) -> ColumnElement[bool]:
+    """Return the condition of idle servers that have not failed a moment ago."""
+    has_rested = SERVERS.c.fault.is_(None) | (SERVERS.c.updated_at < time_of(work.now_ms - REST_MS))
+    return (SERVERS.c.task_state == "") & (SERVERS.c.launched_at != "") & has_rested
+
+
+def _should_run(server: Ref) -> bool:
+    if server["vm_state"] == states.ERROR:
+        return (server["fault"] or {}).get("code") == states.TRANSIENT
+    return server["vm_state"] in (states.ACTIVE, states.STOPPED, states.RESIZED)
+
+
+def stranded(work: Work, *conditions: ColumnElement[bool]) -> list[str]:
+    """Return the servers that should run on silent hosts.
+
+    There are none while most hosts are silent: then it is rather control that is cut off. A host
+    that was declared down or disabled is in its operator's hands.
+    """
+    watched = select(HOSTS.c.name).where(HOSTS.c.is_enabled, ~HOSTS.c.is_forced_down)
+    silent = watched.where(~hosts.is_up(work))
+    if not 0 < 2 * count(work, silent) <= count(work, watched):
+        return []
+    there = select(SERVERS).where(SERVERS.c.host.in_(silent), SERVERS.c.power == Power.ON)
+    return [
+        row["id"] for row in work.rows(there.where(_is_due(work), *conditions)) if _should_run(row)
+    ]
+
+
+def rescue_stranded(work: Work, server_id: str) -> None:
+    """Evacuate a server if it is still stranded, or say why that cannot be."""
+    if not stranded(work, SERVERS.c.id == server_id):
+        return
+    if servers.find(work, server_id)["vm_state"] == states.RESIZED:
+        resizing.confirm(work, server_id)
+    try:
+        evacuate(work, server_id)
+    except NoHostError as error:
+        reason = f"Its host does not answer. {error}"
+        servers.blame(work, server_id, reason, states.TRANSIENT, vm_state=states.ERROR)
+
+
+def unsettled(work: Work, *conditions: ColumnElement[bool]) -> list[str]:
+    """Return the servers that a saga gave up half way, on hosts that are up."""
+    is_up = SERVERS.c.host.in_(select(HOSTS.c.name).where(hosts.is_up(work)))
+    left = select(SERVERS).filter_by(deleted_at="", vm_state=states.ERROR, is_defined=False)
+    return [
+        row["id"]
+        for row in work.rows(left.where(is_up, _is_due(work), *conditions))
+        if _should_run(row)
+    ]
+
+
+def try_again(work: Work, server_id: str) -> None:
+    """Bring a server's disks, ports and guest to its host, if it is still unsettled."""
+    if unsettled(work, SERVERS.c.id == server_id):
+        server = servers.find(work, server_id)
+        moves = work.rows(select(migrations.MIGRATIONS).filter_by(server_id=server_id))
+        left = sorted({move[end] for move in moves for end in ("source", "destination")})
+        RECOVER.begin(work, server, host=server["host"], left=left, power=server["power"])
+
+
+async def _move(job: Job, facts: Facts) -> None:
+    await devices.move(job, facts["host"], *facts["left"])
+
+
+def _succeed(work: Work, server: Ref, facts: Facts) -> None:
+    migrations.change(work, server["id"], status="done")
+    placing.settle(work, server["id"])
+    guests.follow_power(work, server, facts)
+
+
+def _fail(work: Work, server: Ref, _facts: Facts) -> None:
+    migrations.change(work, server["id"], status=migrations.FAILED)
+    placing.settle(work, server["id"])
+
+
+_STEPS = (Step("move", _move), guests.START_FOR_GOOD)
+EVACUATE = ServerSaga("evacuate", _STEPS, task=states.REBUILDING, succeed=_succeed, fail=_fail)
+RECOVER = ServerSaga("recover", _STEPS, task=states.RECOVERING, succeed=guests.follow_power)

@@ -1,0 +1,105 @@
+"""Shelving: a server gives up its host, and keeps its disks and addresses.
+
+Its disks stay in the store, so it comes back without a copy. The image `NAME-shelved` is for those
+who expect one of Nova.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from atoll.saga import Facts, Step
+from compute.errors import StateError
+from compute.service import servers, states
+from compute.service.compute import Compute
+from compute.service.fleet import placing
+from compute.service.sagas import devices, guests, snapshots
+from compute.service.sagas.running import Job, ServerSaga
+from compute.service.work import Caller, Ref, Work
+from compute.wanted import Power
+
+
+async def shelve(compute: Compute, caller: Caller, server_id: str) -> None:
+    """Begin to shelve a server."""
+
+    def without_image(work: Work) -> None:
+        fresh, _ = snapshots.look(work, server_id, SHELVE.name)
+        servers.change(work, server_id, snapshot_id="")
+        SHELVE.begin(work, fresh, image_id="", copy=None, **facts)
+
+    await compute.read(caller, servers.find_unlocked, server_id)
+    server, disks = await compute.read(caller, snapshots.look, server_id, SHELVE.name)
+    power = Power.ON if server["power"] == Power.ON else Power.OFF
+    facts = {"power": power, "offloads": compute.settings.offloads_shelved}
+    if disks[0]["is_hidden"]:
+        name = f"{server['name'][:247]}-shelved"
+        await snapshots.begin_with_image(compute, caller, SHELVE, server_id, name, {}, **facts)
+    else:
+        await compute.write(caller, without_image)
+
+
+def offload(work: Work, server_id: str) -> None:
+    """Take a shelved server off its host."""
+    server = servers.find_ready(work, server_id, OFFLOAD.name, states.SHELVED)
+    OFFLOAD.begin(work, server, offloads=True)
+
+
+def unshelve(work: Work, server_id: str, zone: str | None = None, host: str = "") -> None:
+    """Begin to start a shelved server. A zone pins it there from now on; an empty one unpins it."""
+    server = servers.find_ready(work, server_id, UNSHELVE.name, states.SHELVED, states.OFFLOADED)
+    if server["host"] and (host or zone is not None):
+        raise StateError(UNSHELVE.name, server_id, "vm_state", server["vm_state"])
+    if zone is not None:
+        placing.check_place(work, zone)
+        server["hints"] |= {"zone": zone}
+        servers.change(work, server_id, hints=server["hints"])
+    request = replace(placing.request_of(work, server), host=host)
+    UNSHELVE.begin(
+        work,
+        server,
+        host=server["host"] or placing.place(work, server_id, request),
+        power=Power.ON,
+        image_id=server["snapshot_id"],
+        offloads=not server["host"],
+    )
+
+
+async def _go_on(job: Job, facts: Facts) -> None:
+    await snapshots.drop_image(job, facts)
+    await guests.define(job, facts)
+
+
+async def _offload(job: Job, facts: Facts) -> None:
+    if facts["offloads"] and job.server["host"]:
+        await guests.end(job, facts)
+        await job.compute.neighbours.networks.unbind(job.id, job.server["host"])
+
+
+async def _move(job: Job, facts: Facts) -> None:
+    await devices.move(job, facts["host"])
+
+
+def _rest(work: Work, server: Ref, facts: Facts) -> None:
+    servers.change(work, server["id"], vm_state=states.SHELVED, power=Power.OFF)
+    if facts["offloads"]:
+        guests.undefine(work, server)
+        zone = server["hints"].get("zone", "")
+        servers.change(work, server["id"], vm_state=states.OFFLOADED, host="", zone=zone)
+        placing.settle(work, server["id"])
+
+
+_OFFLOAD = Step("offload", _offload)
+SHELVE = ServerSaga(
+    "shelve",
+    (replace(guests.HALT, undo=_go_on), *snapshots.COPY, _OFFLOAD),
+    task="shelving",
+    succeed=_rest,
+)
+OFFLOAD = ServerSaga("shelveOffload", (_OFFLOAD,), task="shelving_offloading", succeed=_rest)
+UNSHELVE = ServerSaga(
+    "unshelve",
+    (Step("move", _move, undo=_offload), guests.START, Step("delete_image", snapshots.drop_image)),
+    task="unshelving",
+    succeed=guests.follow_power,
+    fail=_rest,
+)

@@ -1,0 +1,239 @@
+"""Images and backups of servers, also while they run.
+
+The disk that a server boots from is cloned; the clone becomes the image, and ends. The image of a
+server that boots from a volume has no bytes: it names a snapshot of each of the server's volumes.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+import trio
+
+from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
+from atoll.saga import Facts, Step
+from compute.errors import StateError
+from compute.service import servers, states
+from compute.service.compute import Compute
+from compute.service.sagas.running import Job, ServerSaga, nothing, wait_for_sagas
+from compute.service.work import ITSELF, Caller, Ref, Work
+from compute.volumes import NewImage, Source
+
+MAPPING = "block_device_mapping"
+LOOK_S = 0.5
+_UNFINISHED = ("queued", "saving")
+_NOT_INHERITED = (
+    "img_signature",
+    "os_glance",
+    "owner_specified",
+    "atoll_",
+    "backup_",
+    "bdm_v2",
+    "min_ram",
+    MAPPING,
+)
+
+
+def look(work: Work, server_id: str, action: str) -> tuple[Ref, list[Ref]]:
+    """Return a server that can be copied now, and its disks."""
+    server = servers.find(work, server_id)
+    servers.check_state(server, action, *states.OF_POWER.values())
+    return server, [
+        row for row in servers.disks_of(work, server_id) if row["state"] == servers.OPEN
+    ]
+
+
+async def begin_snapshot(
+    compute: Compute,
+    caller: Caller,
+    server_id: str,
+    name: str,
+    properties: Mapping[str, str],
+    *,
+    by_reference: bool = False,
+) -> str:
+    """Begin to make an image of a server; return the image's id.
+
+    Args:
+        compute: the servers.
+        caller: who asks.
+        server_id: of the server.
+        name: of the image.
+        properties: of the image.
+        by_reference: whether a server that boots from a volume gets snapshots instead of a copy.
+
+    Raises:
+        Failure: there is no such server, or there can be no image of it now.
+    """
+    server, disks = await compute.read(caller, look, server_id, SNAPSHOT.name)
+    if await _status(compute, server["project_id"], server["snapshot_id"]) in _UNFINISHED:
+        raise StateError(SNAPSHOT.name, server_id, "task_state", "image_uploading")
+    if disks[0]["is_hidden"] or not by_reference:
+        return await begin_with_image(compute, caller, SNAPSHOT, server_id, name, properties)
+    shots = {await compute.read(ITSELF, Work.new_id): row for row in disks if not row["is_hidden"]}
+    mapping = json.dumps([_mapping(id_, row) for id_, row in shots.items()])
+    told = {**properties, MAPPING: mapping, "bdm_v2": "True", "root_device_name": "/dev/vda"}
+    volumes = {id_: row["volume_id"] for id_, row in shots.items()}
+    facts = {"snapshots": volumes, "label": f"snapshot for {name}"[:255]}
+    image_id = await begin_with_image(compute, caller, BY_REFERENCE, server_id, name, told, **facts)
+    await wait_for_sagas(compute, server_id)  # clients look for the snapshots at once
+    return image_id
+
+
+def _mapping(snapshot_id: str, disk: Ref) -> Ref:
+    return {
+        "source_type": "snapshot",
+        "destination_type": "volume",
+        "snapshot_id": snapshot_id,
+        "boot_index": None if disk["number"] else 0,
+        "volume_size": disk["size_gib"],
+        "device_name": disk["device"],
+        "delete_on_termination": disk["dies_with_server"],
+    }
+
+
+async def begin_backup(
+    compute: Compute,
+    caller: Caller,
+    server_id: str,
+    name: str,
+    properties: Mapping[str, str],
+    kind: str,
+    rotation: int,
+) -> str:
+    """Begin an image of a server, after which only its newest `rotation` of that kind stay."""
+    _, disks = await compute.read(caller, look, server_id, BACKUP.name)
+    if not disks[0]["is_hidden"]:
+        raise InvalidError("Backup is not supported for volume-backed instances.")
+    series = {"image_type": "backup", "backup_type": kind, "instance_uuid": server_id}
+    told = {**properties, **series, "backup_ms": str(compute.now_ms())}
+    return await begin_with_image(
+        compute, caller, BACKUP, server_id, name, told, series=series, rotation=rotation
+    )
+
+
+async def begin_with_image(
+    compute: Compute,
+    caller: Caller,
+    saga: ServerSaga,
+    server_id: str,
+    name: str,
+    properties: Mapping[str, str],
+    **facts: object,
+) -> str:
+    """Have an image without bytes, and begin the saga that fills it; return its id."""
+    action = saga.name.partition(" ")[0]
+    server, (root, *_) = await compute.read(caller, look, server_id, action)
+    images, project_id = compute.neighbours.images, server["project_id"]
+    image = await _describe(compute, server, root, name, properties)
+    image_id = await images.create(project_id, replace(image, has_bytes=saga is not BY_REFERENCE))
+
+    def note(work: Work) -> None:
+        fresh, _ = look(work, server_id, action)
+        servers.change(work, server_id, snapshot_id=image_id)
+        copy = {"volume_id": root["volume_id"], "size_gib": image.size_gib, "id": work.new_id()}
+        saga.begin(work, fresh, action, image_id=image_id, copy=copy, **facts)
+
+    try:
+        await compute.write(caller, note)
+    except Failure:
+        await images.delete(project_id, image_id)
+        raise
+    return image_id
+
+
+async def _describe(
+    compute: Compute, server: Ref, disk: Ref, name: str, properties: Mapping[str, str]
+) -> NewImage:
+    """Return the image that a server becomes; it keeps what is said of the one it was made from."""
+    neighbours, project_id = compute.neighbours, server["project_id"]
+    size_gib, memory_mib_min, said = disk["size_gib"], 0, server["image_properties"]
+    if not disk["is_hidden"]:
+        size_gib = (await neighbours.volumes.get(project_id, disk["volume_id"])).size_gib
+    if server["image_id"]:
+        with suppress(NotFoundError):
+            origin = await neighbours.images.get(project_id, server["image_id"])
+            memory_mib_min = origin.memory_mib_min
+            said = {**origin.properties, "base_image_ref": origin.id}
+    inherited = {key: value for key, value in said.items() if not key.startswith(_NOT_INHERITED)}
+    told = {**inherited, "image_type": "snapshot", **properties, "instance_uuid": server["id"]}
+    return NewImage(name=name, size_gib=size_gib, memory_mib_min=memory_mib_min, properties=told)
+
+
+async def _status(compute: Compute, project_id: str, image_id: str) -> str:
+    try:
+        return (await compute.neighbours.images.get(project_id, image_id)).status
+    except NotFoundError:
+        return "deleted"
+
+
+async def drop_image(job: Job, facts: Facts) -> None:
+    """Have no image of the facts' `image_id`, if they have one."""
+    if facts["image_id"]:
+        await job.compute.neighbours.images.delete(job.server["project_id"], facts["image_id"])
+
+
+async def _copy(job: Job, facts: Facts) -> None:
+    if copy := facts["copy"]:
+        what = Source(volume_id=copy["volume_id"]), copy["size_gib"]
+        volumes = job.compute.neighbours.volumes
+        await volumes.create(copy["id"], job.server["project_id"], *what, is_hidden=True)
+
+
+async def _drop_copy(job: Job, facts: Facts) -> None:
+    if facts["copy"]:
+        await job.compute.neighbours.volumes.delete(facts["copy"]["id"])
+    await drop_image(job, facts)
+
+
+async def _upload(job: Job, facts: Facts) -> None:
+    if facts["copy"]:
+        await job.compute.neighbours.volumes.become_image(facts["copy"]["id"], facts["image_id"])
+
+
+async def _rotate(job: Job, facts: Facts) -> None:
+    """Delete old backups, and only once the new one is whole."""
+    images, project_id = job.compute.neighbours.images, job.server["project_id"]
+    while (status := await _status(job.compute, project_id, facts["image_id"])) in _UNFINISHED:
+        await trio.sleep(LOOK_S)
+    if status != "active":
+        raise ConflictError("The backup was not finished, so the older ones stay.")
+    found = await images.find(project_id, facts["series"])
+    newest = sorted(found, key=lambda one: str(one.properties.get("backup_ms", "")), reverse=True)
+    for image in newest[facts["rotation"] :]:
+        await images.delete(project_id, image.id)
+
+
+async def _snapshot_volumes(job: Job, facts: Facts) -> None:
+    neighbours = job.compute.neighbours
+    for snapshot_id, volume_id in facts["snapshots"].items():
+        await neighbours.volumes.snapshot(snapshot_id, volume_id, name=facts["label"])
+    await neighbours.images.activate(job.server["project_id"], facts["image_id"])
+
+
+async def _drop_snapshots(job: Job, facts: Facts) -> None:
+    for snapshot_id in facts["snapshots"]:
+        await job.compute.neighbours.volumes.delete_snapshot(snapshot_id)
+    await drop_image(job, facts)
+
+
+async def _rotate_or_tell(job: Job, facts: Facts) -> Facts | None:
+    """Rotate. A failure is the saga's, but does not take the new backup back."""
+    try:
+        await _rotate(job, facts)
+    except Failure as failure:
+        return {"cause": str(failure)}
+    return None
+
+
+COPY = (Step("copy", _copy, undo=_drop_copy), Step("upload", _upload, undo=nothing))
+SNAPSHOT = ServerSaga("createImage", COPY, task="image_snapshot")
+BACKUP = ServerSaga("createBackup", (*COPY, Step("rotate", _rotate_or_tell)), task="image_backup")
+BY_REFERENCE = ServerSaga(
+    "createImage by reference",
+    (Step("snapshot", _snapshot_volumes, undo=_drop_snapshots),),
+    task="image_snapshot",
+)

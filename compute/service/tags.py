@@ -1,0 +1,37 @@
+"""Tags, by which users sort their servers."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from sqlalchemy import select
+
+from atoll.failures import InvalidError
+from compute import model
+from compute.service.work import Work
+
+TAGS = model.tags
+COUNT_MAX = 50
+
+
+def of_servers(work: Work, *server_ids: str) -> dict[str, list[str]]:
+    """Return the tags of each server."""
+    found: dict[str, list[str]] = {id_: [] for id_ in server_ids}
+    for row in work.rows(
+        select(TAGS).where(TAGS.c.server_id.in_(server_ids)).order_by(TAGS.c.name)
+    ):
+        found[row["server_id"]].append(row["name"])
+    return found
+
+
+def replace(work: Work, server_id: str, names: Collection[str]) -> None:
+    """Have a server have these tags and no others.
+
+    Raises:
+        InvalidError: they are too many.
+    """
+    if len(set(names)) > COUNT_MAX:
+        raise InvalidError(f"The number of tags exceeded the per-server limit {COUNT_MAX}")
+    work.delete(TAGS, TAGS.c.server_id == server_id)
+    for name in set(names):
+        work.insert(TAGS, server_id=server_id, name=name)
