@@ -10,6 +10,7 @@ import click
 
 from atoll.commands import data_option
 from storage.fleet.device_cli import timeout_option
+from storage.fleet.host_cli import host
 
 UNIT = """\
 [Unit]
@@ -147,6 +148,9 @@ def join(
     settle_in(world, folder, config, cluster, identity, rings, users, numbers)
     click.echo(f"node {identity.number} has joined; its devices are filled once it runs")
     click.echo(f"start it  atoll up --data {data} --listen {listen}")
+
+
+node_group.add_command(host)
 
 
 @node_group.command()
