@@ -79,12 +79,16 @@ class _Library:
         count: int,
         lag: int,
     ) -> None: ...
+    def md5_blocks(
+        self, level: int, count: int, states: _Pointers, data: _Pointers, blocks: int
+    ) -> None: ...
     def volume_read_entries(
         self,
         level: int,
         entries: _Pointer,
         key: int,
         segment: int,
+        first: int,
         count: int,
         opened: FFI.CData,
     ) -> None: ...

@@ -6,8 +6,9 @@ checks everything that memory safety needs.
 
 from __future__ import annotations
 
+import struct
 from array import array
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
@@ -27,6 +28,8 @@ LAG_MAX: Final = lib.VOLUME_LAG_MAX
 """An entry with this lag tells nothing about what is synced."""
 BLOCKS_MAX: Final = lib.VOLUME_PAGE_WORDS**lib.VOLUME_HEIGHT
 SEGMENTS_MAX: Final = 1 << 24
+SEGMENT_SHIFT: Final = 40
+SERVE_BYTES: Final = lib.VOLUME_SERVE_BYTES
 SUM_BITS: Final = 27
 """Of a place, for the block's checksum. What is above them counts on with the blocks."""
 HEIGHT: Final = lib.VOLUME_HEIGHT
@@ -61,7 +64,7 @@ class Place(NamedTuple):
     @classmethod
     def of(cls, word: int) -> Place:
         """Return the place that a word of a map names."""
-        return cls(word >> 40, word >> SUM_BITS & (SEGMENT_BLOCKS_MAX - 1))
+        return cls(word >> SEGMENT_SHIFT, word >> SUM_BITS & (SEGMENT_BLOCKS_MAX - 1))
 
 
 class Gap(NamedTuple):
@@ -120,12 +123,12 @@ def write_mark(
     return entry
 
 
-def read_entries(table: Buffer, key: int, segment: int) -> NDArray[Any]:
-    """Return all entries of a segment's table, as an array of `ENTRY`."""
+def read_entries(table: Buffer, key: int, segment: int, first: int = 0) -> NDArray[Any]:
+    """Return entries of a segment's table from an index on, as an array of `ENTRY`."""
     view = ffi.from_buffer(_BYTES, table)
     opened = np.zeros(len(view) // ENTRY_BYTES, ENTRY)
     into = ffi.from_buffer("struct volume_entry[]", opened.data)
-    lib.volume_read_entries(LEVEL, view, key, segment, len(opened), into)
+    lib.volume_read_entries(LEVEL, view, key, segment, first, len(opened), into)
     return opened
 
 
@@ -137,6 +140,20 @@ def count_intact(data: Buffer, places: Sequence[int] | array[int]) -> int:
     return lib.volume_verify(LEVEL, view, ffi.from_buffer(_WORDS, words), len(words))
 
 
+def find_damaged(data: Buffer, places: Sequence[int] | array[int]) -> list[int]:
+    """Return the indexes of all blocks that are not what their places say."""
+    view: Any = ffi.from_buffer(_BYTES, data)
+    words: Any = ffi.from_buffer(_WORDS, array("Q", places))
+    invariant(len(view) == len(words) * BLOCK_BYTES, "each block has a place")
+    at, found = 0, list[int]()
+    while True:
+        at += lib.volume_verify(LEVEL, view + at * BLOCK_BYTES, words + at, len(words) - at)
+        if at == len(words):
+            return found
+        found.append(at)
+        at += 1
+
+
 class Marks:
     """Which blocks of some segments are in use.
 
@@ -145,23 +162,19 @@ class Marks:
         used: a bitmap for each, the lowest bit of a byte first.
     """
 
-    def __init__(self, segments: Sequence[int]) -> None:
+    def __init__(self, segments: Collection[int]) -> None:
         """Begin with no block in use."""
         self.segments: NDArray[np.uint32] = np.array(sorted(segments), np.uint32)
         self.used = np.zeros((len(segments), SEGMENT_BLOCKS_MAX // 8), np.uint8)
 
-    def add(self, page: Buffer) -> list[int] | None:
-        """Mark the blocks that a page of a map names.
-
-        Returns:
-            The places that were not marked before; None if one is in none of the segments.
-        """
-        places = array("Q", bytes(memoryview(page)))
-        words = ffi.from_buffer(_WORDS, places)
+    def add(self, places: NDArray[np.uint64]) -> NDArray[np.uint64]:
+        """Mark places; return those that lie in the segments, and were not marked before."""
+        places = places.astype(np.uint64)  # a copy
+        words = ffi.from_buffer(_WORDS, places.data)
         segments = ffi.from_buffer("uint32_t[]", self.segments.data)
         used = ffi.from_buffer(_BYTES, self.used.data)
         fresh = lib.volume_mark(segments, len(self.segments), used, words, len(places))
-        return None if fresh < 0 else places[:fresh].tolist()
+        return places[:fresh]
 
 
 class PageMap:
@@ -268,15 +281,23 @@ class Files:
 
     def __init__(self) -> None:
         self.table: Any = ffi.new("struct volume_file[]", lib.VOLUME_FILES)
+        self._slots: dict[int, Any] = {}
 
-    def set(self, segment: int, descriptor: int) -> None:
-        """Add a segment, maybe in place of another."""
-        self.table[segment % lib.VOLUME_FILES] = (segment, descriptor)
+    def set(
+        self, segment: int, descriptor: int, offset: int, slots: NDArray[np.uint16] | None
+    ) -> None:
+        """Add a segment, maybe in place of another; see `struct volume_file`."""
+        invariant(slots is None or slots.nbytes == 2 * SEGMENT_BLOCKS_MAX, "each block has a slot")
+        at = segment % lib.VOLUME_FILES
+        self._slots[at] = ffi.NULL if slots is None else ffi.from_buffer("uint16_t[]", slots.data)
+        self.table[at] = (segment, descriptor, offset, self._slots[at])
 
     def forget(self, segment: int) -> None:
         """Remove a segment, before its descriptor is closed."""
-        if self.table[segment % lib.VOLUME_FILES].segment == segment:
-            self.table[segment % lib.VOLUME_FILES] = (0, 0)
+        at = segment % lib.VOLUME_FILES
+        if self.table[at].segment == segment:
+            self.table[at] = (0, -1, 0, ffi.NULL)
+            del self._slots[at]
 
 
 class Outcome(IntEnum):
@@ -295,7 +316,7 @@ class Outcome(IntEnum):
     """The client is gone."""
 
     FAILED = lib.VOLUME_FAILED
-    """A write to the log failed; the log must take nothing any more."""
+    """A write to the log failed; the log must take nothing any more. Else as `OTHER`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -303,6 +324,7 @@ class Tail:
     """Where a log can be written to: what `write_blocks` needs, and the segment's descriptor."""
 
     descriptor: int
+    data_offset: int
     key: int
     at: Place
     index: int
@@ -313,19 +335,17 @@ class Tail:
 class Front:
     """Serves what is simple to one client of NBD, as fast as it comes."""
 
-    def __init__(self, socket: int, files: Files, *, has_chunks: bool) -> None:
+    def __init__(self, socket: int, *, has_chunks: bool) -> None:
         """Take the client's socket.
 
         Args:
             socket: its descriptor, which does not block.
-            files: that blocks are read from.
             has_chunks: whether the client wants structured replies.
         """
         size_bytes = lib.VOLUME_SERVE_BYTES + BLOCK_BYTES
         self._buffers = ffi.new(_BYTES, size_bytes), ffi.new(_BYTES, size_bytes)
-        self._files = files
         front: Any = ffi.new("struct volume_front *")
-        front.socket, front.has_chunks, front.files = socket, has_chunks, files.table
+        front.socket, front.has_chunks = socket, has_chunks
         front.received, front.out = self._buffers
         self._front = front
 
@@ -333,7 +353,7 @@ class Front:
         self,
         page_map: PageMap,
         size_bytes: int,
-        data_offset: int,
+        files: Files,
         tail: Tail | None,
         budget_us: int,
     ) -> tuple[Outcome, int]:
@@ -342,7 +362,7 @@ class Front:
         Args:
             page_map: of the volume; writes change it.
             size_bytes: of the volume.
-            data_offset: of the first block in a segment.
+            files: that blocks are read from.
             tail: where writes go; none may be served without it.
             budget_us: for how long.
 
@@ -350,15 +370,26 @@ class Front:
             Why it ended, and how many blocks were written to the log.
         """
         front = self._front
-        front.map, front.size_bytes, front.data_offset = page_map._map, size_bytes, data_offset
+        front.map, front.size_bytes, front.files = page_map._map, size_bytes, files.table
         front.log = -1
         if tail:
-            front.log, front.key = tail.descriptor, tail.key
+            front.log, front.key, front.data_offset = tail.descriptor, tail.key, tail.data_offset
             front.segment, front.block = tail.at
             front.index, front.blocks = tail.index, tail.blocks
             front.lag = min(tail.lag, LAG_MAX)
         outcome = lib.volume_serve(LEVEL, front, budget_us)
         return Outcome(outcome), front.index - tail.index if tail else 0
+
+    def put_received(self, data: bytearray) -> None:
+        """Begin with bytes that somebody else received."""
+        invariant(len(data) <= SERVE_BYTES, "the buffer is so large")
+        memoryview(ffi.buffer(self._buffers[0], len(data)))[:] = data
+        self._front.received_length = len(data)
+
+    def take_flushes(self) -> tuple[int, ...]:
+        """Return the cookies of the requests that wait for a flush, and forget them."""
+        count, self._front.flush_count = self._front.flush_count, 0
+        return struct.unpack(f">{count}Q", ffi.buffer(self._front.flushes, 8 * count))
 
     def take_received(self) -> bytes:
         """Return what was received and not served, and forget it."""

@@ -63,13 +63,13 @@ class StorageFolder:
 
     @property
     def volumes(self) -> Path:
-        """The volumes of this node; absent until there is one."""
+        """What the process that serves volumes keeps; absent until it was first needed."""
         return self.root / "volumes"
 
     @property
     def volume_socket(self) -> Path:
-        """Where volumes are served."""
-        return self.root / "run" / "nbd.sock"
+        """Where volumes are served, in a folder that can be given to guests."""
+        return self.root / "run" / "nbd" / "nbd.sock"
 
     @property
     def volume_control(self) -> Path:

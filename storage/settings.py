@@ -80,3 +80,23 @@ class StorageSettings:
         low=0,
         high=3600,
     )
+    volume_host: str = setting(
+        "",
+        "The name or address of this node at which other machines get volumes by NBD; by default "
+        "that of the node in its cluster, or else 127.0.0.1.",
+    )
+    volume_port: int = setting(
+        0, "The port for that; 0 chooses one, and keeps it.", low=0, high=65535
+    )
+    volume_peer_port: int = setting(
+        0,
+        "The port on which other nodes reach this one's volumes; 0 chooses one, and keeps it.",
+        low=0,
+        high=65535,
+    )
+    volume_rehearsal_interval_s: float = setting(
+        30 * 86400.0,
+        "Each backup of `atoll volume` is restored on trial once in this time; 0 for never.",
+        low=0,
+        high=3650 * 86400,
+    )

@@ -67,14 +67,14 @@ void volume_write_entries(int level, uint8_t *entries, uint64_t key, uint32_t se
 void volume_write_mark(int level, uint8_t *entry, uint64_t key, uint32_t index, uint32_t kind,
                        uint64_t address, uint32_t count, uint32_t lag);
 
-/* Opens a table. The kind of an entry is 0 if it was not written at its index under this key. */
+/* Opens entries from an index on. The kind is 0 if one was not written there under this key. */
 void volume_read_entries(int level, const uint8_t *entries, uint64_t key, uint32_t segment,
-                         size_t count, struct volume_entry *opened);
+                         uint32_t first, size_t count, struct volume_entry *opened);
 
 /*
  * Marks blocks as used, in a bitmap with VOLUME_SEGMENT_BLOCKS bits for each of the segments, whose
- * numbers ascend. Leaves in `places` those that were not marked before, and returns how many; -1 if
- * one is in none of the segments.
+ * numbers ascend. Leaves in `places` those that were not marked before, and returns how many. Those
+ * in none of the segments are left out.
  */
 int64_t volume_mark(const uint32_t *segments, size_t segment_count, uint8_t *used, uint64_t *places,
                     size_t count);
@@ -131,7 +131,8 @@ void volume_map_shrink(struct volume_map *map);
  * moment, and leaves the rest to its caller. It is the only function here that does I/O.
  */
 enum {
-    VOLUME_FILES = 1024,           /* a file lies at its segment's number modulo this */
+    VOLUME_FLUSHES = 256,          /* of one call */
+    VOLUME_FILES = 4096,           /* a file lies at its segment's number modulo this */
     VOLUME_SERVE_BYTES = 1 << 22   /* of each of the two buffers, which have more room for heads */
 };
 
@@ -140,12 +141,14 @@ enum volume_outcome {
     VOLUME_OTHER,   /* `received` begins with what the caller has to do */
     VOLUME_BLOCKED, /* the client takes no more answers for now; the caller sends the rest of `out` */
     VOLUME_GONE,    /* the client is gone */
-    VOLUME_FAILED   /* a write failed: the log must take nothing any more */
+    VOLUME_FAILED   /* a write failed: the log must take nothing any more; else as VOLUME_OTHER */
 };
 
 struct volume_file {
     uint32_t segment; /* 0: none */
     int descriptor;
+    uint64_t offset;       /* of slot 0 */
+    const uint16_t *slots; /* of each block, 0 if it is gone; NULL if each is in its own */
 };
 
 /* What volume_serve may use. The caller sets all of it before each call, but for the buffers. */
@@ -153,7 +156,7 @@ struct volume_front {
     struct volume_map *map;
     const struct volume_file *files;
     uint64_t size_bytes;   /* of the volume */
-    uint64_t data_offset;  /* of the first block in a segment */
+    uint64_t data_offset;  /* of the first block in the segment that takes writes */
     int socket;
     int has_chunks;        /* whether reads get structured replies */
     int log;               /* the segment that takes writes, -1 if none may be taken */
@@ -162,6 +165,8 @@ struct volume_front {
     uint32_t lag;
     uint8_t *received, *out;
     size_t received_length, out_length;
+    uint64_t flushes[VOLUME_FLUSHES]; /* cookies, as they came, that the caller answers after a flush */
+    size_t flush_count;
 };
 
 int volume_serve(int level, struct volume_front *front, int budget_us);

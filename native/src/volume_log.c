@@ -107,13 +107,13 @@ static void open_entry(const struct entry *entry, uint32_t segment, struct volum
 }
 
 void volume_read_entries(int level, const uint8_t *entries, uint64_t key, uint32_t segment,
-                         size_t count, struct volume_entry *opened)
+                         uint32_t first, size_t count, struct volume_entry *opened)
 {
     memset(opened, 0, count * sizeof *opened);
     for (uint32_t i = 0; i < count; i++) {
         struct entry entry;
         memcpy(&entry, entries + (size_t)i * sizeof entry, sizeof entry);
-        if (entry.check == check_of(level, &entry, key, i))
+        if (entry.check == check_of(level, &entry, key, first + i))
             open_entry(&entry, segment, &opened[i]);
     }
 }
@@ -144,7 +144,7 @@ int64_t volume_mark(const uint32_t *segments, size_t segment_count, uint8_t *use
         if (at == segment_count || segments[at] != segment)
             at = find(segments, segment_count, segment);
         if (at == segment_count)
-            return -1;
+            continue;
         uint8_t *byte = used + at * (VOLUME_SEGMENT_BLOCKS / 8) + block / 8, bit = 1 << block % 8;
         if (!(*byte & bit))
             places[fresh++] = places[i];

@@ -23,6 +23,8 @@ enum {
     CHUNK_MAGIC = 0x668e33ef,
     READ = 0,
     WRITE = 1,
+    FLUSH = 3,
+    FUA = 1,
     WRITES_MAX = 64, /* of a group */
     BLOCKS_MAX = VOLUME_SERVE_BYTES / VOLUME_BLOCK_BYTES,
     WAIT_US = 100
@@ -40,6 +42,7 @@ struct group {
     size_t count, blocks;
     struct iovec data[WRITES_MAX];
     uint64_t cookies[WRITES_MAX], addresses[WRITES_MAX];
+    uint8_t is_forced[WRITES_MAX];
     uint8_t entries[BLOCKS_MAX * VOLUME_ENTRY_BYTES];
     uint64_t places[BLOCKS_MAX];
 };
@@ -103,10 +106,11 @@ static int fetch(int level, const struct volume_front *front, uint64_t address, 
         uint32_t segment = (uint32_t)(places[i] >> 40);
         const struct volume_file *file = &front->files[segment % VOLUME_FILES];
         uint64_t block = places[i] >> 27 & (VOLUME_SEGMENT_BLOCKS - 1);
+        if (file->segment != segment || (file->slots && !(block = file->slots[block])))
+            return 0;
         struct iovec part = {at, run * VOLUME_BLOCK_BYTES};
-        off_t offset = (off_t)(front->data_offset + block * VOLUME_BLOCK_BYTES);
-        if (file->segment != segment ||
-            preadv2(file->descriptor, &part, 1, offset, RWF_NOWAIT) != (ssize_t)part.iov_len)
+        off_t offset = (off_t)(file->offset + block * VOLUME_BLOCK_BYTES);
+        if (preadv2(file->descriptor, &part, 1, offset, RWF_NOWAIT) != (ssize_t)part.iov_len)
             return 0;
     }
     return volume_verify(level, data, places, count) == count;
@@ -149,12 +153,13 @@ static int take_write(int level, const struct volume_front *front, struct group 
                          group->places + done);
     group->data[group->count] = (struct iovec){(void *)data, count * VOLUME_BLOCK_BYTES};
     group->addresses[group->count] = address;
+    group->is_forced[group->count] = request->flags != 0;
     group->cookies[group->count++] = request->cookie;
     group->blocks += count;
     return 1;
 }
 
-/* Writes a group to the log, then to the map, and acknowledges it. */
+/* Writes a group to the log, then to the map, and acknowledges what needs no flush. */
 static int commit(struct volume_front *front, struct group *group)
 {
     uint64_t data_offset = front->data_offset + (uint64_t)front->block * VOLUME_BLOCK_BYTES;
@@ -172,7 +177,10 @@ static int commit(struct volume_front *front, struct group *group)
         if (volume_map_write(front->map, group->addresses[i], count, places))
             return -1;
         places += count;
-        acknowledge(front, group->cookies[i]);
+        if (group->is_forced[i])
+            front->flushes[front->flush_count++] = group->cookies[i];
+        else
+            acknowledge(front, group->cookies[i]);
     }
     front->index += (uint32_t)group->blocks;
     front->block += (uint32_t)group->blocks;
@@ -180,12 +188,12 @@ static int commit(struct volume_front *front, struct group *group)
     return 0;
 }
 
-/* Whether a request is about whole blocks of the volume, has no flags, and fits into the buffers. */
+/* Whether a request is about whole blocks of the volume, has no flag but FUA, and fits the buffers. */
 static int is_simple(const struct volume_front *front, const struct request *request)
 {
     uint64_t offset = be64toh(request->offset), length = be32toh(request->length);
     uint16_t command = be16toh(request->command);
-    return request->magic == htobe32(MAGIC) && !request->flags &&
+    return request->magic == htobe32(MAGIC) && !(request->flags & ~htobe16(command == WRITE ? FUA : 0)) &&
            (command == READ || command == WRITE) && length && length <= VOLUME_SERVE_BYTES &&
            !((offset | length) % VOLUME_BLOCK_BYTES) && offset <= front->size_bytes &&
            length <= front->size_bytes - offset;
@@ -195,7 +203,7 @@ static int is_simple(const struct volume_front *front, const struct request *req
 static int burst(int level, struct volume_front *front)
 {
     static _Thread_local struct group group;
-    size_t at = 0;
+    size_t at = 0, flush_count = front->flush_count;
     int outcome = VOLUME_IDLE;
     group.count = group.blocks = 0;
     while (front->received_length - at >= REQUEST_BYTES && group.count < WRITES_MAX) {
@@ -203,7 +211,14 @@ static int burst(int level, struct volume_front *front)
         memcpy(&request, front->received + at, sizeof request);
         size_t length = be32toh(request.length);
         int is_write = request.command == htobe16(WRITE);
-        if (!is_simple(front, &request)) {
+        int has_room = front->flush_count + group.count < VOLUME_FLUSHES;
+        if (has_room && request.magic == htobe32(MAGIC) && request.command == htobe16(FLUSH) &&
+            !request.flags) {
+            front->flushes[front->flush_count++] = request.cookie;
+            at += REQUEST_BYTES;
+            continue;
+        }
+        if (!has_room || !is_simple(front, &request)) {
             outcome = VOLUME_OTHER;
             break;
         }
@@ -225,8 +240,11 @@ static int burst(int level, struct volume_front *front)
         front->out_length += is_write ? 0 : length;
         at += REQUEST_BYTES + (is_write ? length : 0);
     }
-    if (commit(front, &group))
+    if (commit(front, &group)) { /* nothing of this burst is answered, and the caller does it again */
+        front->out_length = 0;
+        front->flush_count = flush_count;
         return VOLUME_FAILED;
+    }
     front->received_length -= at;
     memmove(front->received, front->received + at, front->received_length);
     return outcome;
@@ -283,7 +301,7 @@ int volume_serve(int level, struct volume_front *front, int budget_us)
             continue; /* there may be more that fits now */
         if (now_us() >= stop_us)
             return VOLUME_IDLE; /* others want to be served, too */
-        int got = receive(front, stop_us);
+        int got = receive(front, front->flush_count ? 0 : stop_us);
         if (got <= 0)
             return got ? VOLUME_GONE : VOLUME_IDLE;
     }

@@ -36,11 +36,15 @@ def move(data: Path, place: str, name: str, timeout_s: float, as_json: bool) -> 
     Its objects stay as they are, with all versions. Old copies are removed once the new ones are
     there, so devices need room for both. Repeat the command to see its progress.
     """
+    from storage.model.reserved import is_reserved
     from storage.node.running import run_on_cloud
 
     async def work(running: Running) -> None:
-        order = await _order(running, place, name)
-        await _follow(running, order, as_json=as_json)
+        account, _, container = place.partition("/")
+        is_named = all(one and not is_reserved(one) for one in (account, container))
+        if not is_named or await running.node.store.container(account, container) is None:
+            raise OperatorError(f"there is no container {place!r}; name one as ACCOUNT/CONTAINER")
+        await carry_out(running, account, container, name, as_json)
 
     run_on_cloud(data, work, timeout_s)
     click.echo(
@@ -50,29 +54,28 @@ def move(data: Path, place: str, name: str, timeout_s: float, as_json: bool) -> 
     )
 
 
-async def _order(running: Running, place: str, name: str) -> Order:
-    """Order the move of a container, if it is possible.
+async def carry_out(
+    running: Running, account: str, container: str, name: str, as_json: bool
+) -> None:
+    """Order the move of a container to a storage policy, if it is possible, and wait for its end.
 
     Raises:
         OperatorError: it is not; nothing was changed.
     """
     from storage.fleet.move_orders import Order, give_order
-    from storage.model.reserved import is_reserved
 
     store = running.node.store
     policy = store.policies.find(name)
     if policy is None or policy.is_deprecated:
         known = ", ".join(one.name for one in store.policies.all if not one.is_deprecated)
         raise OperatorError(f"there is no storage policy {name!r} to move to; there are {known}")
-    account, _, container = place.partition("/")
-    is_named = bool(account and container) and not (is_reserved(account) or is_reserved(container))
-    if not is_named or await store.container(account, container) is None:
-        raise OperatorError(f"there is no container {place!r}; name one as ACCOUNT/CONTAINER")
     order = await give_order(store, Order(account, container, policy.number))
     if order.policy != policy.number:
         other = store.policies.name_of(order.policy)
-        raise OperatorError(f"{place} is on its way to storage policy {other!r}; wait for its end")
-    return order
+        raise OperatorError(
+            f"{container} is on its way to storage policy {other!r}; wait for its end"
+        )
+    await _follow(running, order, as_json=as_json)
 
 
 async def _follow(running: Running, order: Order, *, as_json: bool) -> None:

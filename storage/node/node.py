@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +17,7 @@ from atoll.config import Config, DeviceSettings, SupervisorSettings
 from atoll.errors import RefusedError
 from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
+from atoll.supervisor import answer
 from atoll.ticking import rest
 from atoll.world import World, read_file
 from ring import RingInputError
@@ -31,7 +32,7 @@ from storage.node.clock_watch import ClockWatch
 from storage.node.following import RingFollower
 from storage.node.joining import JOIN, parse_node, take_in
 from storage.node.local_devices import LocalDevice, LocalDevices
-from storage.node.peers import LOOK_INTERVAL_S, REPORT, RINGS, SIZES, STANDING, Peers
+from storage.node.peers import LOOK_INTERVAL_S, REPORT, RINGS, SIZES, STANDING, VOLUME_PORT, Peers
 from storage.node.report import Ask
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, read_node
@@ -303,4 +304,12 @@ def node_handlers(node: Node, world: World, ask: Ask) -> dict[str, Handler]:
         REPORT: Handler(report),
         SIZES: Handler(sizes),
         JOIN: Handler(join),
+        VOLUME_PORT: Handler(partial(_volume_port, world, node.folder)),
     }
+
+
+async def _volume_port(world: World, folder: StorageFolder, *_: object) -> Reply:
+    try:
+        return Reply((await answer.ask(world.network, folder.volume_control, VOLUME_PORT))["port"])
+    except OSError as error:
+        raise NotSentError(f"the process that has the volumes does not answer: {error}") from error

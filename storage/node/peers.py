@@ -43,6 +43,8 @@ REPORT = "report"
 """The method that reports the state of a node's processes; see `storage.node.report`."""
 SIZES = "sizes"
 """The method that returns the bytes of payload in some ranges of hashes on a device."""
+VOLUME_PORT = "volume_port"
+"""The method that returns the port on which a node's `nbd` process answers those of others."""
 LOOK_DEADLINE_S = 5.0
 LOOK_INTERVAL_S = 1.0
 MEETING_S = 2.0

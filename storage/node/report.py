@@ -18,7 +18,7 @@ from storage.placement.rings import Rings
 from storage.rpc.errors import RpcError
 
 REPORT_DEADLINE_S = 5.0
-ASKING_ROLES = ("worker", "keeper")
+ASKING_ROLES = ("worker", "keeper", "nbd")
 """Roles that send requests to voters; other roles use the store as clients do."""
 HELD_TABLES = ("objects", "fragments", "outbox", "events", "fragment_debts")
 """Tables of a device that are empty once nobody needs the device any more."""
@@ -89,15 +89,18 @@ def facts_of(report: Report) -> NodeFacts:
     roles = [one for one in report["roles"] if one["phase"] in ("starting", "running")]
     keepers = [one["status"] for one in roles if one["role"] == "keeper"]
     disks = [one["status"] for one in roles if one["role"] == "disk"]
+    asking = [one["status"] for one in roles if one["role"] in ASKING_ROLES]
+    segments = _first(asking, "open_segments", {})
     complete = _first(keepers, "complete", {})
     return NodeFacts(
         epoch=min(
-            (int(one["status"].get("rings", -1)) for one in roles if one["role"] in ASKING_ROLES),
+            (int(one.get("rings", -1)) for one in asking if not one.get("is_asleep")),
             default=-1,
         ),
         complete={int(number): int(epoch) for number, epoch in complete.items()},
         held={
             int(one["device"]): sum(int(one.get(table, 0)) for table in HELD_TABLES)
+            + int(segments.get(str(one["device"]), 0))
             for one in disks
             if "device" in one
         },

@@ -107,7 +107,7 @@ class Summary:
     help=f"Operations of all clients in a run; {STEPS} if no minutes are given.",
 )
 @click.option("--plant", metavar="BUG", help="Put a known bug into the code; `list` names them.")
-@click.option("--volumes", is_flag=True, help="Run guests on volumes, on one machine.")
+@click.option("--volumes", is_flag=True, help="Run guests on volumes.")
 @click.option("--trace", is_flag=True, help="Print every event of the runs that broke a promise.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object at the end.")
 @click.pass_context
@@ -172,7 +172,7 @@ def _simulate_volumes(
     """Run guests on volumes, and exit."""
     from storage.simulation.volumes.command import list_bugs, run_seeds
 
-    for name in ("nodes", "minutes", "trace"):
+    for name in ("minutes", "trace"):
         if context.params[name]:
             raise click.UsageError(f"--{name} does not go with --volumes")
     if plant == "list":
@@ -180,7 +180,7 @@ def _simulate_volumes(
         context.exit()
     silence()
     first = real_world().random.randrange(SEEDS_MAX) if seed is None else seed
-    broken = run_seeds(first, seeds, steps, plant, as_json=as_json)
+    broken = run_seeds(first, seeds, steps, context.params["nodes"], plant, as_json=as_json)
     context.exit(EXIT_VIOLATION if broken else 0)
 
 

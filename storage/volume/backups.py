@@ -5,6 +5,7 @@ what no other one has, and each of them can go at any time.
 
     volumes/NAME        the list: version, size of the volume, when, and the chunks' names
     chunks/HASH         4 MiB of a volume
+    proofs/NAME         its date tells when the backup was last restored and compared
     making/ID           somebody makes a backup, and relies on chunks that are there
     removing/ID         somebody removes chunks that no backup needs
 
@@ -16,25 +17,52 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, Protocol
 
 import msgpack
+import trio
 from blake3 import blake3
 
 from atoll.errors import OperatorError
 from atoll.failures import NotFoundError
 from atoll.object_store import Account, StoredObject
 from atoll.world import World, wall_s
-from storage.volume.nbd.client import ExportClient
-from storage.volume.volumes import NAME
+from storage.volume.export import Extent
+from storage.volume.model import NAME
 
 CONTAINER: Final = "volume-backups"
 VERSION: Final = 1
 CHUNK_BYTES: Final = 4 * 2**20
 STALE_S: Final = 24 * 3600
 """After which a sign is that of somebody who died."""
+UNSIGN_S_MAX: Final = 10.0
 RENEW_CHUNKS: Final = 1000
 _LISTS, _CHUNKS, _MAKING, _REMOVING = "volumes/", "chunks/", "making/", "removing/"
+_PROOFS: Final = "proofs/"
+
+
+class Source(Protocol):
+    """Bytes to back up, such as those of an `ExportClient`."""
+
+    async def read(self, offset: int, size_bytes: int, /) -> bytes | memoryview:
+        """Return some."""
+
+    async def extents(self, offset: int, size_bytes: int, /) -> Sequence[Extent]:
+        """Tell of the first of some bytes, or of more, whether they are holes."""
+
+
+class Sink(Protocol):
+    """Zeroes to restore to."""
+
+    async def write(self, offset: int, data: bytes, /) -> None:
+        """Write bytes."""
+
+    async def flush(self) -> None:
+        """Have them last."""
+
+
+class Scratch(Source, Sink, Protocol):
+    """Zeroes to restore to, and to read back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +79,11 @@ class Backup:
     made_s: int
     chunks: Sequence[bytes]
 
+    @property
+    def data_bytes(self) -> int:
+        """How much restoring it writes, at most."""
+        return sum(CHUNK_BYTES for one in self.chunks if one)
+
 
 _Renew = Callable[[], Awaitable[None]]
 
@@ -58,7 +91,9 @@ _Renew = Callable[[], Awaitable[None]]
 class Backups:
     """The backups in an account."""
 
-    def __init__(self, account: Account, world: World) -> None:
+    def __init__(self, account: Account, world: World, *, is_alone: bool = False) -> None:
+        """Take the account. Who is alone never makes and removes at once, and needs no signs."""
+        self._is_alone = is_alone
         self._account = account
         self._world = world
 
@@ -66,8 +101,18 @@ class Backups:
         """Return the lists of all backups, whose names are theirs."""
         return await self._all(_LISTS)
 
-    async def make(self, name: str, export: ExportClient, size_bytes: int) -> int:
-        """Back up an export that does not change; return how many bytes were new.
+    async def proofs(self) -> dict[str, float | None]:
+        """Return when each backup was last rehearsed, in seconds since 1970; None for never."""
+        dates = {one.name.removeprefix(_PROOFS): one.modified_s for one in await self._all(_PROOFS)}
+        names = (one.name.removeprefix(_LISTS) for one in await self.names())
+        return {name: dates.get(name) for name in names}
+
+    async def make(
+        self, name: str, export: Source, size_bytes: int, *, is_full: bool = False
+    ) -> int:
+        """Back up an export that does not change; return how many bytes were stored.
+
+        A full backup relies on no chunk that is there, and so replaces damaged ones.
 
         On cancel, and on failure: there is no backup, but chunks that the next one can use.
 
@@ -81,7 +126,7 @@ class Backups:
         if any(one.name == _LISTS + name for one in await self.names()):
             raise OperatorError(f"there is a backup {name!r} already")
         async with self._sign(_MAKING, _REMOVING) as renew:
-            known = {one.name for one in await self._all(_CHUNKS)}
+            known = set() if is_full else {one.name for one in await self._all(_CHUNKS)}
             chunks: list[bytes] = []
             new_bytes = 0
             for offset in range(0, size_bytes, CHUNK_BYTES):
@@ -112,7 +157,7 @@ class Backups:
             raise OperatorError(f"the backup {name!r} has version {version}, not {VERSION}")
         return Backup(*fields)
 
-    async def restore(self, backup: Backup, export: ExportClient) -> None:
+    async def restore(self, backup: Backup, export: Sink) -> None:
         """Write a backup to an export of zeroes, and flush it.
 
         Raises:
@@ -128,16 +173,28 @@ class Backups:
                 await export.write(number * CHUNK_BYTES, data)
         await export.flush()
 
+    async def rehearse(self, name: str, scratch: Scratch) -> None:
+        """Restore a backup, read all of it back, and date the proof; raises as `restore`."""
+        backup = await self.get(name)
+        await self._account.delete(CONTAINER, _PROOFS + name)
+        await self.restore(backup, scratch)
+        for number, digest in enumerate(backup.chunks):
+            offset = number * CHUNK_BYTES
+            data = await _read(scratch, offset, min(CHUNK_BYTES, backup.size_bytes - offset))
+            if (data and blake3(data).digest()) != digest:
+                raise OperatorError(f"{name!r} was restored with other bytes from {offset} on")
+        await self._put(_PROOFS + name, b"-")
+
     async def remove(self, name: str) -> None:
-        """Remove a backup, and the chunks that no other one needs.
+        """Remove a backup if it is there, and the chunks that no other one needs.
 
         On cancel, and on failure: the next removal does the rest.
 
         Raises:
-            OperatorError: there is none of that name, or a backup is being made.
+            OperatorError: a backup is being made.
         """
-        await self.get(name)
         async with self._sign(_REMOVING, _MAKING):
+            await self._account.delete(CONTAINER, _PROOFS + name)
             await self._account.delete(CONTAINER, _LISTS + name)
             needed: set[str] = set()
             for one in await self.names():
@@ -150,6 +207,9 @@ class Backups:
     @asynccontextmanager
     async def _sign(self, ours: str, theirs: str) -> AsyncIterator[_Renew]:
         """Say what is being done, unless others do what excludes it."""
+        if self._is_alone:
+            yield trio.lowlevel.checkpoint
+            return
         sign = ours + self._world.random.randbytes(8).hex()
 
         async def renew() -> None:
@@ -162,7 +222,8 @@ class Backups:
                 raise OperatorError(f"another command is {theirs[:-1]} backups; try again later")
             yield renew
         finally:
-            await self._account.delete(CONTAINER, sign)
+            with trio.move_on_after(UNSIGN_S_MAX, shield=True):
+                await self._account.delete(CONTAINER, sign)
 
     async def _all(self, prefix: str) -> list[StoredObject]:
         found: list[StoredObject] = []
@@ -183,7 +244,7 @@ class Backups:
             return b"".join([bytes(chunk) async for chunk in opened.chunks])
 
 
-async def _read(export: ExportClient, offset: int, size_bytes: int) -> bytes:
+async def _read(export: Source, offset: int, size_bytes: int) -> bytes:
     """Return a chunk, or nothing if it holds nothing but zeroes."""
     at, stop = offset, offset + size_bytes
     while at < stop:

@@ -4,17 +4,26 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable
+from dataclasses import asdict, astuple
 from pathlib import Path
-from typing import Any
-from urllib.parse import parse_qs, urlsplit
+from typing import TYPE_CHECKING, TypeVar
 
 import click
 
 from atoll.commands import data_option
+from atoll.errors import OperatorError
+from storage.volume.errors import ERRORS, InUseError, MissingError
+from storage.volume.model import DEFAULT_ATTACHMENT, Limits, Mode, Rate, VolumeInfo
+from storage.volume.printing import UNITS, attach_lines, backup_line, facts, size_text, volume_lines
 
-Shown = Mapping[str, Any]
-_UNITS = {"": 0, "K": 10, "M": 20, "G": 30, "T": 40}
+if TYPE_CHECKING:
+    from storage.node.running import Running
+    from storage.volume.client import VolumeClient
+    from storage.volume.copying import Archive
+
+T = TypeVar("T")
+_source_argument = click.argument("source", metavar="NAME[@SNAPSHOT]")
 _json_option = click.option("--json", "as_json", is_flag=True, help="For programs.")
 
 
@@ -30,7 +39,7 @@ class SizeType(click.ParamType[int]):
         found = re.fullmatch(r"(\d{1,18})([KMGT]?)(iB)?", str(value))
         if not found:
             self.fail(f"{value!r} is no size, such as 512M, 10G or 1T", param, ctx)
-        return int(found[1]) << _UNITS[found[2]]
+        return int(found[1]) << UNITS[found[2]]
 
 
 _SIZE = SizeType()
@@ -38,7 +47,7 @@ _SIZE = SizeType()
 
 @click.group("volume")
 def volume_group() -> None:
-    """Disks for virtual machines, served by NBD to any hypervisor on this machine.
+    """Disks for virtual machines, served by NBD to any hypervisor.
 
     A cloud has to run on the data folder. A snapshot is named VOLUME@SNAPSHOT.
     """
@@ -53,7 +62,7 @@ def volume_group() -> None:
 @_json_option
 def create(data: Path, name: str, size_bytes: int, as_json: bool) -> None:
     """Make a volume NAME. It takes room as it is written to."""
-    _show(_do(data, "create", name=name, size_bytes=size_bytes), as_json)
+    _show(_do(data, lambda client: client.create(name, size_bytes)), as_json)
 
 
 @volume_group.command("list")
@@ -61,15 +70,9 @@ def create(data: Path, name: str, size_bytes: int, as_json: bool) -> None:
 @_json_option
 def list_volumes(data: Path, as_json: bool) -> None:
     """Show all volumes and their snapshots."""
-    found = _do(data, "list")
-    if as_json:
-        click.echo(json.dumps(found["volumes"], indent=2))
-    else:
-        for one in found["volumes"]:
-            for line in _lines(one):
-                click.echo(line)
-    for reason in found["damaged"]:
-        click.echo(f"atoll: a volume cannot be read: {reason}", err=True)
+    found = _do(data, lambda client: client.volumes())
+    lines = [line for one in found for line in volume_lines(one)]
+    _print([facts(one) for one in found], lines, as_json)
 
 
 @volume_group.command()
@@ -79,7 +82,7 @@ def list_volumes(data: Path, as_json: bool) -> None:
 @_json_option
 def resize(data: Path, name: str, size_bytes: int, as_json: bool) -> None:
     """Make a volume larger. Guests see it when they connect anew."""
-    _show(_do(data, "resize", name=name, size_bytes=size_bytes), as_json)
+    _show(_do(data, lambda client: client.resize(name, size_bytes)), as_json)
 
 
 @volume_group.command()
@@ -89,18 +92,18 @@ def resize(data: Path, name: str, size_bytes: int, as_json: bool) -> None:
 @_json_option
 def snapshot(data: Path, name: str, snapshot: str, as_json: bool) -> None:
     """Keep the present state of a volume, while guests go on writing."""
-    _show(_do(data, "snapshot", name=name, snapshot=snapshot), as_json)
+    _show(_do(data, lambda client: client.snapshot(name, snapshot)), as_json)
 
 
 @volume_group.command()
 @data_option
-@click.argument("source", metavar="NAME[@SNAPSHOT]")
+@_source_argument
 @click.argument("new")
 @_json_option
 def clone(data: Path, source: str, new: str, as_json: bool) -> None:
     """Make a volume NEW that begins as another one is, or was."""
     name, kept = _split(source)
-    _show(_do(data, "clone", name=name, snapshot=kept, new=new), as_json)
+    _show(_do(data, lambda client: client.clone(name, new, snapshot=kept)), as_json)
 
 
 @volume_group.command()
@@ -112,71 +115,162 @@ def revert(data: Path, source: str, as_json: bool) -> None:
     name, kept = _split(source)
     if kept is None:
         raise click.BadParameter("name a snapshot, as VOLUME@SNAPSHOT")
-    _show(_do(data, "revert", name=name, snapshot=kept), as_json)
+    _show(_do(data, lambda client: client.revert(name, kept)), as_json)
 
 
 @volume_group.command()
 @data_option
 @click.argument("name")
+@click.option("--as", "attachment", metavar="NAME", help="Names one of several attachments.")
+@click.option("--read-only", "is_read_only", is_flag=True, help="Beside any number of others.")
+@click.option("--beside", is_flag=True, help="Beside another that writes, for live migration.")
+@click.option("--take-over", is_flag=True, help="End those that write, even on a silent node.")
+@click.option("--tcp", "is_remote", is_flag=True, help="For other machines, with TLS.")
 @_json_option
-def attach(data: Path, name: str, as_json: bool) -> None:
-    """Let guests use a volume, and print how they get there.
+def attach(
+    data: Path,
+    name: str,
+    attachment: str | None,
+    beside: bool,
+    take_over: bool,
+    as_json: bool,
+    **kind: bool,
+) -> None:
+    """Let guests use a volume through this node, and print how they get there.
 
     It stays attached when the cloud or the machine starts again.
     """
-    shown = _do(data, "attach", name=name)
-    if as_json:
-        click.echo(json.dumps(shown, indent=2))
-        return
-    for line in attach_lines(name, shown["uri"]):
-        click.echo(line)
+    if beside and take_over:
+        raise click.UsageError("--beside and --take-over exclude each other")
+    mode = Mode.BESIDE if beside else Mode.TAKE_OVER if take_over else Mode.ALONE
+    named = attachment or ("read-only" if kind["is_read_only"] else DEFAULT_ATTACHMENT)
+    made = _do(data, lambda client: client.attach(name, named, mode, **kind))
+    shown = facts(_do(data, lambda client: client.get(name)))
+    _print({**shown, "uri": made.uri}, attach_lines(name, made), as_json)
 
 
 @volume_group.command()
 @data_option
 @click.argument("name")
-@click.option("--force", "is_forced", is_flag=True, help="Also while guests are connected.")
+@click.option("--as", "attachment", metavar="NAME", help="Only this attachment.")
+@click.option("--force", "is_forced", is_flag=True, help="Also in use, or on another node.")
 @_json_option
-def detach(data: Path, name: str, is_forced: bool, as_json: bool) -> None:
+def detach(data: Path, name: str, attachment: str | None, is_forced: bool, as_json: bool) -> None:
     """Let nobody use a volume any more."""
-    _show(_do(data, "detach", name=name, is_forced=is_forced), as_json)
+
+    async def work(client: VolumeClient) -> VolumeInfo:
+        volume = await client.get(name)
+        ending = [one for one in volume.attachments if attachment in (None, one.name)]
+        if attachment and not ending:
+            raise MissingError(f"{name} is not attached as {attachment!r}")
+        for one in () if is_forced else ending:
+            if one.clients:
+                raise InUseError(f"{name} is in use by {one.clients} connections; stop them first")
+            if not one.uri:
+                raise InUseError(f"{name} is attached on node {one.node}; go there, or use --force")
+        for one in sorted(ending, key=lambda one: (one.is_read_only, bool(one.uri))):
+            volume = await client.detach(name, one.name)
+        return volume
+
+    _show(_do(data, work), as_json)
 
 
 @volume_group.command()
 @data_option
-@click.argument("source", metavar="NAME[@SNAPSHOT]")
+@_source_argument
 @_json_option
 def delete(data: Path, source: str, as_json: bool) -> None:
     """Remove a volume, or a snapshot. Clones stay as they are."""
-    name, kept = _split(source)
-    _do(data, "delete", name=name, snapshot=kept)
-    click.echo(json.dumps({"deleted": source}) if as_json else f"{source} is deleted")
+    _do(data, lambda client: client.delete(*_split(source)))
+    _print({"deleted": source}, [f"{source} is deleted"], as_json)
 
 
 @volume_group.command()
 @data_option
-@click.argument("source", metavar="NAME[@SNAPSHOT]")
-@click.argument("backup")
+@click.argument("name")
 @_json_option
-def backup(data: Path, source: str, backup: str, as_json: bool) -> None:
-    """Store a volume as objects; only what no other backup has takes room."""
-    from storage.volume.backup_commands import make
+def flatten(data: Path, name: str, as_json: bool) -> None:
+    """Write a volume again in order, so that it shares nothing and reads fast."""
+    _show(_do(data, lambda client: client.flatten(name)), as_json)
 
-    new_bytes = make(data, *_split(source), backup)
+
+@volume_group.command()
+@data_option
+@click.argument("name")
+@click.option("--iops", type=click.IntRange(0), default=0, help="Requests a second.")
+@click.option("--bytes", "bytes_per_s", type=_SIZE, default=0, help="Bytes a second, such as 50M.")
+@click.option("--burst", type=click.IntRange(1), default=1, help="Seconds that can be saved up.")
+@_json_option
+def limit(data: Path, name: str, iops: int, bytes_per_s: int, burst: int, as_json: bool) -> None:
+    """Limit the guests of a volume; without options, remove its limits."""
+    requests, sizes = (Rate(one, one * burst) for one in (iops, bytes_per_s))
+    limits = Limits(total_iops=requests, total_bytes=sizes)
+    _show(_do(data, lambda client: client.limit(name, limits)), as_json)
+
+
+@volume_group.command()
+@data_option
+@click.argument("name")
+@_json_option
+def usage(data: Path, name: str, as_json: bool) -> None:
+    """Show the bytes of a volume and its snapshots, and how many deleting each would free."""
+    found = _do(data, lambda client: client.usage(name))
+    named = {f"{name}@{kept}".removesuffix("@"): one for kept, one in found.items()}
+    rows = [("", "used", "unique"), *((key, *astuple(one)) for key, one in named.items())]
+    lines = ["{:32} {:>16} {:>16}".format(*row) for row in rows]
+    _print({key: asdict(one) for key, one in named.items()}, lines, as_json)
+
+
+@volume_group.command()
+@data_option
+@click.argument("size_bytes", type=_SIZE, metavar="[SIZE]", required=False)
+@_json_option
+def quota(data: Path, size_bytes: int | None, as_json: bool) -> None:
+    """Show the room for volumes, or limit the sum of their sizes; 0 is no limit."""
+    if size_bytes is not None:
+        _do(data, lambda client: client.set_quota(size_bytes))
+    room = asdict(_do(data, lambda client: client.room()))
+    lines = [f"{key.removesuffix('_bytes'):12} {size_text(one):>10}" for key, one in room.items()]
+    _print(room, lines, as_json)
+
+
+@volume_group.command()
+@data_option
+@click.argument("name", metavar="POLICY")
+@_json_option
+def policy(data: Path, name: str, as_json: bool) -> None:
+    """Move the closed segments of all volumes to a storage policy, while guests go on."""
+    from storage.fleet.container_cli import carry_out
+    from storage.model.reserved import SYSTEM_ACCOUNT
+    from storage.node.running import run_on_cloud
+    from storage.volume.hosting.node_cluster import SEGMENTS
+
+    _do(data, lambda client: client.room())  # which makes the container
+    run_on_cloud(data, lambda running: carry_out(running, SYSTEM_ACCOUNT, SEGMENTS, name, as_json))
+    _print({"policy": name}, [f"volumes have storage policy {name}"], as_json)
+
+
+@volume_group.command()
+@data_option
+@_source_argument
+@click.argument("backup")
+@click.option("--full", "is_full", is_flag=True, help="Store again what other backups have.")
+@_json_option
+def backup(data: Path, source: str, backup: str, is_full: bool, as_json: bool) -> None:
+    """Store a volume as objects; only what no other backup has takes room."""
+    new_bytes = _archive(data, lambda it: it.make(*_split(source), backup, is_full=is_full))
     told = {"name": backup, "new_bytes": new_bytes}
-    click.echo(json.dumps(told) if as_json else f"{backup} is stored; {new_bytes} bytes were new")
+    _print(told, [f"{backup} is stored; {new_bytes} bytes were new"], as_json)
 
 
 @volume_group.command()
 @data_option
 @_json_option
 def backups(data: Path, as_json: bool) -> None:
-    """Show all backups."""
-    from storage.volume.backup_commands import names
-
-    found = names(data)
-    for line in [json.dumps(found)] if as_json else found:
-        click.echo(line)
+    """Show all backups, and when each was last rehearsed."""
+    found = _archive(data, lambda it: it.backups.proofs()).items()
+    told = [{"name": name, "rehearsed_s": at_s} for name, at_s in found]
+    _print(told, [backup_line(*one) for one in found], as_json)
 
 
 @volume_group.command()
@@ -186,19 +280,33 @@ def backups(data: Path, as_json: bool) -> None:
 @_json_option
 def restore(data: Path, backup: str, new: str, as_json: bool) -> None:
     """Make a volume NEW of a backup, also one that another node made."""
-    from storage.volume.backup_commands import restore
-
-    _show(restore(data, backup, new), as_json)
+    _archive(data, lambda it: it.restore(backup, new))
+    _show(_do(data, lambda client: client.get(new)), as_json)
 
 
 @volume_group.command()
 @data_option
 @click.argument("backup")
-def forget(data: Path, backup: str) -> None:
-    """Remove a backup. Others need nothing of it."""
-    from storage.volume.backup_commands import remove
+@_json_option
+def rehearse(data: Path, backup: str, as_json: bool) -> None:
+    """Restore a backup to a scratch volume, and compare all of it."""
+    _archive(data, lambda it: it.rehearse(backup))
+    _print({"rehearsed": backup}, [f"{backup} can be restored"], as_json)
 
-    remove(data, backup)
+
+@volume_group.command()
+@data_option
+@click.argument("backup")
+@_json_option
+def forget(data: Path, backup: str, as_json: bool) -> None:
+    """Remove a backup. Others need nothing of it."""
+
+    async def work(archive: Archive) -> None:
+        await archive.backups.get(backup)
+        await archive.backups.remove(backup)
+
+    _archive(data, work)
+    _print({"forgotten": backup}, [], as_json)
 
 
 def _split(source: str) -> tuple[str, str | None]:
@@ -206,8 +314,8 @@ def _split(source: str) -> tuple[str, str | None]:
     return name, kept if mark else None
 
 
-def _do(data: Path, operation: str, **arguments: object) -> dict[str, Any]:
-    """Have the cloud do an operation.
+def _do(data: Path, work: Callable[[VolumeClient], Awaitable[T]]) -> T:
+    """Do something with the volumes of a cloud.
 
     Raises:
         OperatorError: no cloud runs, or it cannot be done.
@@ -216,61 +324,38 @@ def _do(data: Path, operation: str, **arguments: object) -> dict[str, Any]:
 
     from atoll.world import real_world
     from storage.node.running import find_node
-    from storage.volume.operations import do
+    from storage.volume.client import VolumeClient
 
-    root = find_node(data).root
-
-    async def work() -> dict[str, Any]:
-        return await do(real_world().network, root, operation, **arguments)
-
-    return trio.run(work)
+    client = VolumeClient(real_world().network, find_node(data).root)
+    return trio.run(_explained, work(client))
 
 
-def _show(shown: Shown, as_json: bool) -> None:
-    for line in [json.dumps(shown, indent=2)] if as_json else _lines(shown):
+def _archive(data: Path, work: Callable[[Archive], Awaitable[T]]) -> T:
+    """Do something with their backups; raises as `_do`."""
+    from storage.node.running import run_on_cloud
+    from storage.volume.copying import Archive
+
+    async def on_node(running: Running) -> T:
+        return await _explained(work(Archive(running.world, running.data, running.node.store)))
+
+    return run_on_cloud(data, on_node)
+
+
+async def _explained(work: Awaitable[T]) -> T:
+    from atoll.failures import Failure
+    from atoll.world import DiskError
+    from storage.volume.nbd.client import ExportError
+
+    try:
+        return await work
+    except (*ERRORS, ExportError, Failure, DiskError, OSError) as error:
+        raise OperatorError(str(error)) from error
+
+
+def _show(volume: VolumeInfo, as_json: bool) -> None:
+    _print(facts(volume), volume_lines(volume), as_json)
+
+
+def _print(told: object, lines: list[str], as_json: bool) -> None:
+    for line in [json.dumps(told, indent=2)] if as_json else lines:
         click.echo(line)
-
-
-def _lines(shown: Shown) -> list[str]:
-    """Return a volume as a table has it."""
-    state = "attached" if shown["uri"] else ""
-    if shown["clients"]:
-        state = f"in use by {shown['clients']}"
-    lines = [f"{shown['name']:32} {_size(shown['size_bytes']):>8}  {state}".rstrip()]
-    for one in shown["snapshots"]:
-        name = f"{shown['name']}@{one['name']}"
-        lines.append(f"{name:32} {_size(one['size_bytes']):>8}")
-    return lines
-
-
-def _size(size_bytes: int) -> str:
-    """Return a size in the largest unit that needs no fraction."""
-    bits, unit = max((bits, unit) for unit, bits in _UNITS.items() if not size_bytes % (1 << bits))
-    return f"{size_bytes >> bits}{unit}"
-
-
-def attach_lines(name: str, uri: str) -> list[str]:
-    """Return how QEMU, libvirt and Linux get to a volume."""
-    parts = urlsplit(uri)
-    export, socket = parts.path[1:], parse_qs(parts.query)["socket"][0]
-    server = f"server.type=unix,server.path={socket.replace(',', ',,')}"
-    node = f"driver=nbd,node-name={name},{server},export={export},reconnect-delay=60,discard=unmap"
-    return [
-        uri,
-        "",
-        "QEMU:",
-        f"  qemu-system-x86_64 … -blockdev {node} -device virtio-blk-pci,drive={name}",
-        "",
-        "libvirt:",
-        "  <disk type='network' device='disk'>",
-        "    <driver name='qemu' type='raw' discard='unmap'/>",
-        f"    <source protocol='nbd' name='{export}'>",
-        f"      <host transport='unix' socket='{socket}'/>",
-        "      <reconnect delay='60'/>",
-        "    </source>",
-        "    <target dev='vdb' bus='virtio'/>",
-        "  </disk>",
-        "",
-        "Linux, as a disk of this machine:",
-        f"  nbd-client -unix {socket} -name {export} -persist /dev/nbd0",
-    ]

@@ -58,9 +58,10 @@ class VolumeClient:
         """Make a volume of zeroes."""
         return _volume(await self._ask("create", name=name, size_bytes=size_bytes))
 
-    async def resize(self, name: str, size_bytes: int) -> VolumeInfo:
-        """Make a volume larger. Clients see it when they connect anew."""
-        return _volume(await self._ask("resize", name=name, size_bytes=size_bytes))
+    async def resize(self, name: str, size_bytes: int, *, disconnects: bool = False) -> VolumeInfo:
+        """Make a volume larger. Clients see it when they connect anew, which this can force."""
+        told = await self._ask("resize", name=name, size_bytes=size_bytes, disconnects=disconnects)
+        return _volume(told)
 
     async def snapshot(self, name: str, snapshot: str) -> VolumeInfo:
         """Keep the present state of a volume, which may be in use."""

@@ -8,11 +8,11 @@ class VolumeError(Exception):
 
 
 class DamagedError(Exception):
-    """The disk does not have any more what was written; nothing else is served in its place."""
+    """No device has any more what was written; nothing else is served in its place."""
 
 
 class FailedError(Exception):
-    """The volume takes nothing any more, because the disk failed it or its process is ending."""
+    """The volume is not open here, or not any more. Whoever opens it next can be asked again."""
 
 
 class MissingError(VolumeError):
@@ -31,11 +31,19 @@ class NoRoomError(VolumeError):
     """The quota or the devices have no room for it."""
 
 
+class EndedError(VolumeError):
+    """The attachment has ended, for ever."""
+
+
 class UnreachableError(Exception):
     """A process or too many devices do not answer. What was asked for may be done or not."""
 
 
+ERRORS = (VolumeError, DamagedError, FailedError, UnreachableError)
+"""All that are no bug."""
+
+
 def error_named(kind: str, reason: str) -> Exception:
     """Return the error that another process told of by the name of its class."""
-    known = (*VolumeError.__subclasses__(), DamagedError, FailedError, UnreachableError)
+    known: tuple[type[Exception], ...] = (*VolumeError.__subclasses__(), *ERRORS)
     return next((one for one in known if one.__name__ == kind), VolumeError)(reason)

@@ -9,7 +9,7 @@ from typing import NamedTuple, Protocol
 import numpy as np
 
 from native.volume import BLOCK_BYTES, Front, Outcome, PageMap
-from storage.volume.reading import Reader
+from storage.volume.segments.reading import Reader
 
 EXTENTS_BLOCKS_MIN, EXTENTS_BLOCKS_MAX = 64, 1 << 18
 """So many blocks are looked at first, and at most."""
@@ -28,12 +28,12 @@ class Extent(NamedTuple):
 class Export(Protocol):
     """A range of bytes that begins at 0. Offsets and sizes lie in it.
 
-    All methods raise DamagedError, DiskError and FailedError as the disk gives cause.
+    All methods raise the errors of `storage.volume.errors`.
     """
 
     @property
     def size_bytes(self) -> int:
-        """How large it is now."""
+        """How large it was when the client came."""
 
     @property
     def is_read_only(self) -> bool:
@@ -55,7 +55,7 @@ class Export(Protocol):
         """Write bytes at offsets. Others see them now, and a flush has them last.
 
         Raises:
-            DiskFullError: there is no room; some may have been written.
+            NoRoomError: there is no room; some may have been written.
         """
 
     async def clear(self, offset: int, size_bytes: int) -> None:
@@ -122,7 +122,7 @@ class FrozenExport:
     def __init__(self, reader: Reader, page_map: PageMap, size_bytes: int) -> None:
         self.size_bytes = size_bytes
         self._map = page_map
-        self._data_offset = reader.data_offset
+        self._files = reader.files
         self._bytes = MappedBytes(reader)
 
     async def read(self, offset: int, size_bytes: int) -> memoryview:
@@ -137,7 +137,7 @@ class FrozenExport:
 
     def serve(self, front: Front, budget_us: int) -> Outcome:
         """Let native code answer reads for a moment."""
-        outcome, _ = front.serve(self._map, self.size_bytes, self._data_offset, None, budget_us)
+        outcome, _ = front.serve(self._map, self.size_bytes, self._files, None, budget_us)
         return outcome
 
     async def extents(self, offset: int, size_bytes: int, count_max: int) -> list[Extent]:

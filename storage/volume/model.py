@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+"""Of pools, volumes, snapshots, attachments and backups: URIs and shells take it as it is."""
 DEFAULT_POOL: Final = "default"
 """A pool is a name space of volumes. This is the one of `atoll volume`."""
+DEFAULT_ATTACHMENT: Final = "default"
 
 
 class Mode(StrEnum):
@@ -57,6 +61,7 @@ class AttachmentInfo:
         export: its name in NBD. It holds a secret, and is refused for ever once it has ended.
         socket: the path of the Unix socket; None if another node serves it.
         uri: for clients of NBD; None if another node serves it.
+        clients: how many are connected to the node that was asked.
     """
 
     name: str
@@ -65,6 +70,7 @@ class AttachmentInfo:
     export: str
     socket: str | None
     uri: str | None
+    clients: int = 0
 
 
 @dataclass(frozen=True, slots=True)

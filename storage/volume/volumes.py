@@ -1,429 +1,417 @@
-"""All volumes below a folder: what people do with them, and which of them are open."""
+"""What people do with volumes. Any node does it, and asks the owner where the log is needed."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
-from pathlib import Path
+from dataclasses import astuple, replace
+from functools import partial
 from typing import Final
+from weakref import WeakValueDictionary
 
 import trio
 
-from atoll.log import get_logger
-from atoll.reconciler import Report
-from atoll.world import DiskError, DiskFullError, World, wall_s
-from native.volume import BLOCK_BYTES, BLOCKS_MAX, Files, PageMap
-from storage.volume.cleaning import Cleaner
-from storage.volume.errors import DamagedError, FailedError, VolumeError
-from storage.volume.export import Export, FrozenExport
-from storage.volume.reading import Reader
-from storage.volume.register import Register, Registers, Snapshot
-from storage.volume.segments import LAYOUT, Layout, Segments
-from storage.volume.volume import Volume
+from atoll.world import World, wall_s
+from native.volume import BLOCK_BYTES, BLOCKS_MAX
+from storage.volume.catalog.catalog import Catalog
+from storage.volume.catalog.register import (
+    PASSING,
+    Attachment,
+    Change,
+    Phase,
+    Pool,
+    Ref,
+    Register,
+    Snapshot,
+    name_of,
+)
+from storage.volume.cluster import Cluster
+from storage.volume.errors import (
+    ERRORS,
+    ExistsError,
+    InUseError,
+    MissingError,
+    NoRoomError,
+    VolumeError,
+)
+from storage.volume.front.owner import Owner
+from storage.volume.front.routing import Route
+from storage.volume.front.service import OwnerService
+from storage.volume.model import NAME, Limits, Mode, Room, Usage
+from storage.volume.segments.cleaning import Cleaner
+from storage.volume.segments.copies import Copies
+from storage.volume.segments.layout import Layout, number_of
+from storage.volume.segments.reading import Readers
+from storage.volume.segments.walking import measure
 
-NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
-"""Of volumes and of snapshots: it stands in URIs, file names and commands as it is."""
 SIZE_BYTES_MAX: Final = BLOCKS_MAX * BLOCK_BYTES
-SNAPSHOTS_MAX: Final = 4096
-_PASSING: Final = "~"
-"""Begins the names of snapshots that last as long as a copy takes."""
-
-log = get_logger()
-
-
-@dataclass(slots=True, eq=False)
-class _Open:
-    """An open volume.
-
-    Attributes:
-        volume: the volume.
-        life: ends its background work.
-        clients: how many are connected.
-    """
-
-    volume: Volume
-    life: trio.CancelScope = field(default_factory=trio.CancelScope)
-    clients: int = 0
+ATTACHMENTS_MAX: Final = 1024
+NOTICE_S: Final = 5.0
+"""For calls that only hasten what would happen anyway."""
 
 
 class Volumes:
-    """All volumes. One process has them.
+    """All volumes of a cluster, each known by its key, "POOL/NAME".
 
-    Methods that change something raise VolumeError if that cannot be, DiskFullError if there is no
-    room, and DiskError or DamagedError if the disk failed.
+    Methods raise the errors of `storage.volume.errors`. On cancel: a change may be made, and
+    `storage.volume.upkeep` removes what was begun.
+
+    Attributes:
+        deleted: volumes that this node is to remove.
     """
 
     def __init__(
-        self, folder: Path, world: World, nursery: trio.Nursery, layout: Layout = LAYOUT
+        self,
+        world: World,
+        cluster: Cluster,
+        nursery: trio.Nursery,
+        layout: Layout,
+        reserve_bytes: int = 0,
     ) -> None:
-        """Know nothing yet.
+        """Put the parts together.
 
         Args:
-            folder: where everything lies.
             world: clock, random numbers, disk and threads.
-            nursery: runs what volumes do in the background.
-            layout: of segments.
+            cluster: gets the methods that other nodes call.
+            nursery: runs open volumes.
+            layout: of logs.
+            reserve_bytes: with less room, a device takes no objects.
         """
-        self._folder = folder
-        self._world = world
-        self._nursery = nursery
-        self._segments = Segments(folder, world, layout)
-        self._registers = Registers(folder / "registers", world, self._segments.give_spare)
-        self._reader = Reader(self._segments)
-        self._cleaner = Cleaner(self._registers, self._segments, self._reader)
-        self._open: dict[str, _Open] = {}
-        self._readers: dict[tuple[str, str], int] = {}
-        self._locks: dict[str, trio.Lock] = {}
-        self._cleaning = trio.Lock()
-        self._cleanings = 0
-        self._cleaned: Report = {}
+        self.world = world
+        self.cluster = cluster
+        self.catalog = Catalog(cluster.registers, world.random)
+        self.copies = Copies(world, cluster, layout, reserve_bytes)
+        self.readers = Readers(self.copies, self.catalog)
+        self.cleaner = Cleaner(self.readers)
+        self.owner = Owner(self.readers, self.cleaner, nursery)
+        self.deleted: set[Ref] = set()
+        self._routes: WeakValueDictionary[Ref, Route] = WeakValueDictionary()
+        OwnerService(cluster, self.owner, world.random)
 
-    async def find(self) -> None:
-        """See what there is, and take back what a crash left half done."""
-        await self._world.threads.run(self._segments.find)
-        await self._world.threads.run(self._registers.find)
-        for register in list(self._registers.by_id.values()):
-            if any(one.name.startswith(_PASSING) for one in register.snapshots):
-                await self._registers.change(register.id, _without(_PASSING))
+    def route(self, ref: Ref) -> Route:
+        """Return the way to the owner of a volume."""
+        return self._routes.setdefault(ref, Route(ref, self.cluster, self.catalog, self.owner))
 
-    def registers(self) -> list[Register]:
-        """Return all volumes by name."""
-        shown = (_without(_PASSING)(one) for one in self._registers.by_id.values())
-        return sorted(shown, key=lambda one: one.name)
+    def _draw_id(self) -> str:
+        return self.world.random.randbytes(16).hex()
 
-    @property
-    def files(self) -> Files:
-        """The segments that are open for reading."""
-        return self._segments.files
+    def _now_s(self) -> int:
+        return int(wall_s(self.world.clock))
 
-    def damaged(self) -> list[str]:
-        """Return why some volumes cannot be listed."""
-        return sorted(self._registers.damaged.values())
+    # volumes
 
-    def clients(self, register: Register) -> int:
-        """Return how many clients may write to a volume now."""
-        opened = self._open.get(register.id)
-        return opened.clients if opened else 0
-
-    def get(self, name: str) -> Register:
-        """Return a volume.
-
-        Raises:
-            VolumeError: there is none of this name.
-        """
-        register = self._registers.named(name)
-        if register is None:
-            raise VolumeError(f"there is no volume {name!r}")
-        return register
-
-    async def create(self, name: str, size_bytes: int) -> Register:
+    async def create(self, key: str, size_bytes: int) -> Register:
         """Make a volume of zeroes."""
-        _check_size(size_bytes)
-        await self._segments.keep_spares()
-        return await self._add(name, size_bytes, 0)
+        id_ = self._draw_id()
+        if not await self.copies.free_bytes():
+            raise NoRoomError("the devices have no room for a volume")
+        return await self._add(Register(key, id_, id_, size_bytes, self._now_s()))
 
-    async def _add(self, name: str, size_bytes: int, root: int) -> Register:
-        self._check_new(name)
-        id_ = self._world.random.randbytes(16).hex()
-        made_s = int(wall_s(self._world.clock))
-        register = Register(id_, name, size_bytes, made_s, root=root)
-        async with self._locks.setdefault(f"name {name}", trio.Lock()):
-            self._check_new(name)  # another one may have been made meanwhile
-            await self._registers.put(register)
-        return register
+    async def clone(
+        self, key: str, snapshot: str | None, new: str, size_bytes: int = 0
+    ) -> Register:
+        """Make a volume that begins as a snapshot is, or as another volume is now."""
+        check_name(name_of(new))
+        source = await self.catalog.named(key)
+        async with self._state(source, snapshot) as state:
+            if 0 < size_bytes < state.size_bytes:
+                raise VolumeError(
+                    f"a clone of {source.name} needs {state.size_bytes} bytes or more"
+                )
+            size_bytes = size_bytes or state.size_bytes
+            made = Register(new, self._draw_id(), source.family, size_bytes, self._now_s())
+            return await self._add(replace(made, root=state.root or 0), (source.ref, state))
 
-    def _check_new(self, name: str) -> None:
-        _check_name(name)
-        if self._registers.named(name):
-            raise VolumeError(f"there is a volume {name!r} already")
+    async def _add(self, new: Register, source: tuple[Ref, Snapshot] | None = None) -> Register:
+        """Make a volume. Quotas and cleaners see it before users do."""
+        check_name(new.name)
+        _check_size(new.size_bytes)
+        while old := await self.catalog.registers.change(new.key, lambda now: now or new):
+            if old.id == new.id:
+                break
+            if old.phase == Phase.READY:
+                raise ExistsError(f"there is a volume {new.name!r} already")
+            await self.remove(old.ref)  # its maker died, or fails now
+        try:
+            await self._check_quota(new.key)
+            await self.catalog.join(new)
+            if source:
+                await self._check_kept(*source)
+            ready = partial(replace, phase=Phase.READY)
+            return await self.catalog.change(new.ref, ready, (Phase.MAKING,))
+        except VolumeError:
+            await self.remove(new.ref)
+            raise
 
-    async def resize(self, name: str, size_bytes: int) -> Register:
+    async def _check_kept(self, ref: Ref, state: Snapshot) -> None:
+        """Refuse a root that its source lost before cleaners knew who else has it."""
+        if state not in (await self.catalog.get(ref)).snapshots:
+            raise MissingError(f"the snapshot {state.name!r} was deleted meanwhile")
+
+    async def resize(self, key: str, size_bytes: int) -> Register:
         """Have a larger volume. Clients see it when they connect anew."""
-        register = self.get(name)
         _check_size(size_bytes)
 
         def grow(now: Register) -> Register:
             if size_bytes < now.size_bytes:
-                raise VolumeError(f"{name} has {now.size_bytes} bytes, and volumes never shrink")
-            return replace(now, size_bytes=size_bytes)
+                raise VolumeError(f"{now.name} has {now.size_bytes} bytes; volumes never shrink")
+            return now
 
-        return await self._registers.change(register.id, grow)
+        return await self._notify(await self._size(await self.catalog.named(key), size_bytes, grow))
 
-    async def snapshot(self, name: str, snapshot: str) -> Snapshot:
+    async def _size(self, register: Register, size_bytes: int, change: Change) -> Register:
+        """Make a change together with one of the size, which is claimed from the quota first."""
+
+        def commit(now: Register) -> Register:
+            if size_bytes > max(now.size_bytes, now.claimed_bytes):
+                raise VolumeError(f"somebody else changes the size of {now.name}; try again")
+            return replace(change(now), size_bytes=size_bytes, claimed_bytes=0)
+
+        if size_bytes <= register.size_bytes:
+            return await self.catalog.change(register.ref, commit)
+        await self.catalog.change(register.ref, partial(replace, claimed_bytes=size_bytes))
+        try:
+            await self._check_quota(register.key)
+            return await self.catalog.change(register.ref, commit)
+        except VolumeError:
+            await self.catalog.change(register.ref, partial(replace, claimed_bytes=0))
+            raise
+
+    async def limit(self, key: str, limits: Limits) -> Register:
+        """Replace the limits of a volume."""
+        numbers = [one for rate in astuple(limits) for one in rate]
+        if not all(isinstance(one, int) and 0 <= one < 2**63 for one in numbers):
+            raise VolumeError("a limit is a whole number that is not negative")
+        ref = (await self.catalog.named(key)).ref
+        return await self._notify(await self.catalog.change(ref, partial(replace, limits=limits)))
+
+    async def _notify(self, register: Register) -> Register:
+        """Tell the owner of a change, which it would see with its next lease."""
+        if register.owner in self.cluster.nodes():
+            with suppress(*ERRORS), trio.move_on_after(NOTICE_S):
+                await self.cluster.call(register.owner, "volume.refresh", (tuple(register.ref),))
+        return register
+
+    async def flatten(self, key: str) -> Register:
+        """Write all data of a volume again, in the order of its addresses."""
+        route, offset = self.route((await self.catalog.named(key)).ref), 0
+        while offset is not None:
+            offset = (await route.call("rewrite", offset)).value
+        await route.call("checkpoint", True)
+        return await self.catalog.get(route.ref)
+
+    async def delete(self, key: str) -> None:
+        """Remove a volume without snapshots. Clones do not need it."""
+
+        def delete(now: Register) -> Register:
+            if names := ", ".join(one.name for one in now.snapshots if one.name[0] != PASSING):
+                raise InUseError(f"{now.name} has snapshots, which have to go first: {names}")
+            return _deleted(now)
+
+        ref = (await self.catalog.named(key)).ref
+        await self.catalog.change(ref, delete)
+        self.deleted.add(ref)
+
+    async def remove(self, ref: Ref) -> None:
+        """Take away what is left of a volume that was deleted, or never became ready."""
+        with suppress(MissingError):
+            gone = await self.catalog.change(ref, _deleted, (Phase.MAKING, Phase.DELETED))
+            await self.cleaner.remove(gone)
+
+    # snapshots
+
+    async def snapshot(self, key: str, name: str) -> Register:
         """Keep the present state of a volume, which may be in use."""
-        _check_name(snapshot)
-        return await self._snapshot(self.get(name), snapshot)
+        check_name(name)
+        return await self._snapshot(await self.catalog.named(key), name, self._draw_id())
 
-    async def _snapshot(self, register: Register, snapshot: str) -> Snapshot:
-        if register.snapshot(snapshot):
-            raise VolumeError(f"{register.name} has a snapshot {snapshot!r} already")
-        if len(register.snapshots) >= SNAPSHOTS_MAX:
-            raise VolumeError(f"{register.name} has {SNAPSHOTS_MAX} snapshots, and takes no more")
-        async with self._opened(register.id) as volume:
-            await volume.snapshot(snapshot)
-        return _snapshot_of(self._registers.by_id[register.id], snapshot)
+    async def _snapshot(self, register: Register, name: str, id_: str) -> Register:
+        def add(now: Register) -> Register:
+            if now.unsealed:
+                return now
+            made = Snapshot(name, id_, now.size_bytes, self._now_s(), now.position, now.root)
+            return now.with_snapshot(made)
 
-    async def clone(self, name: str, snapshot: str | None, new: str) -> Register:
-        """Make a volume that begins as a snapshot is, or as another volume is now."""
-        register = self.get(name)
-        self._check_new(new)
-        passing = _PASSING + self._world.random.randbytes(8).hex()
-        taken = await self._snapshot(register, passing) if snapshot is None else None
+        if not register.unsealed:  # the root is all there is
+            register = await self.catalog.change(register.ref, add)
+        if register.unsealed:
+            await self.route(register.ref).call("snapshot", name, id_)
+            register = await self.catalog.get(register.ref)
+        return register
+
+    async def stored(self, register: Register, name: str) -> Snapshot:
+        """Return a snapshot, once it has a root."""
+        while register.snapshot(name).root is None:
+            await self.route(register.ref).call("roots")
+            register = await self.catalog.get(register.ref)
+        return register.snapshot(name)
+
+    @asynccontextmanager
+    async def _state(self, register: Register, name: str | None) -> AsyncIterator[Snapshot]:
+        """Yield a snapshot with its root, or a passing one of the present state."""
+        if name is not None:
+            yield await self.stored(register, name)
+            return
+        async with self._passing(register.ref) as id_:
+            yield await self.stored(await self._snapshot(register, id_, id_), id_)
+
+    @asynccontextmanager
+    async def _passing(self, ref: Ref) -> AsyncIterator[str]:
+        """Yield the name and id for a snapshot that is deleted afterwards."""
+        id_ = PASSING + self._draw_id()
         try:
-            async with self._locks.setdefault(register.id, trio.Lock()):  # nobody deletes it now
-                kept = taken or _snapshot_of(register, snapshot or "")
-                root = await self._root(register.id, kept.name)
-                return await self._add(new, kept.size_bytes, root)
+            yield id_
         finally:
-            if taken:
-                with trio.CancelScope(shield=True):
-                    await self._registers.change(register.id, _without(passing))
+            with suppress(*ERRORS):
+                await self.catalog.change(ref, partial(Register.without_snapshot, id_=id_))
 
-    async def _root(self, id_: str, snapshot: str) -> int:
-        """Return the root of a snapshot, once it is stored."""
-        while (root := _snapshot_of(self._registers.by_id[id_], snapshot).root) is None:
-            async with self._opened(id_) as volume:
-                await volume.store_root()
-        return root
+    async def delete_snapshot(self, key: str, name: str) -> None:
+        """Remove a snapshot. Clones do not need it."""
+        register = await self.catalog.named(key)
+        change = partial(Register.without_snapshot, id_=register.snapshot(name).id)
+        await self.catalog.change(register.ref, change)
+        self.cleaner.wanted.add(register.family)
 
-    async def revert(self, name: str, snapshot: str) -> Register:
-        """Have a volume be as a snapshot is. Nobody may be attached."""
-        register = self.get(name)
-        for one in register.snapshots:  # the log goes, which has those without a root
-            await self._root(register.id, one.name)
-
-        def go_back(now: Register) -> Register:
-            _check_unattached(now)
-            kept = _snapshot_of(now, snapshot)
-            if any(one.root is None for one in now.snapshots):
-                raise VolumeError(f"somebody makes a snapshot of {name}; try again")
-            root, size_bytes = kept.root or 0, kept.size_bytes
-            return replace(now, root=root, size_bytes=size_bytes, position=0, log=())
-
-        async with self._closed(register.id):
-            return await self._registers.change(register.id, go_back)
-
-    async def attach(self, name: str) -> str:
-        """Let clients write to a volume; return the name of the export.
-
-        An attachment that ended is refused for ever. So a client that comes back after a failure
-        never takes older data for those that it had.
-        """
-        register = self.get(name)
-        async with self._opened(register.id):  # so that damage is told now
-            attachment = register.attachment or self._world.random.randbytes(4).hex()
-            await self._registers.change(
-                register.id, lambda now: replace(now, attachment=now.attachment or attachment)
+    async def revert(self, key: str, snapshot: str | None, source_key: str) -> Register:
+        """Have a detached volume be as a snapshot is, or as another of its family is now."""
+        register, source = await self.catalog.named(key), await self.catalog.named(source_key)
+        if source.family != register.family:
+            raise VolumeError(f"{register.name} and {source.name} are not related by cloning")
+        async with self._state(source, snapshot) as state, self._passing(register.ref) as id_:
+            pin = replace(state, name=id_, id=id_, made_s=self._now_s())
+            register = await self.catalog.change(register.ref, lambda now: now.with_snapshot(pin))
+            await self.catalog.join(register)
+            await self._check_kept(source.ref, state)
+            if any(one.root is None for one in register.snapshots):  # the log has them, and goes
+                await self.route(register.ref).call("roots")
+            register = await self._size(
+                register, state.size_bytes, lambda now: now.reset(now.snapshot(id_).root or 0)
             )
-        return export_name(self._registers.by_id[register.id])
+        self.cleaner.wanted.add(register.family)
+        return register
 
-    async def detach(self, name: str, *, is_forced: bool = False) -> None:
-        """Let nobody write to a volume any more.
+    # attachments
 
-        Args:
-            name: of the volume.
-            is_forced: also if clients are connected; what they did not flush may be lost.
-        """
-        register = self.get(name)
-        if (clients := self.clients(register)) and not is_forced:
-            raise VolumeError(f"{name} is in use by {clients} connections; stop them first")
-        async with self._closed(register.id):
-            await self._registers.change(register.id, lambda now: replace(now, attachment=""))
+    async def attach(
+        self,
+        key: str,
+        name: str,
+        mode: Mode = Mode.ALONE,
+        *,
+        is_read_only: bool = False,
+        is_remote: bool = False,
+    ) -> Attachment:
+        """Let clients of this node use a volume, unless they may under this name already."""
+        check_name(name)
+        register = await self.catalog.named(key)
+        new = Attachment(name, self._draw_id(), self.cluster.node, is_read_only, is_remote)
 
-    async def delete(self, name: str, snapshot: str | None = None) -> None:
-        """Remove a volume without snapshots, or a snapshot. Clones do not need them."""
-        register = self.get(name)
-        async with self._locks.setdefault(register.id, trio.Lock()):
-            if snapshot is not None:
-                _snapshot_of(register, snapshot)
-                if self._readers.get((register.id, snapshot)):
-                    raise VolumeError(f"{name}@{snapshot} is being read")
-                await self._registers.change(register.id, _without(snapshot, whole=True))
-                self._cleaner.want()
-                return
-            if register.snapshots:
-                names = ", ".join(one.name for one in register.snapshots)
-                raise VolumeError(f"{name} has snapshots, which have to go first: {names}")
-            async with self._closed(register.id):
-                _check_unattached(self._registers.by_id[register.id])
-                await self._registers.remove(register.id)
-                self._cleaner.want()
+        def is_same(one: Attachment) -> bool:
+            return replace(one, token=new.token) == new
 
-    @asynccontextmanager
-    async def export(self, name: str) -> AsyncIterator[Export]:
-        """Serve "VOLUME:ATTACHMENT" for writing, or "VOLUME@SNAPSHOT" for reading.
+        def add(now: Register) -> Register:
+            if any(map(is_same, now.attachments)):
+                return now
+            is_alone = mode != Mode.BESIDE and not is_read_only
+            for one in now.attachments:
+                if one.name == name or (is_alone and not one.is_read_only):
+                    raise InUseError(f"{now.name} is attached as {one.name!r} on node {one.node}")
+            if len(now.attachments) >= ATTACHMENTS_MAX:
+                raise VolumeError(f"{now.name} has {ATTACHMENTS_MAX} attachments already")
+            return replace(now, attachments=(*now.attachments, new))
 
-        Raises:
-            VolumeError: there is no such volume or snapshot, or the attachment has ended.
-        """
-        volume_name, mark, snapshot = name.partition("@")
-        if mark:
-            register = self.get(volume_name)
-            kept = _snapshot_of(register, snapshot)
-            key = register.id, snapshot
-            self._readers[key] = self._readers.get(key, 0) + 1
-            try:
-                root = await self._root(register.id, snapshot)
-                yield FrozenExport(self._reader, PageMap(root), kept.size_bytes)
-            finally:
-                self._readers[key] -= 1
-        else:
-            register = self.get(name.partition(":")[0])
-            if not register.attachment or export_name(register) != name:
-                raise VolumeError(f"{register.name} is not attached as {name!r}")
-            async with self._opened(register.id) as volume:
-                opened = self._open[register.id]
-                opened.clients += 1
-                try:
-                    yield volume
-                finally:
-                    opened.clients -= 1
+        if mode == Mode.TAKE_OVER:
+            rivals = [one for one in register.attachments if one.name == name] + register.writing
+            register = await self._end(register, {one.token for one in rivals if not is_same(one)})
+        add(register)  # refuses before anybody is waited for
+        if register.writer or register.unsealed:  # a recovery may end attachments, or find damage
+            await self.route(register.ref).call("open")
+        register = await self._notify(await self.catalog.change(register.ref, add))
+        return next(filter(is_same, register.attachments))
 
-    def exports(self) -> list[str]:
-        """Return the names of all exports."""
-        return [
-            name
-            for one in self.registers()
-            for name in (
-                *([export_name(one)] if one.attachment else ()),
-                *(f"{one.name}@{snapshot.name}" for snapshot in one.snapshots),
+    async def detach(self, key: str, name: str) -> Register:
+        """End an attachment of any node, if it is there."""
+        register = await self.catalog.named(key)
+        tokens = [one.token for one in register.attachments if one.name == name]
+        return await self._end(register, tokens)
+
+    async def _end(self, register: Register, tokens: Collection[str]) -> Register:
+        if not tokens:
+            return register
+        await self.route(register.ref).call("end", sorted(tokens), doomed=tokens)
+        await self.disconnect([one for one in register.attachments if one.token in tokens])
+        return await self.catalog.get(register.ref)
+
+    async def disconnect(self, attachments: Collection[Attachment]) -> None:
+        """Close the connections of attachments, on the nodes that answer."""
+        for one in attachments:
+            if one.node in self.cluster.nodes():
+                with suppress(*ERRORS), trio.move_on_after(NOTICE_S):
+                    await self.cluster.call(one.node, "export.disconnect", (one.token,))
+
+    # room
+
+    async def usage(self, key: str) -> dict[str, Usage]:
+        """Return the bytes of a volume, under "", and those of its snapshots."""
+        register = await self.catalog.named(key)
+        for one in (await self.catalog.members(register.family)).values():
+            if one and one.phase == Phase.READY and not one.is_rooted:
+                await self.route(one.ref).call("checkpoint", False)
+        async with self.cleaner.families[register.family]:
+            members = await self.catalog.members(register.family)
+            stored = await self.cluster.segments.listing(f"{register.family}/")
+            register = members.pop(register.ref, None) or await self.catalog.get(register.ref)
+            others = [one for one in members.values() if one]
+            segments = {one.number for each in (register, *others) for one in each.log}
+            roots = {
+                one.name: one.root or 0 for one in register.snapshots if one.name[0] != PASSING
+            }
+            return await measure(
+                self.readers.of(register.family),
+                segments | {number_of(one.name) for one in stored},
+                {"": register.root, **roots},
+                {root for one in others for root in one.roots},
             )
-        ]
 
-    @asynccontextmanager
-    async def _opened(self, id_: str) -> AsyncIterator[Volume]:
-        """Open a volume, unless it is. It stays open until somebody closes it.
-
-        Raises:
-            DamagedError, DiskError: it cannot be opened.
-        """
-        async with self._locks.setdefault(f"open {id_}", trio.Lock()):
-            if id_ not in self._registers.by_id:
-                raise VolumeError("the volume was deleted")
-            if id_ not in self._open:
-                volume = Volume(id_, self._registers, self._segments, self._reader, self._make_room)
-                await volume.open()
-                self._open[id_] = _Open(volume)
-                self._nursery.start_soon(self._live, self._open[id_])
-            volume = self._open[id_].volume
-        yield volume
-
-    async def _live(self, opened: _Open) -> None:
-        """Do the background work of a volume until it is closed or fails."""
-        volume = opened.volume
-        with opened.life:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(volume.run)
-                await volume.failed.wait()
-                nursery.cancel_scope.cancel()
-        if not opened.life.cancel_called and volume.id in self._registers.by_id:
-            log.error("a volume failed, and is detached", volume=volume.id, reason=volume.failure)
-            await self._end(opened)
-
-    async def _end(self, opened: _Open) -> None:
-        """End the attachment of a volume that failed: its clients may know what it lost."""
-        id_ = opened.volume.id
-        try:
-            await self._registers.change(id_, lambda now: replace(now, attachment=""))
-        except (DiskError, KeyError) as error:
-            now = self._registers.by_id.get(id_)
-            if now:
-                self._registers.by_id[id_] = replace(now, attachment="")
-            log.error("that cannot be written down", error, volume=id_)
-        async with self._closed(id_):
-            pass
-
-    @asynccontextmanager
-    async def _closed(self, id_: str) -> AsyncIterator[None]:
-        """Close a volume if it is open, and have nobody open it meanwhile."""
-        async with self._locks.setdefault(f"open {id_}", trio.Lock()):
-            opened = self._open.pop(id_, None)
-            if opened:
-                opened.life.cancel()
-                with trio.CancelScope(shield=True):
-                    await opened.volume.close()
-                self._segments.pages.pop(id_, None)
-            yield
-
-    async def close(self) -> None:
-        """Close all volumes; attachments stay. On cancel: what was flushed lasts."""
-        for id_ in list(self._open):
-            async with self._closed(id_):
-                pass
-        self._segments.close()
-
-    async def clean(self) -> Report:
-        """Give back the room of what nobody needs."""
-        async with self._cleaning:
-            report = await self._cleaner.run_once()
-            self._cleanings += 1
-            return report
-
-    async def clean_if_due(self) -> Report:
-        """Clean if there may be much to give back; return what the last cleaning did."""
-        if self._cleaner.is_due:
-            self._cleaned = await self.clean()
-        return self._cleaned
-
-    def status(self) -> Report:
-        """Return how many volumes there are, and what uses them."""
-        return {
-            "volumes": len(self._registers.by_id),
-            "open": len(self._open),
-            "clients": sum(one.clients for one in self._open.values()),
-            "damaged": len(self._registers.damaged),
-        }
-
-    async def _make_room(self) -> None:
-        """Give back what can be given back, at any price. Who waits for it meanwhile shares it."""
-        seen = self._cleanings
-        async with self._cleaning:
-            if self._cleanings == seen:
-                for opened in list(self._open.values()):
-                    with suppress(DiskFullError, FailedError):
-                        if opened.volume.is_changed:
-                            await opened.volume.store_root()
-                try:
-                    await self._cleaner.run_once()
-                except DamagedError as error:
-                    log.warning("a full disk cannot be cleaned", reason=str(error))
-                self._cleanings += 1
-
-
-def export_name(register: Register) -> str:
-    """Return under which name clients find an attached volume."""
-    return f"{register.name}:{register.attachment}"
-
-
-def _without(name: str, *, whole: bool = False) -> Callable[[Register], Register]:
-    """Return the change that removes a snapshot, or those whose names begin so."""
-
-    def change(register: Register) -> Register:
-        kept = tuple(
-            one
-            for one in register.snapshots
-            if (one.name != name if whole else not one.name.startswith(name))
+    async def room(self, pool: str) -> Room:
+        """Return how much is used and free."""
+        return Room(
+            await self.copies.free_bytes(),
+            await self.cluster.segments.size_bytes(),
+            await self._provisioned_bytes(pool),
+            (await self.catalog.pools.get(pool) or Pool()).quota_bytes,
         )
-        return replace(register, snapshots=kept)
 
-    return change
+    async def set_quota(self, pool: str, size_bytes: int) -> None:
+        """Limit the sum of the sizes of a pool's volumes; 0 for no limit."""
+        if not isinstance(size_bytes, int) or size_bytes < 0:
+            raise VolumeError(f"{size_bytes} bytes are no quota")
+        await self.catalog.pools.change(
+            pool, lambda now: replace(now or Pool(), quota_bytes=size_bytes)
+        )
+
+    async def _provisioned_bytes(self, pool: str) -> int:
+        counted = (one for one in await self.catalog.of_pool(pool) if one.phase != Phase.DELETED)
+        return sum(max(one.size_bytes, one.claimed_bytes) for one in counted)
+
+    async def _check_quota(self, key: str) -> None:
+        """Refuse a claim that is written already. Of two at once, one sees the other."""
+        pool = key.partition("/")[0]
+        quota_bytes = (await self.catalog.pools.get(pool) or Pool()).quota_bytes
+        if quota_bytes and (size_bytes := await self._provisioned_bytes(pool)) > quota_bytes:
+            raise NoRoomError(
+                f"the volumes would have {size_bytes} bytes, and their quota is {quota_bytes}"
+            )
 
 
-def _snapshot_of(register: Register, name: str) -> Snapshot:
-    found = register.snapshot(name)
-    if found is None:
-        raise VolumeError(f"{register.name} has no snapshot {name!r}")
-    return found
+def _deleted(now: Register) -> Register:
+    if now.phase == Phase.DELETED:
+        return now
+    return replace(now, snapshots=(), phase=Phase.DELETED).reset(0)
 
 
-def _check_unattached(register: Register) -> None:
-    if register.attachment:
-        raise VolumeError(f"{register.name} is attached; detach it first")
-
-
-def _check_name(name: str) -> None:
+def check_name(name: str) -> None:
+    """Raise VolumeError unless a text can name a pool, a volume, a snapshot or an attachment."""
     if not NAME.fullmatch(name):
         raise VolumeError(
             f"{name!r} is no name: it needs 1 to 63 letters, digits, dots, hyphens and "

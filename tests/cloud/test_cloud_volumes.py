@@ -5,35 +5,12 @@ from __future__ import annotations
 import json
 import subprocess
 from pathlib import Path
-from typing import Any
-from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from running_cloud import RunningCloud, wait_for
+from volume_commands import ask, options, run, volume
 
 MIB = 2**20
-
-
-def run(*command: str, patience_s: float = 120) -> str:
-    """Run a program, which has to succeed; return what it prints."""
-    done = subprocess.run(command, capture_output=True, text=True, timeout=patience_s, check=False)
-    assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
-    return done.stdout
-
-
-def volume(cloud: RunningCloud, *arguments: str) -> Any:
-    """Run `atoll volume … --json`, which has to succeed."""
-    done = cloud.atoll("volume", *arguments, "--json")
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)
-
-
-def options(uri: str) -> str:
-    """Return an export as QEMU's programs take it if they are to wait for the server."""
-    parts = urlsplit(uri)
-    socket = parse_qs(parts.query)["socket"][0]
-    server = f"server.type=unix,server.path={socket},export={parts.path[1:]}"
-    return f"driver=nbd,{server},reconnect-delay=60"
 
 
 @pytest.mark.slow
@@ -75,7 +52,15 @@ def test_fio_finds_what_it_wrote(cloud: RunningCloud) -> None:
     volume(cloud, "create", "disk", "--size", "64M")
     uri = volume(cloud, "attach", "disk")["uri"]
     job = ("--name=x", "--ioengine=nbd", f"--uri={uri}", "--size=32M", "--iodepth=16")
-    run("fio", *job, "--rw=randwrite", "--bsrange=512-64k", "--verify=crc32c", "--fsync=50")
+    run(
+        "fio",
+        *job,
+        "--rw=randwrite",
+        "--bsrange=512-64k",
+        "--verify=crc32c",
+        "--fsync=50",
+        "--verify_state_save=0",
+    )
 
 
 @pytest.mark.slow
@@ -95,7 +80,9 @@ def test_guests_outlive_the_process_that_serves_them(cloud: RunningCloud) -> Non
     )
     try:
         for _ in range(3):
-            wait_for(lambda: volume(cloud, "list")[0]["clients"] or guest.poll() is not None)
+            wait_for(
+                lambda: ask(cloud, lambda it: it.get("disk")).clients or guest.poll() is not None
+            )
             cloud.kill("nbd")
         output, _ = guest.communicate(timeout=120)
     finally:

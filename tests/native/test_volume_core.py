@@ -113,9 +113,8 @@ def test_what_memory_safety_needs_is_checked() -> None:
 
 def test_marks() -> None:
     marks = Marks([9, 3])
-    page = array("Q", [0, 3 << 40 | 5 << 27 | 1, 9 << 40, 3 << 40 | 5 << 27 | 1])
-    assert marks.add(page) == [page[1], page[2]]
-    assert marks.add(page) == []
-    assert marks.add(array("Q", [4 << 40])) is None
+    page = np.array([0, 3 << 40 | 5 << 27 | 1, 4 << 40, 9 << 40, 3 << 40 | 5 << 27 | 1], np.uint64)
+    assert marks.add(page).tolist() == [page[1], page[3]]
+    assert marks.add(page).tolist() == []
     used = np.unpackbits(marks.used, axis=1, bitorder="little")
     assert [np.flatnonzero(row).tolist() for row in used] == [[5], [0]]

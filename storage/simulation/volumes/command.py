@@ -9,6 +9,8 @@ from contextlib import nullcontext
 import click
 
 from atoll.errors import OperatorError
+from atoll.world import real_world
+from storage.node.running import keep_quiet
 from storage.simulation.volumes.planted import BUGS
 from storage.simulation.volumes.run import simulate_volumes
 
@@ -18,7 +20,9 @@ def list_bugs() -> list[str]:
     return [f"{name:24}{bug.what}" for name, bug in BUGS.items()]
 
 
-def run_seeds(first: int, seeds: int, steps: int, plant: str | None, *, as_json: bool) -> int:
+def run_seeds(
+    first: int, seeds: int, steps: int, nodes: int | None, plant: str | None, *, as_json: bool
+) -> int:
     """Run guests from some seeds, and print what came of it.
 
     Returns:
@@ -29,12 +33,13 @@ def run_seeds(first: int, seeds: int, steps: int, plant: str | None, *, as_json:
     """
     if plant is not None and plant not in BUGS:
         raise OperatorError(f"no bug of volumes is called {plant}; there are: {', '.join(BUGS)}")
+    keep_quiet(real_world())
     outcomes: Counter[str] = Counter()
     faults: Counter[str] = Counter()
     broken = []
     with BUGS[plant].planted() if plant else nullcontext():
         for seed in range(first, first + seeds):
-            report = simulate_volumes(seed, steps)
+            report = simulate_volumes(seed, steps, nodes or (BUGS[plant].nodes if plant else None))
             outcomes += report.outcomes
             faults += report.faults
             if report.violation:

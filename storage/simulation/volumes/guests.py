@@ -1,339 +1,237 @@
-"""What uses volumes: guests that read and write, and an operator who copies and cleans."""
+"""Guests that read and write, and repeat a request whose server died, as QEMU does."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import count
+from typing import TypeVar
 
 import trio
 
-from atoll.world import DiskError, DiskFullError, Random
 from native.volume import BLOCK_BYTES
 from storage.simulation.checker import ViolationError
-from storage.simulation.volumes.history import SECTOR_BYTES, History, filled, values_in
-from storage.simulation.volumes.machine import GoneError, Machine
-from storage.volume.errors import DamagedError, FailedError, VolumeError
+from storage.simulation.volumes.faults import Faults
+from storage.simulation.volumes.history import SECTOR_BYTES, Sector, filled, values_in
+from storage.simulation.volumes.machine import Fleet, Machine, Process
+from storage.volume.errors import (
+    ERRORS,
+    DamagedError,
+    EndedError,
+    InUseError,
+    NoRoomError,
+    UnreachableError,
+)
 from storage.volume.export import Export
-from storage.volume.volumes import Volumes
+from storage.volume.model import Mode
 
 SECTORS_OF_A_BLOCK = BLOCK_BYTES // SECTOR_BYTES
 WRITE_SECTORS_MAX = 5 * SECTORS_OF_A_BLOCK
-PAUSE_S_MAX = 0.02
+PAUSE_S_MAX = 0.05
 RETRY_S = 0.3
+T = TypeVar("T")
 
 
 class LostError(Exception):
-    """The disk lost something, and the volume says so."""
+    """The only disk lost something, and the volume says so."""
 
 
-class User:
-    """What guests and operators have in common.
+@dataclass(slots=True)
+class Stage:
+    """What all users of a run share.
 
     Attributes:
         outcomes: how often each operation had each outcome.
+        events: everything that happened.
+        numbers: for values and names that are never the same.
+        may_end: whether troubles may end attachments.
     """
 
-    def __init__(
-        self, name: str, machine: Machine, random: Random, note: Callable[[str, str], None]
-    ) -> None:
-        self.outcomes: Counter[str] = Counter()
-        self._name = name
-        self._machine = machine
-        self._random = random
-        self._note = note
+    fleet: Fleet
+    faults: Faults
+    outcomes: Counter[str]
+    events: list[str]
+    numbers: Iterator[int] = field(default_factory=lambda: count(2))
+    may_end: bool = False
 
-    @contextmanager
-    def _outcome_of(self, operation: str) -> Iterator[None]:
-        """Count how an operation ends. What the disk may do to it is no broken promise."""
+    def pick(self, some: Sequence[T]) -> T:
+        """Return any."""
+        return some[self.fleet.world.random.randrange(len(some))]
+
+    async def do(self, what: str, machine: Machine, work: Callable[[Process], Awaitable[T]]) -> T:
+        """Have a machine do something, and count how it ends."""
+        outcome = "done"
         try:
-            yield
-        except (GoneError, FailedError, DiskError, VolumeError) as error:
+            return await machine.call(work)
+        except ERRORS as error:
             outcome = type(error).__name__
+            if isinstance(error, DamagedError):
+                if self.faults.may_lose_data:
+                    raise LostError from error
+                raise ViolationError(f"{what}: good data is said to be lost: {error}") from error
             raise
-        except DamagedError as error:
-            outcome = "DamagedError"
-            if not self._machine.is_rotten:
-                raise ViolationError(f"a good disk is said to be damaged: {error}") from error
-            raise LostError from error
-        except BaseException as error:
-            outcome = type(error).__name__
-            raise
-        else:
-            outcome = "done"
         finally:
-            self.outcomes[f"{operation}: {outcome}"] += 1
-            self._note(self._name, f"{operation}: {outcome}")
+            self.outcomes[f"{what}: {outcome}"] += 1
+            self.events.append(f"{trio.current_time():.6f} {machine.site.node} {what}: {outcome}")
 
 
-class Guest(User):
-    """A guest that has a part of a volume to itself."""
+@dataclass(slots=True, eq=False)
+class Session:
+    """An attachment, and how many requests are under way on it."""
 
-    def __init__(
-        self,
-        name: str,
-        machine: Machine,
-        random: Random,
-        note: Callable[[str, str], None],
-        volume: str,
-        history: History,
-        sectors: range,
-        values: Iterator[int],
-    ) -> None:
-        super().__init__(name, machine, random, note)
-        self._volume = volume
-        self._history = history
+    machine: Machine
+    name: str
+    export: str
+    requests: int = 0
+
+
+class Server:
+    """A virtual machine with one volume, which its guests share.
+
+    Attributes:
+        sectors: what each may hold.
+        session: by which it has the volume; None while it is off.
+        hosts: the machines that it runs on.
+        life: how often it was started anew, and may have lost what was not flushed.
+        lock: held by who changes the session.
+    """
+
+    def __init__(self, stage: Stage, key: str, sectors: int) -> None:
+        self.key = key
+        self.sectors = [Sector() for _ in range(sectors)]
+        self.session: Session | None = None
+        self.hosts: list[Machine] = []
+        self.life = 0
+        self.lock = trio.Lock()
+        self._stage = stage
+
+    def reset(self) -> None:
+        """Allow again what was there at the last flush, or any time later."""
+        self.life += 1
+        for sector in self.sectors:
+            sector.told = sector.lasting
+
+    def stop(self) -> None:
+        """Be off."""
+        self.session = None
+        self.reset()
+
+    async def attach(self, machine: Machine, mode: Mode) -> Session:
+        """Return a new attachment."""
+        name = f"a{next(self._stage.numbers)}"
+        made = await self._stage.do(
+            mode, machine, lambda on: on.volumes.attach(self.key, name, mode)
+        )
+        return Session(machine, name, f"{self.key}:{made.token}")
+
+    async def running(self) -> Session:
+        """Return the session; if there is none, take the volume over on any machine."""
+        while self.session is None:
+            async with self.lock:
+                if self.session is None:
+                    machines = self._stage.fleet.machines
+                    self.hosts = [
+                        self._stage.pick([one for one in machines if one.is_up] or machines)
+                    ]
+                    try:
+                        self.session = await self.attach(self.hosts[0], Mode.TAKE_OVER)
+                    except (UnreachableError, InUseError):
+                        await trio.sleep(RETRY_S)
+        return self.session
+
+
+class Guest:
+    """A program that has a part of a server's volume to itself."""
+
+    def __init__(self, stage: Stage, server: Server, sectors: range) -> None:
+        self._stage = stage
+        self._server = server
         self._sectors = sectors
-        self._values = values
+        self._random = stage.fleet.world.random
 
     async def run(self, steps: int) -> None:
-        """Do so many things, whatever happens to the machine."""
+        """Do so many things, whatever happens."""
         for _ in range(steps):
             await trio.sleep(self._random.random() * PAUSE_S_MAX)
-            try:
-                await self._step()
-            except (GoneError, VolumeError, FailedError, DiskError):
-                await trio.sleep(RETRY_S)
-            except LostError:
-                return
+            draw, sectors = self._random.random(), self._some_sectors()
+            if draw < 0.45:
+                await self._do("write", partial(self._write, sectors, next(self._stage.numbers)))
+            elif draw < 0.55:
+                await self._do("clear", partial(self._write, sectors, 0))
+            if 0.35 < draw < 0.5 or 0.55 < draw < 0.7:
+                await self._do("flush", self._flush)
+            elif draw >= 0.7:
+                await self._do("read", partial(self._read, sectors))
 
     async def look(self) -> None:
-        """Read everything that it may have written, once the machine has no more troubles."""
-        while True:
-            try:
-                return await self._read(self._sectors)
-            except (GoneError, VolumeError, FailedError, DiskError):
-                await trio.sleep(RETRY_S)
-            except LostError:
-                return None
-
-    async def _step(self) -> None:
-        draw = self._random.random()
-        if draw < 0.35:
-            await self._write()
-        elif draw < 0.45:
-            await self._write(is_durable=True)
-        elif draw < 0.55:
-            await self._clear()
-        elif draw < 0.7:
-            await self._flush()
-        else:
-            await self._read(self._some_sectors())
+        """Read everything that it may have written."""
+        while not await self._do("read", partial(self._read, self._sectors)):
+            pass
 
     def _some_sectors(self) -> range:
         """Return some of its sectors, often whole blocks."""
         start = self._random.randrange(len(self._sectors))
-        count = 1 + self._random.randrange(WRITE_SECTORS_MAX)
+        length = 1 + self._random.randrange(WRITE_SECTORS_MAX)
         if self._random.random() < 0.7:
             start -= start % SECTORS_OF_A_BLOCK
-            count += -count % SECTORS_OF_A_BLOCK
-        return self._sectors[start : start + count]
+            length += -length % SECTORS_OF_A_BLOCK
+        return self._sectors[start : start + length]
 
-    async def _do(self, operation: str, work: Callable[[Export], Awaitable[None]]) -> None:
-        async def on_export(volumes: Volumes) -> None:
-            if not self._history.export:
-                name = await volumes.attach(self._volume)
-                if not self._history.export:
-                    self._history.export = name
-            export = self._history.export
-            try:
-                async with volumes.export(export) as found:
-                    await work(found)
-            except VolumeError:
-                if self._history.export == export:  # it has ended, and all guests begin anew
-                    self._history.export = ""
-                    self._history.take_back()
-                raise
+    async def _do(self, what: str, work: Callable[[Export, int], Awaitable[None]]) -> bool:
+        """Make a request until it is answered; return whether it succeeded."""
+        server, session = self._server, await self._server.running()
+        life = server.life
 
-        with self._outcome_of(operation):
-            await self._machine.call(on_export)
+        async def request(process: Process) -> None:
+            async with process.exports.open(session.export) as export:
+                await work(export, server.life if server.session is session else life)
 
-    async def _write(self, *, is_durable: bool = False) -> None:
-        sectors, value = self._some_sectors(), next(self._values)
-
-        async def work(export: Export) -> None:
-            for number in sectors:
-                self._history.sectors[number].values.append(value)
-            data = filled(value, len(sectors))
-            await export.write([(sectors.start * SECTOR_BYTES, data)])
-            if is_durable:
-                await export.flush()
-            self._keep(sectors, is_durable=is_durable)
-
-        await self._do("write", work)
-
-    async def _clear(self) -> None:
-        sectors = self._some_sectors()
-
-        async def work(export: Export) -> None:
-            for number in sectors:
-                self._history.sectors[number].values.append(0)
-            await export.clear(sectors.start * SECTOR_BYTES, len(sectors) * SECTOR_BYTES)
-            self._keep(sectors, is_durable=False)
-
-        await self._do("clear", work)
-
-    def _keep(self, sectors: range, *, is_durable: bool) -> None:
-        """Expect what was written last, as it was acknowledged."""
-        for number in sectors:
-            sector = self._history.sectors[number]
-            sector.told = len(sector.values) - 1
-            if is_durable:
-                sector.lasting = sector.told
-
-    async def _flush(self) -> None:
-        """Flush, which covers what other guests were told, too."""
-
-        async def work(export: Export) -> None:
-            told = [sector.told for sector in self._history.sectors]
-            await export.flush()
-            for sector, index in zip(self._history.sectors, told, strict=True):
-                sector.lasting = max(sector.lasting, index)
-
-        await self._do("flush", work)
-
-    async def _read(self, sectors: range) -> None:
-        async def work(export: Export) -> None:
-            size_bytes = len(sectors) * SECTOR_BYTES
-            data = await export.read(sectors.start * SECTOR_BYTES, size_bytes)
-            for number, value in zip(sectors, values_in(data), strict=True):
-                self._history.sectors[number].read(value)
-
-        await self._do("read", work)
-
-
-class Operator(User):
-    """Makes snapshots and clones, and checks that they stay what they are."""
-
-    def __init__(
-        self,
-        machine: Machine,
-        random: Random,
-        note: Callable[[str, str], None],
-        histories: dict[str, History],
-    ) -> None:
-        super().__init__("operator", machine, random, note)
-        self._histories = histories
-        self._kept: dict[str, list[set[int]]] = {}
-        self._count = 0
-
-    async def run(self, steps: int) -> None:
-        """Do so many things."""
-        for _ in range(steps):
-            await trio.sleep(self._random.random() * PAUSE_S_MAX * 4)
-            draw = self._random.random()
-            try:
-                if draw < 0.3:
-                    await self._snapshot()
-                elif draw < 0.47:
-                    await self._clean()
-                elif draw < 0.5:
-                    await self._detach()
-                elif self._kept:
-                    names = sorted(self._kept)
-                    name = names[self._random.randrange(len(names))]
-                    if draw < 0.65:
-                        await self._delete(name)
-                    elif draw < 0.85:
-                        await self._check(name)
-                    else:
-                        await self._clone(name)
-            except (GoneError, VolumeError, FailedError, DiskError):
+        session.requests += 1
+        try:
+            while True:
+                with suppress(UnreachableError):
+                    await self._stage.do(what, session.machine, request)
+                    return True
                 await trio.sleep(RETRY_S)
-            except LostError:
-                return
+        except NoRoomError:
+            await trio.sleep(RETRY_S)
+        except EndedError as error:
+            if server.session is session:
+                if not self._stage.may_end:
+                    raise ViolationError("an attachment ended, though nothing was lost") from error
+                server.stop()
+        finally:
+            session.requests -= 1
+            self._stage.fleet.changed.notify()
+        return False
 
-    async def look(self) -> None:
-        """Check all snapshots, once the machine has no more troubles."""
-        for name in sorted(self._kept):
-            while name in self._kept:
-                try:
-                    await self._check(name)
-                    break
-                except (GoneError, FailedError, DiskFullError, DiskError):
-                    await trio.sleep(RETRY_S)
-                except LostError:
-                    return
+    async def _write(self, numbers: range, value: int, export: Export, life: int) -> None:
+        sectors, offset = (
+            [self._server.sectors[one] for one in numbers],
+            numbers.start * SECTOR_BYTES,
+        )
+        for sector in sectors:
+            sector.values.append(value)
+        if value:
+            await export.write([(offset, filled(value, len(sectors)))])
+        else:
+            await export.clear(offset, len(sectors) * SECTOR_BYTES)
+        for sector in sectors if life == self._server.life else ():
+            sector.told = len(sector.values) - 1
 
-    async def _clean(self) -> None:
-        with self._outcome_of("clean"):
-            await self._machine.call(lambda volumes: volumes.clean())
+    async def _flush(self, export: Export, life: int) -> None:
+        """Flush, which covers what other guests were told, too, however late the answer comes."""
+        told = [(one, one.told) for one in self._server.sectors if life == self._server.life]
+        await export.flush()
+        for sector, index in told:
+            sector.lasting = max(sector.lasting, index)
+            sector.told = max(sector.told, index)
 
-    async def _detach(self) -> None:
-        """Take a volume from its guests while they use it."""
-        names = sorted(self._histories)
-        name = names[self._random.randrange(len(names))]
-        with self._outcome_of("detach"):
-            await self._machine.call(lambda volumes: volumes.detach(name, is_forced=True))
-
-    async def _snapshot(self) -> None:
-        """Keep a state: each sector has one of the values that it had meanwhile."""
-        names = sorted(self._histories)
-        volume = names[self._random.randrange(len(names))]
-        sectors = self._histories[volume].sectors
-        self._count += 1
-        name = f"{volume}@s{self._count}"
-
-        async def work(volumes: Volumes) -> list[int]:
-            told = [sector.told for sector in sectors]
-            await volumes.snapshot(*name.split("@"))
-            return told
-
-        with self._outcome_of("snapshot"):
-            told = await self._machine.call(work)
-            pairs = zip(sectors, told, strict=True)
-            self._kept[name] = [set(sector.values[index:]) for sector, index in pairs]
-
-    async def _values(self, volumes: Volumes, export: str) -> list[int]:
-        async with volumes.export(export) as found:
-            return values_in(await found.read(0, found.size_bytes))
-
-    def _compare(self, name: str, values: list[int]) -> None:
-        for number, (value, allowed) in enumerate(zip(values, self._kept[name], strict=True)):
-            if value not in allowed:
-                raise ViolationError(
-                    f"sector {number} of {name} is {value}, where {allowed} may be"
-                )
-        self._kept[name] = [{value} for value in values]  # it never changes again
-
-    async def _check(self, name: str) -> None:
-        with self._outcome_of("read a snapshot"):
-            try:
-                values = await self._machine.call(lambda volumes: self._values(volumes, name))
-            except VolumeError as error:
-                raise ViolationError(f"{name} is gone: {error}") from error
-            self._compare(name, values)
-
-    async def _delete(self, name: str) -> None:
-        with self._outcome_of("delete a snapshot"):
-            kept = self._kept.pop(name)
-            try:
-                await self._machine.call(lambda volumes: volumes.delete(*name.split("@")))
-            except (DiskFullError, VolumeError):
-                self._kept[name] = kept
-                raise
-
-    async def _clone(self, name: str) -> None:
-        """Clone a snapshot, write to the clone, and remove it."""
-        volume, snapshot = name.split("@")
-        self._count += 1
-        clone = f"clone{self._count}"
-
-        async def work(volumes: Volumes) -> list[int]:
-            await volumes.clone(volume, snapshot, clone)
-            async with volumes.export(await volumes.attach(clone)) as export:
-                values = values_in(await export.read(0, export.size_bytes))
-                await export.clear(0, export.size_bytes // 2)
-                await export.write([(0, filled(1, SECTORS_OF_A_BLOCK))])
-                await export.flush()
-                changed = values_in(await export.read(0, export.size_bytes))
-            middle = len(values) // 2
-            expected = [1] * SECTORS_OF_A_BLOCK + [0] * (middle - SECTORS_OF_A_BLOCK)
-            if changed != expected + values[middle:]:
-                raise ViolationError(f"{clone} is not what was written to it")
-            await volumes.detach(clone)
-            await volumes.delete(clone)
-            return values
-
-        with self._outcome_of("clone"):
-            self._compare(name, await self._machine.call(work))
+    async def _read(self, numbers: range, export: Export, life: int) -> None:
+        data = await export.read(numbers.start * SECTOR_BYTES, len(numbers) * SECTOR_BYTES)
+        if life == self._server.life:
+            for number, value in zip(numbers, values_in(data), strict=True):
+                self._server.sectors[number].read(value)

@@ -22,13 +22,11 @@ class Sector:
         values: all that were written, whether or not they arrived; at first there are zeroes.
         told: index of the oldest value that may still be read.
         lasting: the same after a power cut.
-        era: how many values there were at the last power cut. What was read since of these lasts.
     """
 
     values: list[int] = field(default_factory=lambda: [0])
     told: int = 0
     lasting: int = 0
-    era: int = 0
 
     def read(self, value: int) -> None:
         """Take note of a value that was read.
@@ -41,30 +39,6 @@ class Sector:
             kind = "an older value" if value in self.values else "a value of something else"
             raise ViolationError(f"{kind} was read: {value}, where {allowed} may be")
         self.told += allowed.index(value)
-        if self.told < self.era:
-            self.lasting = max(self.lasting, self.told)
-
-    def take_back(self) -> None:
-        """Allow again whatever no flush has covered."""
-        self.told, self.era = self.lasting, len(self.values)
-
-
-@dataclass(slots=True)
-class History:
-    """The sectors of one volume.
-
-    Attributes:
-        sectors: all of them.
-        export: the name under which guests know it; empty while they know none.
-    """
-
-    sectors: list[Sector]
-    export: str = ""
-
-    def take_back(self) -> None:
-        """Allow again what was there at the last flush, or any time later."""
-        for sector in self.sectors:
-            sector.take_back()
 
 
 def filled(value: int, count: int) -> memoryview:

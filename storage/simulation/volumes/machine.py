@@ -1,24 +1,31 @@
-"""A machine with one disk and one process that has its volumes. Both fail as the seed says."""
+"""Machines with one disk and one process for volumes, and the network between them."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import trio
+from typing_extensions import Buffer
 
-from atoll.world import DiskError, Random, World
+from atoll.world import World
 from atoll.world.memory_disk import MemoryDisk
-from native.volume import BLOCK_BYTES, ENTRY_BYTES, LAG_MAX, read_entries
-from storage.volume.segments import Layout
+from storage.rpc.connection import Reply
+from storage.simulation.volumes.objects import ModelObjects
+from storage.volume.cluster import NO_DEVICE, Method, Objects, Site
+from storage.volume.errors import ERRORS, UnreachableError
+from storage.volume.nbd.exports import Exports
+from storage.volume.segments.layout import Layout
+from storage.volume.upkeep import Upkeep
 from storage.volume.volumes import Volumes
+from storage.volume.waiting import Signal
 
-FOLDER = Path("/volumes")
-LAYOUT = Layout(blocks=16)
-KEY_OFFSET = 36  # in a segment's head
+LAYOUT = Layout(blocks=16, log_segments=4)
+COPIES = 3
 RESTART_S = 0.5
 T = TypeVar("T")
 
@@ -27,179 +34,222 @@ class KilledError(BaseException):
     """The process is dead; nothing it does has an effect. Nobody may catch this."""
 
 
-def _is_vouched_for(written: bytes, at: int) -> bool:
-    """Return whether damage at an offset can be noticed.
-
-    That of an entry, and of its block, cannot until a later one that is synced says that they are.
-    """
-    key = int.from_bytes(written[KEY_OFFSET : KEY_OFFSET + 8], "little")
-    table = written[BLOCK_BYTES : BLOCK_BYTES + LAYOUT.blocks * ENTRY_BYTES]
-    entries = read_entries(table, key, 0)
-    told = [
-        index - int(one["lag"])
-        for index, one in enumerate(entries)
-        if one["kind"] and one["lag"] < LAG_MAX
-    ]
-    sure = max(0, 0, *told)
-    blocks = sum(1 for one in entries[:sure] if one["place"])
-    if at < LAYOUT.data_offset:
-        return at < BLOCK_BYTES + sure * ENTRY_BYTES
-    return at < LAYOUT.data_offset + blocks * BLOCK_BYTES
-
-
-class GoneError(Exception):
+class GoneError(UnreachableError):
     """The process died before it answered."""
 
 
-@dataclass(frozen=True, slots=True)
-class Troubles:
-    """How often things happen, as probabilities for each operation of the disk.
+class Fleet:
+    """All machines and the store. It has no faults until somebody sets its hooks.
 
     Attributes:
-        kill: the process dies.
-        power: it dies because the machine loses its power.
-        fail: the disk fails a write or a sync.
-        rot: a bit changes on the disk; then answers may say that something is damaged.
-    """
-
-    kill: float = 0.0
-    power: float = 0.0
-    fail: float = 0.0
-    rot: float = 0.0
-
-
-class Machine:
-    """Runs the process, again and again.
-
-    Attributes:
-        troubles: that it has.
+        on_disk: is called before each operation of a disk, and may raise.
+        delay_s: tells how long a message takes.
+        is_lost: tells whether a request is given up by its sender, and arrives later.
         counts: what happened how often.
-        is_rotten: whether the disk ever lost something that it had.
     """
 
     def __init__(
-        self, world: World, disk: MemoryDisk, troubles: Troubles, on_power_cut: Callable[[], None]
+        self,
+        world: World,
+        nursery: trio.Nursery,
+        nodes: int,
+        segments: int,
+        layout: Layout = LAYOUT,
     ) -> None:
-        """Be off.
-
-        Args:
-            world: of which the disk is seen by one process at a time.
-            disk: the disk.
-            troubles: that it has.
-            on_power_cut: called when everything has lost its memory.
-        """
-        self.troubles = troubles
+        """Have so many machines, each with room for so many segments."""
+        self.world = world
+        self.nursery = nursery
+        self.layout = layout
+        self.registers: dict[str, bytes] = {}
+        self.segments: dict[str, bytes] = {}
         self.counts: Counter[str] = Counter()
-        self.is_rotten = False
-        self._world = world
-        self._disk = disk
-        self._random: Random = world.random
-        self._on_power_cut = on_power_cut
-        self._volumes: Volumes | None = None
-        self._changed = trio.Event()
-        self._death = trio.Event()
+        self.changed = Signal()
+        self.on_disk: Callable[[Machine, str, Path], None] = lambda *_: None
+        self.delay_s: Callable[[], float] = lambda: 0.0
+        self.is_lost: Callable[[], bool] = lambda: False
+        self.machines = [Machine(self, one, segments * layout.size_bytes) for one in range(nodes)]
+        for machine in self.machines:
+            nursery.start_soon(machine.run)
+
+
+class Machine:
+    """Runs a process, again and again.
+
+    Attributes:
+        is_paused: its messages wait, and others take it for gone. It does not notice.
+        is_leaving: its device is being drained.
+        real: a world and a folder to use instead of the simulated disk.
+    """
+
+    def __init__(self, fleet: Fleet, number: int, size_bytes: int) -> None:
+        self.fleet = fleet
+        self.site = Site(str(number), number)
+        self.disk = MemoryDisk(size_bytes)
+        self.boots = 0
+        self.is_paused = self.is_leaving = False
+        self.real: tuple[World, Path] | None = None
+        self.process: Process | None = None
+
+    @property
+    def is_up(self) -> bool:
+        """Whether others reach it."""
+        return self.process is not None and not self.is_paused
 
     async def run(self) -> None:
         """Run processes, one after the other, for ever."""
         while True:
-            self._death = trio.Event()
-            death = self._death
-            disk = self._disk.seen_by(self._life(death))
             try:
                 async with trio.open_nursery() as nursery:
-                    volumes = Volumes(FOLDER, replace(self._world, disk=disk), nursery, LAYOUT)
-                    await volumes.find()
-                    self._say(volumes)
-                    await death.wait()
-                    nursery.cancel_scope.cancel()
+                    self.process = Process(self, nursery)
+                    self.fleet.changed.notify()
+                    await self.process.upkeep.run()
             except* KilledError:
                 pass
-            self._say(None)
             await trio.sleep(RESTART_S)
 
-    def _say(self, volumes: Volumes | None) -> None:
-        self._volumes = volumes
-        self._changed.set()
-        self._changed = trio.Event()
+    def kill(self) -> None:
+        """End the process at once."""
+        if self.process:
+            self.process.nursery.cancel_scope.cancel()
+        self.process = None
 
-    def _life(self, death: trio.Event) -> Callable[[str, Path], None]:
-        """Return what a process notices when it uses the disk."""
+    def cut_power(self) -> None:
+        """End it, and lose any of what was not synced."""
+        self.kill()
+        self.boots += 1
+        self.disk.crash(self.fleet.world.random)
 
-        def before(operation: str, path: Path) -> None:
-            if death.is_set():
-                raise KilledError
-            draw = self._random.random()
-            for name in ("kill", "power", "fail", "rot"):
-                chance = getattr(self.troubles, name)
-                if draw < chance:
-                    self._strike(name, operation, path, death)
-                    return
-                draw -= chance
+    def resume(self) -> None:
+        """End a pause."""
+        self.is_paused = False
+        self.fleet.changed.notify()
 
-        return before
+    async def started(self) -> Process:
+        """Return the process, once one runs."""
+        while self.process is None:
+            await self.fleet.changed.until(lambda: self.process)
+        return self.process
 
-    def _strike(self, trouble: str, operation: str, path: Path, death: trio.Event) -> None:
-        if trouble == "rot":
-            self._rot()
-            return
-        if trouble == "fail":
-            if operation in ("write", "sync"):
-                self.counts["failed operations"] += 1
-                raise DiskError(operation, path, "injected")
-            return
-        self.counts["killed processes" if trouble == "kill" else "power cuts"] += 1
-        death.set()
-        if trouble == "power":
-            self._disk.crash(self._random)
-            self._on_power_cut()
-        raise KilledError
+    async def call(self, work: Callable[[Process], Awaitable[T]]) -> T:
+        """Have the process do something, once one runs; raises as `Process.do`."""
+        process = await self.started()
+        return await process.do(lambda: work(process))
 
-    def _rot(self) -> None:
-        """Flip a bit of a segment, where it can be noticed.
 
-        An entry that no later one vouches for cannot be told from one that was never written.
-        """
-        names = self._disk.entries(FOLDER / "segments")
-        if not names:
-            return
-        path = FOLDER / "segments" / names[self._random.randrange(len(names))]
-        content = self._disk.files[path]
-        parts = (BLOCK_BYTES + LAYOUT.blocks * ENTRY_BYTES, LAYOUT.size_bytes)
-        at = self._random.randrange(parts[self._random.randrange(2)])
-        if not _is_vouched_for(bytes(content.on_disk), at):
-            return
-        self.counts["flipped bits"] += 1
-        self.is_rotten = True
-        content.written[at] ^= 1 << self._random.randrange(8)
+class Process:
+    """One life of a machine's process. Implements `storage.volume.cluster.Cluster`."""
 
-    async def call(self, work: Callable[[Volumes], Awaitable[T]]) -> T:
-        """Have the process do something, once one runs.
+    def __init__(self, machine: Machine, nursery: trio.Nursery) -> None:
+        self.nursery = nursery
+        self.node, self.boot = machine.site.node, str(machine.boots)
+        self.methods: dict[str, Method] = {}
+        self._machine = machine
+        self._fleet = fleet = machine.fleet
+        self.copies = min(COPIES, len(fleet.machines))
+        self.registers: Objects = ModelObjects(fleet.registers, self._ask_store)
+        disks = [one.disk for one in fleet.machines]
+        self.segments: Objects = ModelObjects(fleet.segments, self._ask_store, disks)
+        simulated = replace(fleet.world, disk=machine.disk.seen_by(self._use_disk))
+        world, self._root = machine.real or (simulated, Path("/"))
+        self.volumes = Volumes(world, self, nursery, fleet.layout)
+        self.exports = Exports(self.volumes)
+        self.upkeep = Upkeep(self.volumes)
+
+    def _use_disk(self, operation: str, path: Path) -> None:
+        if self._machine.process is self:
+            self._fleet.on_disk(self._machine, operation, path)
+        if self._machine.process is not self:
+            raise KilledError
+
+    async def do(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Run something as a task of this process. On cancel: it goes on.
 
         Raises:
-            GoneError: it died before it was done.
+            GoneError: the process died before it was done.
         """
-        while (volumes := self._volumes) is None:
-            await self._changed.wait()
-        death = self._death
         results: list[T] = []
         errors: list[Exception] = []
+        done = trio.Event()
 
-        async def watch(scope: trio.CancelScope) -> None:
-            await death.wait()
-            scope.cancel()
+        async def run() -> None:
+            try:
+                results.append(await work())
+            except ERRORS as error:
+                errors.append(error)
+            finally:
+                done.set()
 
-        try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(watch, nursery.cancel_scope)
-                try:
-                    results.append(await work(volumes))
-                except Exception as error:
-                    errors.append(error)
-                nursery.cancel_scope.cancel()
-        except* KilledError:
-            pass
-        if death.is_set():
-            raise GoneError
+        if self._machine.process is self:
+            self.nursery.start_soon(run)
+            await done.wait()
+        if self._machine.process is not self or not (results or errors):
+            raise GoneError(f"the process of node {self.node} died")
         if errors:
             raise errors[0]
         return results[0]
+
+    def nodes(self) -> list[str]:
+        """Return the nodes that answer."""
+        return [one.site.node for one in self._fleet.machines if one.is_up or one is self._machine]
+
+    def folders(self) -> dict[int, Path]:
+        """Return the folder of the device, and the node's own."""
+        return {self._machine.site.device: self._root, NO_DEVICE: self._root / "volumes"}
+
+    def homes(self) -> list[Site]:
+        """Return where home copies go."""
+        return [Site(self.node, NO_DEVICE) if self._machine.is_leaving else self._machine.site]
+
+    def is_sound(self, site: Site) -> bool:
+        """Tell whether a device takes copies."""
+        return site.node in self.nodes() and not self._fleet.machines[int(site.node)].is_leaving
+
+    def choose(self, held: Collection[Site], shunned: Collection[Site]) -> Site | None:
+        """Return any device of another node."""
+        taken, sites = (
+            {one.node for one in (*held, *shunned)},
+            (one.site for one in self._fleet.machines),
+        )
+        free = [one for one in sites if one.node not in taken and self.is_sound(one)]
+        return free[self._fleet.world.random.randrange(len(free))] if free else None
+
+    async def call(
+        self, node: str, method: str, arguments: tuple[Any, ...], data: Buffer = b""
+    ) -> Reply:
+        """Call a method of a node."""
+        if node == self.node:
+            return await self.methods[method](data, *arguments)
+        machine, sent = self._fleet.machines[int(node)], bytes(memoryview(data))
+        target = machine.process
+
+        async def arrive() -> Reply:
+            if target is None or machine.is_paused:
+                raise UnreachableError(f"node {node} does not answer")
+            return await target.do(lambda: target.methods[method](sent, *arguments))
+
+        return await self._send(arrive)
+
+    async def _ask_store(self, work: Callable[[], T]) -> T:
+        async def arrive() -> T:
+            return work()
+
+        return await self._send(arrive)
+
+    async def _send(self, arrive: Callable[[], Awaitable[T]]) -> T:
+        await self._travel()
+        if self._fleet.is_lost():
+            self._fleet.nursery.start_soon(self._arrive_late, arrive)
+            raise UnreachableError("there is no answer")
+        result = await arrive()
+        await self._travel()
+        return result
+
+    async def _travel(self) -> None:
+        await trio.sleep(self._fleet.delay_s())
+        await self._fleet.changed.until(lambda: not self._machine.is_paused)
+        await trio.lowlevel.checkpoint_if_cancelled()
+
+    async def _arrive_late(self, arrive: Callable[[], Awaitable[object]]) -> None:
+        await trio.sleep(self._fleet.world.random.random() ** 4)
+        with suppress(*ERRORS):
+            await arrive()

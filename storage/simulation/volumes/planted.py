@@ -2,77 +2,113 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import storage.simulation.volumes.run
-import storage.volume.recovery
+import storage.volume.front.recovery
+import storage.volume.front.service
 from atoll.world.simulated import MemoryDisk
 from storage.simulation.planted import Bug, Patch, Real
-from storage.simulation.volumes.machine import Troubles
-from storage.volume.cleaning import Cleaner
-from storage.volume.log import Log
-from storage.volume.segments import Segment, Segments
+from storage.simulation.volumes.faults import Troubles
+from storage.volume.catalog.register import Register
+from storage.volume.front.log import Log
+from storage.volume.front.owner import Owner
+from storage.volume.segments.cleaning import Cleaner
+from storage.volume.segments.files import SegmentFiles
+from storage.volume.segments.replication import OpenSegment
 
 
 def _do_nothing(real: Real, *arguments: Any, **options: Any) -> None:
     return
 
 
-def _use_one_key(real: Real, segments: Any, number: int, owner: str, key: int) -> Any:
-    return real(segments, number, owner, 7)
+async def _skip(real: Real, *arguments: Any) -> None:
+    return
 
 
-def _close_all_but_the_last(real: Real, cleaner: Any) -> set[int]:
-    logs = [register.log for register in cleaner._registers.by_id.values()]
-    in_use = {number for log in logs for number in log[-2:]}
-    return set(cleaner._segments.numbers - cleaner._segments.unlisted - in_use)
+async def _close_all_ended(real: Real, cleaner: Any, register: Any, *more: Any) -> None:
+    def hasten(now: Register) -> Register:
+        return replace(
+            now, position=max([now.position, *(one.span[1] for one in now.log if one.span)])
+        )
+
+    await cleaner._catalog.registers.change(register.key, lambda now: now and hasten(now))
+    await real(cleaner, register, *more)
 
 
 async def _sync_the_last(real: Real, log: Any) -> None:
-    del log._unsynced[:-1]
-    await real(log)
+    for segment in log._unsynced[-1:]:
+        await segment.wait_synced(segment.sync_soon())
 
 
-def _believe_entries(real: Real, segment: Any, places: list[int]) -> int:
-    return len(places)
+def _believe_entries(real: Real, *arguments: Any) -> bytes:
+    return b"\1" * len(real(*arguments))
+
+
+def _count_any_copy(real: Real, segment: Any) -> None:
+    quorum, segment._quorum = segment._quorum, 1
+    real(segment)
+    segment._quorum = quorum
+
+
+def _forget_deleted_snapshots(real: Real, register: Register) -> Any:
+    return real(replace(register, shared=()))
+
+
+def _ignore_ticket(real: Real, volume: Any, ticket: Any, token: str) -> Any:
+    return real(volume, None, token)
 
 
 def _suffering(**troubles: float) -> Patch:
-    """Return a patch that limits a machine to the troubles that reveal a bug."""
+    """Return a patch that limits a run to the troubles that reveal a bug."""
     only = Troubles(**troubles)
     return Patch(storage.simulation.volumes.run, "draw_troubles", lambda real, random: only)
 
 
 BUGS = {
-    "one-key": Bug(
-        "what a recycled file held before counts as written",
-        (Patch(Segments, "_take_spare", _use_one_key),),
-        seed=13,
-    ),
     "hasty-cleaning": Bug(
-        "blocks are removed whose successors may never have been flushed",
-        (Patch(Cleaner, "closed", _close_all_but_the_last),),
+        "segments are cleaned that no stored root covers",
+        (Patch(Cleaner, "close", _close_all_ended),),
     ),
     "partial-flush": Bug(
-        "a flush syncs the newest segment only",
-        (Patch(Log, "_sync", _sync_the_last),),
+        "a flush waits for the newest segment only",
+        (Patch(Log, "flush", _sync_the_last), _suffering(slow=0.2, wipe=0.01, blackout=0.01)),
+        nodes=3,
+    ),
+    "lonely-flush": Bug(
+        "a flush waits for one copy only",
+        (Patch(OpenSegment, "_count_synced", _count_any_copy), _suffering(slow=0.1, wipe=0.01)),
+        nodes=3,
     ),
     "believed-entries": Bug(
         "after a power cut, entries count whose blocks never reached the disk",
-        (Patch(storage.volume.recovery, "_write_again", _believe_entries),),
+        (Patch(SegmentFiles, "_settle", _believe_entries), _suffering(power=0.03)),
     ),
     "short-log": Bug(
         "a log ends where the disk damaged it",
-        (Patch(storage.volume.recovery, "_check", _do_nothing), _suffering(rot=0.05, power=0.01)),
-        seed=7,
-    ),
-    "left-tail": Bug(
-        "what was left behind the end of a log comes back",
-        (Patch(Segment, "end_at", _do_nothing),),
+        (
+            Patch(storage.volume.front.recovery, "_check", _do_nothing),
+            _suffering(rot=0.03, power=0.02),
+        ),
     ),
     "unsynced-name": Bug(
         "the names of segments are not synced",
-        (Patch(MemoryDisk, "sync_folder", _do_nothing),),
+        (Patch(MemoryDisk, "sync_folder", _do_nothing), _suffering(power=0.02)),
+    ),
+    "no-lease": Bug(
+        "who takes a volume over does not wait until the old owner has stopped serving",
+        (Patch(Owner, "_outwait", _skip), _suffering(pause=1e-9)),
+        nodes=3,
+    ),
+    "late-write": Bug(
+        "a forwarded write that was given up and repeated still takes effect",
+        (Patch(storage.volume.front.service, "_guard", _ignore_ticket), _suffering(loss=0.1)),
+        nodes=3,
+    ),
+    "forgotten-clone": Bug(
+        "closing drops the blocks of a deleted snapshot, which a clone needs",
+        (Patch(Register, "_sharing", _forget_deleted_snapshots), _suffering()),
     ),
 }
 """All bugs, by name."""

@@ -1,31 +1,31 @@
-"""One run: guests work while the machine has troubles; then all is quiet, and they read it all."""
+"""One run: guests work while machines have troubles; then all is quiet, and they read it all."""
 
 from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, field
-from itertools import count
 
 import trio
 from blake3 import blake3
 
-from atoll.world import Random
-from atoll.world.memory_disk import MemoryDisk
 from atoll.world.simulated import simulated_world
-from native.volume import BLOCK_BYTES
+from storage.simulation.checker import ViolationError
 from storage.simulation.run import explain
 from storage.simulation.seeded import run_seeded
-from storage.simulation.volumes.guests import SECTORS_OF_A_BLOCK, Guest, Operator
-from storage.simulation.volumes.history import History, Sector
-from storage.simulation.volumes.machine import LAYOUT, Machine, Troubles
-from storage.volume.volumes import Volumes
+from storage.simulation.volumes.faults import OPEN, Faults, Troubles, draw_troubles
+from storage.simulation.volumes.guests import SECTORS_OF_A_BLOCK, Guest, LostError, Server, Stage
+from storage.simulation.volumes.history import SECTOR_BYTES
+from storage.simulation.volumes.machine import COPIES, Fleet, Machine
+from storage.simulation.volumes.operators import Copier, Mover
+from storage.volume.catalog.register import Phase
 
 VOLUMES = 2
 GUESTS_OF_A_VOLUME = 2
-BLOCKS_OF_A_GUEST = 12
-DISK_SEGMENTS = (16, 22, 400)
-RUN_S_MAX = 36_000.0
-QUIET = Troubles()
+SECTORS_OF_A_GUEST = 12 * SECTORS_OF_A_BLOCK
+NODES = (1, 3, 3, 4)
+DISK_SEGMENTS = (24, 400, 400)
+RUN_S_MAX = 3600.0
+SETTLING_S = 10.0
 
 
 @dataclass(slots=True)
@@ -52,28 +52,24 @@ class VolumesReport:
         return blake3("\n".join(self.events).encode()).hexdigest()
 
 
-def draw_troubles(random: Random) -> Troubles:
-    """Return what a machine suffers from: often of one kind, so that it does not hide others."""
-    return Troubles(
-        kill=random.randrange(3) * 0.004,
-        power=random.randrange(3) * 0.004,
-        fail=random.randrange(4) // 3 * 0.002,
-        rot=random.randrange(5) // 4 * 0.01,
-    )
-
-
-def simulate_volumes(seed: int, steps: int) -> VolumesReport:
+def simulate_volumes(seed: int, steps: int, nodes: int | None = None) -> VolumesReport:
     """Run guests on volumes.
 
     Args:
         seed: decides everything else.
         steps: how much all guests do together.
+        nodes: how many machines there are; by default the seed decides.
     """
     report = VolumesReport(seed)
 
     async def main() -> None:
         with trio.fail_after(RUN_S_MAX):
-            await _run(report, steps)
+            try:
+                async with trio.open_nursery() as nursery:
+                    await _run(report, steps, nodes or NODES[seed % len(NODES)], nursery)
+                    nursery.cancel_scope.cancel()
+            except* LostError:
+                pass  # refusing is all that one damaged copy allows
 
     try:
         run_seeded(seed, main)
@@ -84,59 +80,61 @@ def simulate_volumes(seed: int, steps: int) -> VolumesReport:
     return report
 
 
-async def _run(report: VolumesReport, steps: int) -> None:
+async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nursery) -> None:
     world = simulated_world(report.seed)
-    random = world.random
-    disk = MemoryDisk(DISK_SEGMENTS[random.randrange(len(DISK_SEGMENTS))] * LAYOUT.size_bytes)
-    sectors = GUESTS_OF_A_VOLUME * BLOCKS_OF_A_GUEST * SECTORS_OF_A_BLOCK
-    histories = {
-        f"v{number}": History([Sector() for _ in range(sectors)]) for number in range(VOLUMES)
-    }
+    fleet = Fleet(world, nursery, nodes, DISK_SEGMENTS[world.random.randrange(len(DISK_SEGMENTS))])
+    fleet.machines[-1].is_leaving = nodes > COPIES and world.random.random() < 0.5
+    report.faults = fleet.counts
 
-    def take_back() -> None:
-        for history in histories.values():
-            history.take_back()
+    def on_power_cut(machine: Machine) -> None:
+        for server in servers:
+            if machine in server.hosts:
+                server.reset()
 
-    def note(who: str, what: str) -> None:
-        report.events.append(f"{trio.current_time():.6f} {who}: {what}")
-
-    machine = Machine(world, disk, QUIET, take_back)
-    report.faults = machine.counts
-    values = count(2)
+    stage = Stage(fleet, Faults(fleet, on_power_cut), report.outcomes, report.events)
+    sectors = GUESTS_OF_A_VOLUME * SECTORS_OF_A_GUEST
+    servers = [Server(stage, f"default/v{number}", sectors) for number in range(VOLUMES)]
     guests = [
-        Guest(
-            f"guest {name}.{number}",
-            machine,
-            random,
-            note,
-            name,
-            history,
-            range(sectors)[number * sectors // GUESTS_OF_A_VOLUME :][
-                : sectors // GUESTS_OF_A_VOLUME
-            ],
-            values,
-        )
-        for name, history in histories.items()
-        for number in range(GUESTS_OF_A_VOLUME)
+        Guest(stage, server, range(start, start + SECTORS_OF_A_GUEST))
+        for server in servers
+        for start in range(0, sectors, SECTORS_OF_A_GUEST)
     ]
-    operator = Operator(machine, random, note, histories)
-
-    async def make(volumes: Volumes) -> None:
-        for name in histories:
-            await volumes.create(name, sectors // SECTORS_OF_A_BLOCK * BLOCK_BYTES)
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(machine.run)
-        await machine.call(make)
-        machine.troubles = draw_troubles(random)
-        async with trio.open_nursery() as work:
-            for guest in guests:
-                work.start_soon(guest.run, steps // len(guests))
-            work.start_soon(operator.run, steps // len(guests))
-        machine.troubles = QUIET
+    for server in servers:
+        await (await fleet.machines[0].started()).volumes.create(server.key, sectors * SECTOR_BYTES)
+    copier = Copier(stage, servers)
+    stage.faults.troubles = draw_troubles(world.random)
+    stage.may_end = stage.faults.troubles.may_end_attachments
+    async with trio.open_nursery() as work:
         for guest in guests:
-            await guest.look()
-        await operator.look()
-        nursery.cancel_scope.cancel()
-    for user in (*guests, operator):
-        report.outcomes += user.outcomes
+            work.start_soon(guest.run, steps // len(guests))
+        work.start_soon(copier.run, steps // 12)
+        work.start_soon(Mover(stage, servers).run, steps // 50)
+    stage.faults.troubles = Troubles()
+    for machine in fleet.machines:
+        machine.resume()
+    await trio.sleep(SETTLING_S)
+    for guest in guests:
+        await guest.look()
+    await copier.look()
+    if not stage.faults.may_lose_data:
+        await _check_room_returns(fleet)
+
+
+async def _check_room_returns(fleet: Fleet) -> None:
+    """Delete everything; then nothing may be left."""
+    process = await fleet.machines[0].started()
+    volumes = process.volumes
+    for register in await volumes.catalog.of_pool("default"):
+        if register.phase == Phase.READY:
+            for attachment in register.attachments:
+                await volumes.detach(register.key, attachment.name)
+            for snapshot in register.snapshots:
+                await volumes.delete_snapshot(register.key, snapshot.name)
+            await volumes.delete(register.key)
+        volumes.deleted.add(register.ref)
+    for _ in range(30):
+        await trio.sleep(SETTLING_S)
+        files = [name for machine in fleet.machines for name in machine.disk.entries(OPEN)]
+        if not (left := [*fleet.registers, *fleet.segments, *files]):
+            return
+    raise ViolationError(f"all volumes are deleted, but {left[0]} is left")

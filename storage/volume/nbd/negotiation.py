@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
-from contextlib import AsyncExitStack
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass
 from typing import Final, NoReturn
 
-from atoll.world import DiskError, Stream
-from storage.volume.errors import DamagedError, VolumeError
+from atoll.world import Stream
+from atoll.world.tls import TlsContext, secure
+from storage.volume.errors import ERRORS
 from storage.volume.export import Export
 from storage.volume.nbd.wire import (
     ALLOCATION,
@@ -24,7 +25,6 @@ from storage.volume.nbd.wire import (
     Transmission,
     option_reply,
 )
-from storage.volume.volumes import Volumes
 
 OPTION_BYTES_MAX: Final = 64 * 1024
 NAME_BYTES_MAX: Final = 4096
@@ -40,7 +40,7 @@ class Incoming:
     """The bytes that a client sends."""
 
     def __init__(self, stream: Stream) -> None:
-        self._stream = stream
+        self.stream = stream
         self.data = bytearray()
 
     async def more(self) -> None:
@@ -49,7 +49,7 @@ class Incoming:
         Raises:
             EOFError: there are none; the client is gone.
         """
-        received = await self._stream.receive()
+        received = await self.stream.receive()
         if not received:
             raise EOFError
         self.data += received
@@ -61,6 +61,21 @@ class Incoming:
         taken = bytes(self.data[:size_bytes])
         del self.data[:size_bytes]
         return taken
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """What a client can get.
+
+    Attributes:
+        open: serves an export.
+        names: lists all exports; None if that is not for this client.
+        tls: if given, it gets nothing without.
+    """
+
+    open: Callable[[str], AbstractAsyncContextManager[Export]]
+    names: Callable[[], Awaitable[list[str]]] | None
+    tls: TlsContext | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,20 +104,18 @@ class _RefusedOptionError(Exception):
 class Negotiation:
     """Negotiates with one client."""
 
-    def __init__(
-        self, stream: Stream, incoming: Incoming, volumes: Volumes, held: AsyncExitStack
-    ) -> None:
+    def __init__(self, incoming: Incoming, offer: Offer, held: AsyncExitStack) -> None:
         """Say nothing yet.
 
         Args:
-            stream: leads to the client.
-            incoming: what comes from there.
-            volumes: that can be served.
+            incoming: what the client sends; TLS replaces its stream.
+            offer: for this client.
             held: gets the chosen export, which is in use until this closes.
         """
-        self._stream = stream
+        self._stream = incoming.stream
         self._incoming = incoming
-        self._volumes = volumes
+        self._offer = offer
+        self._owed_tls = offer.tls
         self._held = held
         self._has_chunks = self._has_zeroes = False
         self._status_of: bytes | None = None
@@ -130,6 +143,9 @@ class Negotiation:
             if option == Option.ABORT:
                 await self._stream.send(option_reply(option, Answer.ACK))
                 return None
+            if self._owed_tls:
+                await self._secure(option, data, self._owed_tls)
+                continue
             if option == Option.EXPORT_NAME:
                 return await self._begin(data)
             try:
@@ -142,14 +158,38 @@ class Negotiation:
             if agreement:
                 return agreement
 
+    async def _secure(self, option: int, data: bytes, tls: TlsContext) -> None:
+        """Answer an option that comes before TLS ("FORCEDTLS" in the specification)."""
+        if option == Option.EXPORT_NAME:
+            raise ProtocolError("the client wants an export without TLS")
+        if option != Option.STARTTLS or data:
+            answer = Answer.ERR_INVALID if option == Option.STARTTLS else Answer.ERR_TLS_REQD
+            await self._stream.send(option_reply(option, answer, b"TLS has to be started first"))
+            return
+        if self._incoming.data:
+            raise ProtocolError("the client did not wait for TLS")
+        await self._stream.send(option_reply(option, Answer.ACK))
+        self._stream = self._incoming.stream = await secure(self._stream, tls, server_side=True)
+        self._owed_tls = None
+
+    async def _names(self) -> list[str]:
+        if self._offer.names is None:
+            raise _RefusedOptionError(Answer.ERR_POLICY, "the names of exports are secret")
+        try:
+            return await self._offer.names()
+        except ERRORS as error:
+            raise _RefusedOptionError(Answer.ERR_UNKNOWN, str(error)) from error
+
     async def _answer(self, option: int, data: bytes) -> Agreement | None:
         """Do what an option asks for; the caller acknowledges it."""
         match option:
             case Option.LIST:
                 _need(not data, "a list needs no data")
-                for name in self._volumes.exports():
+                for name in await self._names():
                     text = struct.pack(">I", len(name)) + name.encode()
                     await self._stream.send(option_reply(option, Answer.SERVER, text))
+            case Option.STARTTLS if self._offer.tls:
+                _refuse("TLS is started already")
             case Option.STRUCTURED_REPLY:
                 _need(not data, "structured replies need no data")
                 self._has_chunks = True
@@ -197,8 +237,8 @@ class Negotiation:
 
     async def _open(self, name: bytes, held: AsyncExitStack) -> Export:
         try:
-            return await held.enter_async_context(self._volumes.export(name.decode()))
-        except (VolumeError, DamagedError, DiskError, UnicodeDecodeError) as error:
+            return await held.enter_async_context(self._offer.open(name.decode()))
+        except (*ERRORS, UnicodeDecodeError) as error:
             raise _RefusedOptionError(Answer.ERR_UNKNOWN, str(error)) from error
 
     def _flags(self, export: Export) -> Transmission:

@@ -6,14 +6,16 @@ with everything else without a lock.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 import trio
 
 from atoll.world.real import SocketStream
-from native.volume import Files, Front, Outcome
+from native.volume import Front, Outcome
 from storage.volume.export import Export
 from storage.volume.nbd.negotiation import Incoming
+from storage.volume.waiting import acquire
 
 BUDGET_US: Final = 1000
 
@@ -21,34 +23,41 @@ BUDGET_US: Final = 1000
 class QuickPath:
     """Serves one client, who is on a real socket."""
 
-    def __init__(
-        self, stream: SocketStream, export: Export, files: Files, *, has_chunks: bool
-    ) -> None:
+    def __init__(self, stream: SocketStream, export: Export, *, has_chunks: bool) -> None:
         self._stream = stream
         self._export = export
-        self._front = Front(stream.descriptor(), files, has_chunks=has_chunks)
+        self._front = Front(stream.descriptor(), has_chunks=has_chunks)
 
-    async def run(self, incoming: Incoming, sending: trio.Lock) -> None:
+    async def run(
+        self,
+        incoming: Incoming,
+        sending: trio.Lock,
+        flush: Callable[[Sequence[int]], Awaitable[None]],
+    ) -> None:
         """Serve until the client asks for something else, which `incoming` has then.
 
         Args:
-            incoming: has nothing yet.
+            incoming: has no whole request.
             sending: held by whoever sends.
+            flush: has requests, given by their cookies, answered after a flush.
 
         Raises:
-            EOFError: the client is gone.
-            ConnectionError: it is gone, or its volume failed.
+            EOFError, ConnectionError: the client is gone.
         """
+        self._front.put_received(incoming.data)
         outcome = Outcome.IDLE
         while outcome in (Outcome.IDLE, Outcome.BLOCKED):
             if outcome == Outcome.IDLE:
                 await self._stream.readable()
-            async with sending:  # nobody else is in the middle of an answer
+            await acquire(sending)  # nobody else is in the middle of an answer
+            try:
                 outcome = self._export.serve(self._front, BUDGET_US)
                 if answers := self._front.take_answers():
                     await self._stream.send(answers)
+            finally:
+                sending.release()
+            if cookies := self._front.take_flushes():
+                await flush(cookies)
         if outcome == Outcome.GONE:
             raise EOFError
-        if outcome == Outcome.FAILED:
-            raise ConnectionAbortedError("the volume failed")
-        incoming.data += self._front.take_received()
+        incoming.data = bytearray(self._front.take_received())

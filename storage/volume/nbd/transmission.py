@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 import trio
 from typing_extensions import Buffer
 
 from atoll.log import get_logger
-from atoll.world import DiskError, DiskFullError, Stream
+from atoll.world import Stream
 from atoll.world.real import SocketStream
-from native.volume import Files
-from storage.volume.errors import DamagedError, FailedError
+from native.volume import SERVE_BYTES
+from storage.volume.errors import ERRORS, NoRoomError
 from storage.volume.export import Export
 from storage.volume.nbd.negotiation import BLOCK_SIZES, Agreement, Incoming, ProtocolError
 from storage.volume.nbd.quick import QuickPath
@@ -35,6 +36,7 @@ from storage.volume.nbd.wire import (
     error_chunk,
     simple_reply,
 )
+from storage.volume.waiting import acquire
 
 DATA_BYTES_MAX: Final = BLOCK_SIZES[2]
 HELD_BYTES_MAX: Final = 2 * DATA_BYTES_MAX
@@ -70,16 +72,13 @@ class _RefusedError(Exception):
 class Connection:
     """Serves an export to one client."""
 
-    def __init__(
-        self, stream: Stream, incoming: Incoming, agreement: Agreement, files: Files
-    ) -> None:
+    def __init__(self, stream: Stream, incoming: Incoming, agreement: Agreement) -> None:
         """Serve nothing yet.
 
         Args:
             stream: leads to the client.
             incoming: what comes from there.
             agreement: with the client.
-            files: where native code finds segments.
         """
         self._stream = stream
         self._incoming = incoming
@@ -88,7 +87,7 @@ class Connection:
         self._quick: QuickPath | None = None
         if isinstance(stream, SocketStream):
             has_chunks = agreement.has_chunks
-            self._quick = QuickPath(stream, agreement.export, files, has_chunks=has_chunks)
+            self._quick = QuickPath(stream, agreement.export, has_chunks=has_chunks)
         self._sending = trio.Lock()
         self._tasks = trio.Semaphore(TASKS_MAX)
         self._held_bytes = 0
@@ -104,12 +103,18 @@ class Connection:
         """
         async with trio.open_nursery() as nursery:
             try:
-                while await self._burst(nursery):
-                    if self._quick and not self._incoming.data:
-                        await self._quick.run(self._incoming, self._sending)
-                        if self._incoming.data:
-                            continue
-                    await self._incoming.more()
+                is_new = True  # native code has not refused the request that comes next
+                while True:
+                    size_bytes = len(self._incoming.data)
+                    if not await self._burst(nursery):
+                        return
+                    is_new = is_new or len(self._incoming.data) < size_bytes
+                    if self._quick and is_new and len(self._incoming.data) <= SERVE_BYTES:
+                        flush = partial(self._flush_soon, nursery)
+                        await self._quick.run(self._incoming, self._sending, flush)
+                        is_new = False
+                    else:
+                        await self._incoming.more()
             except BaseException:
                 nursery.cancel_scope.cancel()
                 raise
@@ -139,7 +144,8 @@ class Connection:
                 nursery.start_soon(self._answer_later, request)
         if writes:
             await self._write(writes, answers, nursery)
-        self._incoming.data = bytearray(data[at:])  # views of the old one may live on
+        if at:
+            self._incoming.data = bytearray(data[at:])  # views of the old one may live on
         await self._send(answers)
         return goes_on
 
@@ -174,15 +180,27 @@ class Connection:
             return
         try:
             await self._export.write([(request.offset, data) for request, data in allowed])
-        except (DiskError, DamagedError, FailedError) as error:
+        except ERRORS as error:
             answers += [self._error_reply(request, error) for request, _ in allowed]
             return
-        for request, _ in allowed:
-            if request.flags & Flag.FUA:
-                await self._tasks.acquire()
-                nursery.start_soon(self._answer_later, request)
-            else:
-                answers.append(simple_reply(request.cookie))
+        answers += [simple_reply(one.cookie) for one, _ in allowed if not one.flags & Flag.FUA]
+        if forced := [one.cookie for one, _ in allowed if one.flags & Flag.FUA]:
+            await self._flush_soon(nursery, forced)
+
+    async def _flush_soon(self, nursery: trio.Nursery, cookies: Sequence[int]) -> None:
+        await acquire(self._tasks)
+        nursery.start_soon(self._flush, cookies)
+
+    async def _flush(self, cookies: Sequence[int]) -> None:
+        """Answer some requests after one flush."""
+        try:
+            await self._export.flush()
+            answers = [simple_reply(one) for one in cookies]
+        except ERRORS as error:
+            requests = (Request(0, Command.FLUSH, one, 0, 0) for one in cookies)
+            answers = [self._error_reply(one, error) for one in requests]
+        await self._send(answers)
+        self._tasks.release()
 
     async def _answer_later(self, request: Request) -> None:
         """Do what may take a while, and answer."""
@@ -193,7 +211,7 @@ class Connection:
             self._held_bytes += held_bytes
             try:
                 answer = await self._do(request)
-            except (_RefusedError, DiskError, DamagedError, FailedError) as error:
+            except (_RefusedError, *ERRORS) as error:
                 answer = [self._error_reply(request, error)]
             await self._send(answer)
         finally:
@@ -203,9 +221,8 @@ class Connection:
             self._tasks.release()
 
     async def _do(self, request: Request) -> list[Buffer]:
-        """Do a request, and return its answer. Writes have been written by now."""
-        if request.command != Command.WRITE:
-            self._check(request)
+        """Do a request that is no write, and return its answer."""
+        self._check(request)
         export, where = self._export, (request.offset, request.length)
         match request.command:
             case Command.READ:
@@ -277,7 +294,7 @@ class Connection:
         number = Errno.EIO
         if isinstance(error, _RefusedError):
             number = error.error
-        elif isinstance(error, DiskFullError):
+        elif isinstance(error, NoRoomError):
             number = Errno.ENOSPC
         else:
             log.error("a request of a volume failed", command=request.command, reason=str(error))
@@ -288,9 +305,12 @@ class Connection:
     async def _send(self, answers: Sequence[Buffer]) -> None:
         if not answers:
             return
-        async with self._sending:
+        await acquire(self._sending)
+        try:
             if sum(len(memoryview(one)) for one in answers) <= JOINED_BYTES_MAX:
                 await self._stream.send(b"".join(answers))
             else:
                 for answer in answers:
                     await self._stream.send(answer)
+        finally:
+            self._sending.release()

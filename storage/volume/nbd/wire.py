@@ -40,6 +40,7 @@ class Option(IntEnum):
     EXPORT_NAME = 1
     ABORT = 2
     LIST = 3
+    STARTTLS = 5
     INFO = 6
     GO = 7
     STRUCTURED_REPLY = 8
@@ -55,7 +56,9 @@ class Answer(IntEnum):
     INFO = 3
     META_CONTEXT = 4
     ERR_UNSUP = _ERROR_BIT | 1
+    ERR_POLICY = _ERROR_BIT | 2
     ERR_INVALID = _ERROR_BIT | 3
+    ERR_TLS_REQD = _ERROR_BIT | 5
     ERR_UNKNOWN = _ERROR_BIT | 6
     ERR_TOO_BIG = _ERROR_BIT | 9
 

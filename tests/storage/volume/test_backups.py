@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 from memory_store import memory_store
-from volume_rig import SIZE_BYTES, VolumeRig, read, write
+from volume_rig import SIZE_BYTES, A, B, Node, nodes
 
 import storage.volume.backups
 from atoll.errors import OperatorError
@@ -17,7 +17,6 @@ from storage.services.account import StoredAccount
 from storage.volume.backups import Backups
 from storage.volume.nbd.client import ExportClient, ExportError, open_export
 from storage.volume.nbd.server import serve
-from storage.volume.volumes import Volumes
 
 CHUNK_BYTES = 8 * 4096
 
@@ -25,52 +24,50 @@ CHUNK_BYTES = 8 * 4096
 @asynccontextmanager
 async def backing_up(
     monkeypatch: pytest.MonkeyPatch,
-) -> AsyncIterator[tuple[Volumes, VolumeRig, Backups]]:
+) -> AsyncIterator[tuple[Node, Backups]]:
     monkeypatch.setattr(storage.volume.backups, "CHUNK_BYTES", CHUNK_BYTES)
-    rig = VolumeRig()
-    async with memory_store() as store, rig.volumes() as volumes, trio.open_nursery() as nursery:
+    async with memory_store() as store, nodes() as (node,), trio.open_nursery() as nursery:
 
         async def engine() -> Engine:
             return store.store
 
-        nursery.start_soon(serve, await rig.world.network.listen("/nbd"), volumes)
-        await volumes.create("a", SIZE_BYTES)
-        yield volumes, rig, Backups(StoredAccount("AUTH_a", engine), rig.world)
+        nursery.start_soon(serve, await node.world.network.listen("/nbd"), node.process.exports)
+        yield node, Backups(StoredAccount("AUTH_a", engine), node.world)
         nursery.cancel_scope.cancel()
 
 
 @asynccontextmanager
-async def client(rig: VolumeRig, export: str) -> AsyncIterator[ExportClient]:
-    async with open_export(rig.world.network, f"nbd+unix:///{export}?socket=/nbd") as opened:
+async def client(node: Node, export: str) -> AsyncIterator[ExportClient]:
+    async with open_export(node.world.network, f"nbd+unix:///{export}?socket=/nbd") as opened:
         yield opened
 
 
 async def test_a_backup_takes_what_is_new_and_gives_it_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async with backing_up(monkeypatch) as (volumes, rig, backups):
+    async with backing_up(monkeypatch) as (node, backups):
         new_bytes = []
         for number in (1, 2):
-            await write(volumes, "a", number * 9, number, 5)
-            await volumes.snapshot("a", f"s{number}")
-            async with client(rig, f"a@s{number}") as export:
+            await node.write(A, number * 9, number, 5)
+            await node.volumes.snapshot(A, f"s{number}")
+            async with client(node, f"a@s{number}") as export:
                 new_bytes.append(await backups.make(f"b{number}", export, SIZE_BYTES))
         assert new_bytes == [CHUNK_BYTES, CHUNK_BYTES]
         await backups.remove("b1")
-        await volumes.create("b", SIZE_BYTES)
-        async with client(rig, await volumes.attach("b")) as export:
+        await node.volumes.create(B, SIZE_BYTES)
+        async with client(node, await node.attach(B)) as export:
             await backups.restore(await backups.get("b2"), export)
-        expected = await read(volumes, "a@s2")
-        assert await read(volumes, await volumes.attach("b")) == expected
+        expected = await node.read("a@s2")
+        assert await node.read(await node.attach(B)) == expected
         assert expected[9:14] + expected[18:23] == [1] * 5 + [2] * 5
         await backups.remove("b2")
         assert await backups._all("") == []
 
 
 async def test_what_cannot_be_backed_up_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with backing_up(monkeypatch) as (volumes, rig, backups):
-        await volumes.snapshot("a", "s")
-        async with client(rig, "a@s") as export:
+    async with backing_up(monkeypatch) as (node, backups):
+        await node.volumes.snapshot(A, "s")
+        async with client(node, "a@s") as export:
             await backups.make("b", export, SIZE_BYTES)
             for name, reason in (("b", "already"), ("x/y", "no name")):
                 with pytest.raises(OperatorError, match=reason):
@@ -85,6 +82,6 @@ async def test_what_cannot_be_backed_up_says_why(monkeypatch: pytest.MonkeyPatch
                 await export.write(0, bytes(4096))
         with pytest.raises(OperatorError, match="no backup"):
             await backups.get("none")
-        with pytest.raises(ExportError, match="no volume"):
-            async with client(rig, "none"):
+        with pytest.raises(ExportError, match="no such volume"):
+            async with client(node, "none"):
                 pass

@@ -8,13 +8,12 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
-from volume_rig import SIZE_BYTES, VolumeRig, block, read
+from volume_rig import SIZE_BYTES, A, Node, block, nodes
 
 from atoll.world import Stream
 from native.volume import BLOCK_BYTES
 from storage.volume.nbd.server import serve
 from storage.volume.nbd.wire import Answer, Command, Errno, Flag, Option
-from storage.volume.volumes import Volumes
 
 OPTION_MAGIC = 0x49484156454F5054
 WHOLE = struct.pack(">I", 0)
@@ -81,32 +80,30 @@ def text(value: str) -> bytes:
 
 
 @asynccontextmanager
-async def serving() -> AsyncIterator[tuple[Volumes, VolumeRig]]:
-    rig = VolumeRig()
-    async with rig.volumes() as volumes, trio.open_nursery() as nursery:
-        await volumes.create("a", SIZE_BYTES)
-        await volumes.attach("a")
-        nursery.start_soon(serve, await rig.world.network.listen("/nbd"), volumes)
-        yield volumes, rig
+async def serving() -> AsyncIterator[Node]:
+    async with nodes() as (node,), trio.open_nursery() as nursery:
+        await node.attach()
+        nursery.start_soon(serve, await node.world.network.listen("/nbd"), node.process.exports)
+        yield node
         nursery.cancel_scope.cancel()
 
 
-async def connected(rig: VolumeRig) -> Client:
-    return Client(await rig.world.network.connect("/nbd"))
+async def connected(node: Node) -> Client:
+    return Client(await node.world.network.connect("/nbd"))
 
 
-async def attached(volumes: Volumes, rig: VolumeRig) -> Client:
-    client = await connected(rig)
+async def attached(node: Node) -> Client:
+    client = await connected(node)
     await client.greet()
-    await client.go(await volumes.attach("a"))
+    await client.go(await node.attach())
     return client
 
 
 async def test_options() -> None:
-    async with serving() as (volumes, rig):
-        export = await volumes.attach("a")
-        await volumes.snapshot("a", "s")
-        client = await connected(rig)
+    async with serving() as node:
+        export = await node.attach()
+        await node.volumes.snapshot(A, "s")
+        client = await connected(node)
         await client.greet()
         assert (await client.ask(99))[0][0] == Answer.ERR_UNSUP
         assert (await client.ask(Option.LIST, b"x"))[0][0] == Answer.ERR_INVALID
@@ -135,10 +132,10 @@ async def test_options() -> None:
 
 
 async def test_the_old_way_to_choose_an_export() -> None:
-    async with serving() as (volumes, rig):
-        export = await volumes.attach("a")
+    async with serving() as node:
+        export = await node.attach()
         for flags, zeroes in ((3, 0), (1, 124)):
-            client = await connected(rig)
+            client = await connected(node)
             await client.greet(flags)
             head = struct.pack(">QII", OPTION_MAGIC, Option.EXPORT_NAME, len(export))
             await client.stream.send(head + export.encode())
@@ -147,8 +144,8 @@ async def test_the_old_way_to_choose_an_export() -> None:
 
 
 async def test_reads_and_writes_of_any_size() -> None:
-    async with serving() as (volumes, rig):
-        client = await attached(volumes, rig)
+    async with serving() as node:
+        client = await attached(node)
         expected = bytearray(SIZE_BYTES)
         for offset, size_bytes in (
             (0, 1),
@@ -169,9 +166,9 @@ async def test_reads_and_writes_of_any_size() -> None:
 
 
 async def test_structured_replies_and_status() -> None:
-    async with serving() as (volumes, rig):
-        export = await volumes.attach("a")
-        client = await connected(rig)
+    async with serving() as node:
+        export = await node.attach()
+        client = await connected(node)
         await client.greet()
         await client.ask(Option.STRUCTURED_REPLY)
         status = text(export) + struct.pack(">I", 1) + text("base:allocation")
@@ -197,8 +194,8 @@ async def test_structured_replies_and_status() -> None:
 
 
 async def test_bad_requests_change_nothing() -> None:
-    async with serving() as (volumes, rig):
-        client = await attached(volumes, rig)
+    async with serving() as node:
+        client = await attached(node)
         data = bytes(block(1))
         assert await client.do(Command.WRITE, SIZE_BYTES - 4095, data=data) == Errno.ENOSPC
         assert await client.do(Command.WRITE, 2**64 - 1, data=data) == Errno.ENOSPC
@@ -211,13 +208,13 @@ async def test_bad_requests_change_nothing() -> None:
         assert await client.do(42, 0, 4096) == Errno.EINVAL
         fast = Flag.NO_HOLE | Flag.FAST_ZERO
         assert await client.do(Command.WRITE_ZEROES, 0, 4096, flags=fast) == Errno.ENOTSUP
-        assert set(await read(volumes, await volumes.attach("a"))) == {0}
+        assert await node.read() == []
 
 
 async def test_snapshots_are_read_only() -> None:
-    async with serving() as (volumes, rig):
-        await volumes.snapshot("a", "s")
-        client = await connected(rig)
+    async with serving() as node:
+        await node.volumes.snapshot(A, "s")
+        client = await connected(node)
         await client.greet()
         await client.go("a@s")
         assert await client.do(Command.WRITE, 0, data=bytes(4096)) == Errno.EPERM
@@ -237,8 +234,8 @@ async def test_snapshots_are_read_only() -> None:
     ],
 )
 async def test_who_does_not_speak_the_protocol_is_cut_off(sent: bytes) -> None:
-    async with serving() as (_, rig):
-        client = await connected(rig)
+    async with serving() as node:
+        client = await connected(node)
         await client.take(18)
         await client.stream.send(sent)
         with pytest.raises(EOFError):
@@ -246,28 +243,28 @@ async def test_who_does_not_speak_the_protocol_is_cut_off(sent: bytes) -> None:
 
 
 async def test_cut_off_and_oversized_writes_write_nothing() -> None:
-    async with serving() as (volumes, rig):
-        client = await attached(volumes, rig)
+    async with serving() as node:
+        client = await attached(node)
         head = struct.pack(">IHHQQI", 0x25609513, 0, Command.WRITE, 1, 0, 8192)
         await client.stream.send(head + bytes(block(1)))
         await client.stream.aclose()
-        client = await attached(volumes, rig)
+        client = await attached(node)
         await client.send(Command.WRITE, 0, 2**32 - 1)
         with pytest.raises(EOFError):
             await client.take(1)
-        client = await attached(volumes, rig)
+        client = await attached(node)
         await client.stream.send(bytes(28))
         with pytest.raises(EOFError):
             await client.take(1)
-        assert set(await read(volumes, await volumes.attach("a"))) == {0}
+        assert await node.read() == []
 
 
 async def test_leaving_waits_for_what_is_under_way() -> None:
-    async with serving() as (volumes, rig):
-        client = await attached(volumes, rig)
+    async with serving() as node:
+        client = await attached(node)
         await client.send(Command.WRITE, 0, data=bytes(block(5)), flags=Flag.FUA)
         await client.send(Command.DISC)
         assert (await client.take(16))[4:8] == WHOLE
         with pytest.raises(EOFError):
             await client.take(1)
-        assert (await read(volumes, await volumes.attach("a")))[0] == 5
+        assert (await node.read(await node.attach()))[0] == 5

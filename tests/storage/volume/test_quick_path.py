@@ -6,17 +6,16 @@ import random
 from pathlib import Path
 
 import pytest
-import trio
+from volume_rig import A, nodes
 
 from atoll.world import real_world
 from native.volume import BLOCK_BYTES
-from storage.volume.nbd.client import ExportClient, ExportError, open_export
+from storage.volume.nbd.client import ExportClient, open_export
 from storage.volume.nbd.quick import QuickPath
 from storage.volume.nbd.server import serve
-from storage.volume.segments import Layout
-from storage.volume.volumes import Volumes
+from storage.volume.segments.layout import Layout
 
-LAYOUT = Layout(blocks=64)
+LAYOUT = Layout(blocks=64, log_segments=8)
 SIZE_BYTES = 300 * BLOCK_BYTES
 STEPS = 150
 
@@ -38,7 +37,7 @@ async def work(client: ExportClient, rng: random.Random, expected: bytearray) ->
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(2))
 async def test_both_ways_lead_to_the_same(
     tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -53,35 +52,17 @@ async def test_both_ways_lead_to_the_same(
     monkeypatch.setattr(QuickPath, "run", count)
     world, rng, expected = real_world(), random.Random(seed), bytearray(SIZE_BYTES)
     socket = str(tmp_path / "nbd")
-    for life in range(3):
-        async with trio.open_nursery() as nursery:
-            volumes = Volumes(tmp_path / "volumes", world, nursery, LAYOUT)
-            await volumes.find()
-            if not life:
-                await volumes.create("a", SIZE_BYTES)
-            nursery.start_soon(serve, await world.network.listen(socket), volumes)
-            uri = f"nbd+unix:///{await volumes.attach('a')}?socket={socket}"
+    async with nodes(1 + 2 * seed, layout=LAYOUT) as (node, *_):
+        await node.volumes.resize(A, SIZE_BYTES)
+        node.machine.real = world, tmp_path
+        uri = f"nbd+unix:///{await node.attach()}?socket={socket}"
+        for _life in range(3):
+            await node.restart()  # what was acknowledged is in the system's cache
+            listener = await world.network.listen(socket)
+            node.process.nursery.start_soon(serve, listener, node.process.exports)
             async with open_export(world.network, uri) as client:
                 await work(client, rng, expected)
                 assert await client.read(0, SIZE_BYTES) == expected
-            if life % 2:
-                await volumes.close()
-            nursery.cancel_scope.cancel()  # what was acknowledged is in the system's cache
+            node.volumes.copies.close()
+            node.volumes.readers.expire(0)
     assert served > STEPS // 20
-
-
-async def test_clients_of_a_failed_volume_are_told(tmp_path: Path) -> None:
-    world, socket = real_world(), str(tmp_path / "nbd")
-    async with trio.open_nursery() as nursery:
-        volumes = Volumes(tmp_path / "volumes", world, nursery, LAYOUT)
-        await volumes.find()
-        await volumes.create("a", SIZE_BYTES)
-        nursery.start_soon(serve, await world.network.listen(socket), volumes)
-        uri = f"nbd+unix:///{await volumes.attach('a')}?socket={socket}"
-        async with open_export(world.network, uri) as client:
-            await client.write(0, bytes(BLOCK_BYTES))
-            await volumes.detach("a", is_forced=True)
-            for _ in range(3):
-                with trio.fail_after(10), pytest.raises(ExportError, match="closed"):
-                    await client.write(0, bytes(BLOCK_BYTES))
-        nursery.cancel_scope.cancel()

@@ -13,8 +13,8 @@ from storage.simulation.volumes.planted import BUGS
 from storage.simulation.volumes.run import simulate_volumes
 
 STEPS = 200
-FIXED = range(6)
-FRESH = 2
+FIXED = range(4)
+FRESH = 200
 PLANTED_SEEDS_MAX = 40
 
 
@@ -30,7 +30,7 @@ def test_every_promise_is_kept(seed: int) -> None:
     check(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_promises_are_kept_by_fresh_seeds() -> None:
     first = random.SystemRandom().randrange(SEEDS_MAX)
     for seed in range(first, first + FRESH):
@@ -39,7 +39,7 @@ def test_promises_are_kept_by_fresh_seeds() -> None:
 
 @pytest.mark.slow
 def test_one_seed_one_run() -> None:
-    assert simulate_volumes(3, STEPS).trace == simulate_volumes(3, STEPS).trace
+    assert simulate_volumes(3, 100).trace == simulate_volumes(3, 100).trace
 
 
 @pytest.mark.slow
@@ -47,7 +47,10 @@ def test_one_seed_one_run() -> None:
 def test_planted_bugs_are_found(name: str) -> None:
     with BUGS[name].planted():
         first = BUGS[name].seed
-        found = (simulate_volumes(seed, STEPS) for seed in range(first, first + PLANTED_SEEDS_MAX))
+        found = (
+            simulate_volumes(seed, STEPS, BUGS[name].nodes)
+            for seed in range(first, first + PLANTED_SEEDS_MAX)
+        )
         assert any(report.violation for report in found), BUGS[name].what
 
 
@@ -61,5 +64,5 @@ def test_the_command() -> None:
     found = run("--seed", "0", "--seeds", "1", "--plant", "unsynced-name")
     assert found.exit_code == 1
     assert "seed 0 broke a promise" in found.output
-    assert run("--nodes", "3").exit_code == 2
-    assert "one-key" in run("--plant", "list").output
+    assert run("--minutes", "3").exit_code == 2
+    assert "no-lease" in run("--plant", "list").output

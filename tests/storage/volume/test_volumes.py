@@ -1,232 +1,254 @@
-"""What people do with volumes, and each rule without which data would be lost."""
+"""What people do with volumes on one node, and the rules without which data would be lost."""
 
 from __future__ import annotations
 
+import random
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trio
-import trio.testing
-from volume_rig import FOLDER, LAYOUT, SIZE_BYTES, VolumeRig, block, read, write
+from trio.testing import MockClock
+from volume_rig import BLOCKS, SIZE_BYTES, A, B, C, block, nodes
 
-from atoll.world import DiskError, DiskFullError
-from native.volume import BLOCK_BYTES, ENTRY_BYTES
-from storage.volume.errors import DamagedError, FailedError, VolumeError
-from storage.volume.register import Register, Snapshot
+from atoll.world import DiskError
+from native.volume import BLOCK_BYTES
+from storage.simulation.volumes.machine import LAYOUT, Machine
+from storage.volume.errors import DamagedError, EndedError, InUseError, NoRoomError, VolumeError
+from storage.volume.model import Limits, Rate, Usage
+from storage.volume.nbd.exports import Trust
 from storage.volume.volumes import SIZE_BYTES_MAX
 
-BLOCKS = SIZE_BYTES // BLOCK_BYTES
+
+async def test_snapshots_clones_and_reverts_are_what_they_were(autojump_clock: MockClock) -> None:
+    async with nodes() as (node,):
+        await node.write(A, 0, 1, 10)
+        await node.volumes.snapshot(A, "one")
+        await node.write(A, 5, 2, 10)
+        await node.volumes.clone(A, "one", B)
+        await node.volumes.clone(A, None, C)
+        await node.write(B, 0, 3)
+        await node.volumes.delete_snapshot(A, "one")
+        await node.close_all()
+        await node.restart(cuts_power=True)
+        assert await node.read(A) == await node.read(C) == [1] * 5 + [2] * 10
+        assert await node.read(B) == [3] + [1] * 9
+        await node.volumes.snapshot(C, "two")
+        await node.volumes.resize(C, 2 * SIZE_BYTES)
+        await node.write(C, 0, 4, 2 * BLOCKS)
+        with pytest.raises(InUseError, match="attached"):
+            await node.volumes.revert(C, "two", C)
+        await node.detach(C)
+        assert (await node.volumes.revert(C, "two", C)).size_bytes == SIZE_BYTES
+        assert await node.read(C) == [1] * 5 + [2] * 10
 
 
-async def test_snapshots_clones_and_reverts_are_what_they_were() -> None:
-    rig = VolumeRig()
-    async with rig.volumes() as volumes:
-        await volumes.create("a", SIZE_BYTES)
-        await write(volumes, "a", 0, 1, 10)
-        await volumes.snapshot("a", "one")
-        await write(volumes, "a", 5, 2, 10)
-        await volumes.clone("a", "one", "b")
-        await volumes.clone("a", None, "c")
-        await write(volumes, "b", 0, 3)
-        await volumes.delete("a", "one")
-        await volumes.clean()
-    async with rig.volumes() as volumes:
-        rest = [0] * (BLOCKS - 15)
-        assert await read(volumes, await volumes.attach("a")) == [1] * 5 + [2] * 10 + rest
-        assert await read(volumes, await volumes.attach("b")) == [3] + [1] * 9 + [0] * 5 + rest
-        assert await read(volumes, await volumes.attach("c")) == [1] * 5 + [2] * 10 + rest
-        await volumes.snapshot("c", "two")
-        await write(volumes, "c", 0, 4, BLOCKS)
-        with pytest.raises(VolumeError, match="attached"):
-            await volumes.revert("c", "two")
-        await volumes.detach("c")
-        await volumes.revert("c", "two")
-        assert await read(volumes, await volumes.attach("c")) == [1] * 5 + [2] * 10 + rest
+async def test_a_clone_outlives_its_source_and_keeps_its_zeroes(autojump_clock: MockClock) -> None:
+    async with nodes() as (node,):
+        await node.write(A, 0, 1, BLOCKS)
+        await node.volumes.clone(A, None, B)
+        await node.detach()
+        await node.volumes.delete(A)
+        await node.volumes.create(A, SIZE_BYTES)
+        await node.write(B, 0, 0, BLOCKS - 1)
+        await node.restart(cuts_power=True)
+        await trio.sleep(10)
+        assert await node.read(B) == [0] * (BLOCKS - 1) + [1]
+        assert await node.read(A) == []
 
 
-async def test_zeroes_on_a_clone_stay_zeroes() -> None:
-    """Nothing that its origin has comes back through a hole."""
-    rig = VolumeRig()
-    async with rig.volumes(dies=True) as volumes:
-        await volumes.create("a", SIZE_BYTES)
-        await write(volumes, "a", 0, 1, BLOCKS)
-        await volumes.clone("a", None, "b")
-        async with volumes.export(await volumes.attach("b")) as export:
-            await export.clear(0, SIZE_BYTES - BLOCK_BYTES)
-            await export.flush()
-    rig.cut_power()
-    async with rig.volumes() as volumes:
-        assert await read(volumes, await volumes.attach("b")) == [0] * (BLOCKS - 1) + [1]
+@pytest.mark.parametrize("seed", range(3))
+async def test_sizes_are_exact_and_room_returns_in_any_order(
+    seed: int, autojump_clock: MockClock
+) -> None:
+    rng, states = random.Random(seed), {"": dict[int, int]()}
+    async with nodes() as (node,):
+        for number in range(1, 7):
+            states[f"s{number}"] = dict(states[""])
+            await node.volumes.snapshot(A, f"s{number}")
+            start = rng.randrange(BLOCKS - 30)
+            await node.write(A, start, number, 30)
+            states[""] |= dict.fromkeys(range(start, start + 30), number)
+        for name in rng.sample(sorted(states)[1:], 6):
+            blocks = [one for state in states.values() for one in state.items()]
+            assert await node.volumes.usage(A) == {
+                key: Usage(
+                    len(state) * BLOCK_BYTES,
+                    sum(BLOCK_BYTES for one in state.items() if blocks.count(one) == 1),
+                )
+                for key, state in states.items()
+            }
+            await node.volumes.delete_snapshot(A, name)
+            del states[name]
+            await node.close_all()
+        stored = sum(len(one) // BLOCK_BYTES - 1 for one in node.fleet.segments.values())
+        assert stored <= 2 * (len(states[""]) + 4)
 
 
-async def test_the_room_of_what_was_deleted_comes_back() -> None:
-    rig = VolumeRig()
-    async with rig.volumes() as volumes:
-        await volumes.create("a", SIZE_BYTES)
-        held = rig.disk.files.size_bytes
-        await write(volumes, "a", 0, 1, BLOCKS)
-        await volumes.snapshot("a", "one")
-        await write(volumes, "a", 0, 2, BLOCKS)
-        await volumes.detach("a")
-        with pytest.raises(VolumeError, match="one"):
-            await volumes.delete("a")
-        await volumes.delete("a", "one")
-        await volumes.delete("a")
-        await volumes.clean()
-        assert rig.disk.entries(FOLDER / "segments") == []
-        assert rig.disk.files.size_bytes <= held + 8 * LAYOUT.size_bytes  # spare ones
+async def test_a_flat_clone_shares_nothing(autojump_clock: MockClock) -> None:
+    async with nodes() as (node,):
+        await node.write(A, 3, 1, 20)
+        await node.volumes.clone(A, None, B)
+        assert (await node.volumes.usage(B))[""] == Usage(20 * BLOCK_BYTES, 0)
+        await node.volumes.flatten(B)
+        assert (await node.volumes.usage(B))[""] == Usage(20 * BLOCK_BYTES, 20 * BLOCK_BYTES)
+        assert await node.read(B) == [0] * 3 + [1] * 20
 
 
-async def test_a_full_disk_takes_trims_and_then_writes_again() -> None:
-    rig = VolumeRig(disk_segments=12)
-    async with rig.volumes() as volumes:
-        await volumes.create("a", 400 * BLOCK_BYTES)
-        async with volumes.export(await volumes.attach("a")) as export:
-            written = 0
-            with suppress(DiskFullError):
-                for written in range(400):
-                    await export.write([(written * BLOCK_BYTES, block(7))])
-            assert 80 < written < 399
-            await export.flush()
-            await export.clear(0, 60 * BLOCK_BYTES)
-            await export.flush()
-            for address in range(40):
-                await export.write([(address * BLOCK_BYTES, block(8))])
-            await export.flush()
-        numbers = await read(volumes, await volumes.attach("a"))
-        assert numbers[:61] == [8] * 40 + [0] * 20 + [7]
+async def test_a_full_disk_takes_trims_and_then_writes_again(autojump_clock: MockClock) -> None:
+    async with nodes(segments=14) as (node,):
+        await node.volumes.resize(A, 400 * BLOCK_BYTES)
+        written = 0
+        with suppress(NoRoomError):
+            for written in range(0, 400, 4):
+                await node.write(A, written, 7, 4)
+        assert 80 < written < 396
+        await node.write(A, 0, 0, 70)
+        await node.write(A, 0, 8, 20)
+        assert (await node.read())[:71] == [8] * 20 + [0] * 50 + [7]
 
 
-async def test_overwriting_needs_no_more_room_for_ever() -> None:
-    rig = VolumeRig(disk_segments=16)
-    async with rig.volumes() as volumes:
-        await volumes.create("a", SIZE_BYTES)
-        for number in range(1, 60):
-            await write(volumes, "a", number % 7, number, 50)
-        assert (await read(volumes, await volumes.attach("a")))[50] == 59
+@pytest.mark.slow
+async def test_overwriting_needs_no_more_room_or_numbers_for_ever(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes(segments=24, layout=replace(LAYOUT, numbers=40)) as (node,):
+        await node.write(A, 60, 99, 4)
+        for number in range(1, 50):
+            await node.write(A, number % 7, number, 50)
+        await node.restart()
+        numbers = await node.read()
+        assert numbers[:50] + numbers[60:] == [49] * 50 + [99] * 4
 
 
-@pytest.mark.parametrize("seed", range(10))
-async def test_damage_within_a_log_is_no_end_of_it(seed: int) -> None:
+@pytest.mark.parametrize("byte", range(0, 16, 5))
+async def test_damage_within_a_log_is_no_end_of_it(byte: int, autojump_clock: MockClock) -> None:
     """One flipped bit must not cut off everything that was flushed after it."""
-    rig = VolumeRig()
-    async with rig.volumes(dies=True) as volumes:
-        await volumes.create("a", SIZE_BYTES)
+    async with nodes() as (node,):
+        await node.volumes.snapshot(A, "empty")
         for number in range(1, 9):
-            await write(volumes, "a", number, number)
-    rig.cut_power(seed)
-    (name, *_) = rig.disk.entries(FOLDER / "segments")
-    written = rig.disk.files[FOLDER / "segments" / name].written
-    written[BLOCK_BYTES + 3 * ENTRY_BYTES + seed] ^= 1
-    async with rig.volumes() as volumes:
+            await node.write(A, number, number)
+        node.flip(LAYOUT.entry_offset(3) + byte)
+        await node.restart(cuts_power=True)
         with pytest.raises(DamagedError, match="were synced"):
-            await volumes.attach("a")
+            await node.attach()
+        await node.detach()
+        await node.volumes.revert(A, "empty", A)
+        assert await node.read() == []
 
 
-async def test_a_damaged_block_is_never_served() -> None:
-    rig = VolumeRig()
-    async with rig.volumes() as volumes:
-        await volumes.create("a", SIZE_BYTES)
-        await write(volumes, "a", 0, 1, 3)
-        (name, *_) = rig.disk.entries(FOLDER / "segments")
-        rig.disk.files[FOLDER / "segments" / name].written[LAYOUT.data_offset + 5000] ^= 1
-        async with volumes.export(await volumes.attach("a")) as export:
-            assert (await export.read(0, BLOCK_BYTES)) == block(1)
+async def test_a_damaged_block_is_never_served(autojump_clock: MockClock) -> None:
+    async with nodes() as (node,):
+        await node.write(A, 0, 1, 3)
+        node.flip(LAYOUT.block_offset(1))
+        for _ in ("open", "closed"):
             with pytest.raises(DamagedError):
-                await export.read(BLOCK_BYTES, BLOCK_BYTES)
-            await export.write([(BLOCK_BYTES, block(2))])
-            assert (await export.read(BLOCK_BYTES, BLOCK_BYTES)) == block(2)
+                await node.read()
+            await node.close_all()
+        await node.write(A, 1, 2)
+        assert await node.read() == [1, 2, 1]
 
 
-async def test_a_damaged_register_stops_cleaning() -> None:
+async def test_a_damaged_register_stops_cleaning(autojump_clock: MockClock) -> None:
     """Nobody can tell which blocks that volume needs."""
-    rig = VolumeRig()
-    async with rig.volumes() as volumes:
-        first = await volumes.create("a", SIZE_BYTES)
-        await volumes.create("b", SIZE_BYTES)
-        await write(volumes, "a", 0, 1)
-    before = rig.disk.entries(FOLDER / "segments")
-    rig.disk.files[FOLDER / "registers" / first.id].written[9] ^= 1
-    async with rig.volumes() as volumes:
-        assert [one.name for one in volumes.registers()] == ["b"]
-        assert len(volumes.damaged()) == 1
+    async with nodes() as (node,):
+        await node.write(A, 0, 1)
+        await node.close_all()
+        family, before = (await node.register()).family, dict(node.fleet.segments)
+        node.fleet.registers[f"volumes/{A}"] += b"}"
         with pytest.raises(DamagedError):
-            await volumes.clean()
-        assert rig.disk.entries(FOLDER / "segments") == before
+            await node.volumes.cleaner.clean(family)
+        assert node.fleet.segments == before != {}
 
 
-async def test_an_attachment_that_ended_is_refused_for_ever() -> None:
-    rig = VolumeRig()
-    async with rig.volumes() as volumes:
-        await volumes.create("a", SIZE_BYTES)
-        old = await volumes.attach("a")
-        assert await volumes.attach("a") == old
-        async with volumes.export(old):
-            with pytest.raises(VolumeError, match="in use by 1"):
-                await volumes.detach("a")
-        await volumes.detach("a")
-        assert await volumes.attach("a") != old
-        for name in (old, "a", "a:", "b", "a@", "a@none"):
+async def test_an_attachment_that_ended_is_refused_for_ever(autojump_clock: MockClock) -> None:
+    async with nodes() as (node,):
+        old = await node.attach()
+        assert await node.attach() == old
+        async with node.process.exports.open(old) as export:
+            await node.detach()
+            with pytest.raises(EndedError):
+                await export.write([(0, block(1))])
+        assert await node.attach() != old
+        for name in (old, "a", "a:", "b", "a@", "a@none", "a:é", "x/y/z:1"):
             with pytest.raises(VolumeError):
-                async with volumes.export(name):
+                async with node.process.exports.open(name):
                     pass
 
 
-async def test_a_failed_sync_ends_the_attachment() -> None:
-    """A second sync may succeed falsely, and the guest may know what is lost."""
-    rig = VolumeRig()
-    async with rig.volumes() as volumes:
-        await volumes.create("a", SIZE_BYTES)
-        await write(volumes, "a", 0, 1)
-        old = await volumes.attach("a")
-        async with volumes.export(old) as export:
-            await export.write([(0, block(2))])
-            rig.disk.before = fail_sync
-            with pytest.raises(DiskError):
-                await export.flush()
-            rig.disk.before = lambda operation, path: None
-            with pytest.raises(FailedError):
-                await export.flush()
-            with pytest.raises(FailedError):
-                await export.read(0, BLOCK_BYTES)
-        await trio.testing.wait_all_tasks_blocked()
-        with pytest.raises(VolumeError, match="not attached"):
-            async with volumes.export(old):
-                pass
-        assert (await read(volumes, await volumes.attach("a")))[0] in (1, 2)
+async def test_strangers_get_only_what_was_attached_for_them(autojump_clock: MockClock) -> None:
+    async with nodes() as (node,):
+        await node.volumes.snapshot(A, "s")
+        local = await node.attach()
+        async with node.process.exports.open(local, Trust.LOCAL):
+            pass
+        for name, trust in (("a@s", Trust.LOCAL), ("a@s", Trust.REMOTE), (local, Trust.REMOTE)):
+            with pytest.raises(EndedError):
+                async with node.process.exports.open(name, trust):
+                    pass
 
 
-def fail_sync(operation: str, path: Path) -> None:
-    if operation == "sync":
-        raise DiskError(operation, path, "injected")
+async def test_a_power_cut_ends_the_attachments_whose_guests_outlive_it(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes() as (node,):
+        await node.volumes.create(B, SIZE_BYTES)
+        near, far = await node.attach(A), await node.attach(B, is_remote=True)
+        for cuts_power in (False, True):
+            for export in (near, far):
+                await node.write(export, 0, 1)
+            await node.restart(cuts_power=cuts_power)
+        assert await node.read(near) == [1]
+        with pytest.raises(EndedError):
+            await node.read(far)
 
 
-async def test_bad_names_and_sizes_change_nothing() -> None:
-    rig = VolumeRig()
-    async with rig.volumes() as volumes:
-        await volumes.create("a", SIZE_BYTES)
+async def test_what_a_sync_failed_on_is_written_again(autojump_clock: MockClock) -> None:
+    """A second sync would succeed falsely."""
+    async with nodes() as (node,):
+
+        def fail_once(machine: Machine, operation: str, path: Path) -> None:
+            if operation == "sync":
+                node.fleet.on_disk = lambda *_: None
+                raise DiskError(operation, path, "injected")
+
+        await node.write(A, 0, 1, 3)
+        await trio.sleep(0.1)
+        node.fleet.on_disk = fail_once
+        await node.write(A, 0, 2)
+        assert (await node.register()).generation == 2
+        await node.restart(cuts_power=True)
+        assert await node.read() == [2, 1, 1]
+
+
+async def test_limits_hold_after_their_burst(autojump_clock: MockClock) -> None:
+    async with nodes() as (node,):
+        await node.write(A, 0, 1)
+        for limits, wanted_s in (
+            (Limits(write_iops=Rate(10, 20)), 3),
+            (Limits(total_bytes=Rate(5 * BLOCK_BYTES)), 9),
+            (Limits(read_iops=Rate(1)), 0),
+        ):
+            await node.volumes.limit(A, limits)
+            begin_s = trio.current_time()
+            async with node.process.exports.open(await node.attach()) as export:
+                for _ in range(50):
+                    await export.write([(0, block(1))])
+            assert trio.current_time() - begin_s == pytest.approx(wanted_s, abs=0.01)
+
+
+async def test_bad_names_and_sizes_change_nothing(autojump_clock: MockClock) -> None:
+    async with nodes() as (node,):
+        before = dict(node.fleet.registers)
         for name in ("", "a b", "-a", "a/b", "a:b", "a@b", "é", "x" * 64, "a"):
             with pytest.raises(VolumeError):
-                await volumes.create(name, SIZE_BYTES)
+                await node.volumes.create(f"default/{name}", SIZE_BYTES)
         for size_bytes in (-4096, 0, 4095, 4097, SIZE_BYTES_MAX + 4096):
             with pytest.raises(VolumeError):
-                await volumes.create("b", size_bytes)
+                await node.volumes.create(B, size_bytes)
         with pytest.raises(VolumeError, match="never shrink"):
-            await volumes.resize("a", SIZE_BYTES - 4096)
-        assert (await volumes.resize("a", SIZE_BYTES * 2)).size_bytes == SIZE_BYTES * 2
-        assert [one.name for one in volumes.registers()] == ["a"]
-
-
-def test_a_register_is_a_stored_format() -> None:
-    snapshot = Snapshot("s", 4096, 1, 7)
-    register = Register("0" * 32, "a", 8192, 2, "c0ffee", 1 << 63, 5, (1, 2), (snapshot,))
-    golden = (
-        "ee0500c3ebb69f789a01d9203030303030303030303030303030303030303030"
-        "303030303030303030303030a161cd200002a6633066666565cf800000000000"
-        "0000059201029195a173cd10000107c0"
-    )
-    assert register.dump().hex() == golden
-    assert Register.parse("0" * 32, bytes.fromhex(golden)) == register
-    with pytest.raises(DamagedError):
-        Register.parse("1" * 32, bytes.fromhex(golden))
+            await node.volumes.resize(A, SIZE_BYTES - 4096)
+        with pytest.raises(VolumeError, match="negative"):
+            await node.volumes.limit(A, Limits(read_iops=Rate(-1)))
+        assert node.fleet.registers == before

@@ -1,70 +1,111 @@
-"""Volumes on a disk in memory, with small segments, for tests that look closely."""
+"""Simulated machines with small segments and no faults but those that a test makes."""
 
 from __future__ import annotations
 
-import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from pathlib import Path
 
 import trio
 
-from atoll.world import World
-from atoll.world.memory_disk import MemoryDisk
 from atoll.world.simulated import simulated_world
 from native.volume import BLOCK_BYTES
-from storage.volume.segments import Layout
+from storage.simulation.volumes.faults import OPEN
+from storage.simulation.volumes.machine import LAYOUT, Fleet, Machine, Process
+from storage.volume.catalog.register import Register
+from storage.volume.model import Mode
+from storage.volume.segments.layout import Layout
 from storage.volume.volumes import Volumes
 
-FOLDER = Path("/volumes")
-LAYOUT = Layout(blocks=16)
-SIZE_BYTES = 64 * BLOCK_BYTES
+BLOCKS = 64
+SIZE_BYTES = BLOCKS * BLOCK_BYTES
+A, B, C = "default/a", "default/b", "default/c"
 
 
-class VolumeRig:
-    """A disk that outlives the processes that use it.
+class Node:
+    """A machine, as a test uses it."""
 
-    Attributes:
-        disk: the disk.
-        world: with that disk.
-    """
+    def __init__(self, machine: Machine) -> None:
+        self.machine = machine
+        self.fleet = machine.fleet
+        self.world = machine.fleet.world
 
-    def __init__(self, disk_segments: int = 1000) -> None:
-        self.disk = MemoryDisk(disk_segments * LAYOUT.size_bytes)
-        self.world: World = replace(simulated_world(0), disk=self.disk)
+    @property
+    def process(self) -> Process:
+        assert self.machine.process
+        return self.machine.process
 
-    @asynccontextmanager
-    async def volumes(self, *, dies: bool = False) -> AsyncIterator[Volumes]:
-        """Open all volumes; at the end the process stops, or dies."""
-        async with trio.open_nursery() as nursery:
-            volumes = Volumes(FOLDER, self.world, nursery, LAYOUT)
-            await volumes.find()
-            yield volumes
-            if not dies:
-                await volumes.close()
-            nursery.cancel_scope.cancel()
+    @property
+    def volumes(self) -> Volumes:
+        return self.process.volumes
 
-    def cut_power(self, seed: int = 0) -> None:
-        """Lose what was not synced, or a part of it."""
-        self.disk.crash(random.Random(seed))
+    async def register(self, key: str = A) -> Register:
+        return await self.volumes.catalog.named(key)
+
+    async def attach(self, key: str = A, mode: Mode = Mode.ALONE, **kind: bool) -> str:
+        """Attach a volume under the node's name; return the export."""
+        made = await self.volumes.attach(key, self.process.node, mode, **kind)
+        return f"{key.removeprefix('default/')}:{made.token}"
+
+    async def detach(self, key: str = A) -> None:
+        await self.volumes.detach(key, self.process.node)
+
+    async def _export(self, name: str) -> str:
+        return name if ":" in name or "@" in name else await self.attach(name)
+
+    async def write(
+        self, name: str, address: int, number: int, count: int = 1, *, flushes: bool = True
+    ) -> None:
+        """Write blocks to an export, or to a volume that is attached for it; 0 trims them."""
+        async with self.process.exports.open(await self._export(name)) as export:
+            if number:
+                await export.write([(address * BLOCK_BYTES, block(number, count))])
+            else:
+                await export.clear(address * BLOCK_BYTES, count * BLOCK_BYTES)
+            if flushes:
+                await export.flush()
+
+    async def read(self, name: str = A) -> list[int]:
+        """Return the number that each block begins with, without the zeroes at the end."""
+        async with self.process.exports.open(await self._export(name)) as export:
+            data = bytes(await export.read(0, export.size_bytes)).rstrip(b"\0")
+        starts = range(0, len(data), BLOCK_BYTES)
+        return [int.from_bytes(data[start : start + 8], "little") for start in starts]
+
+    async def restart(self, *, cuts_power: bool = False) -> None:
+        (self.machine.cut_power if cuts_power else self.machine.kill)()
+        await self.machine.started()
+
+    async def close_all(self, key: str = A) -> None:
+        """Have objects of all segments of a volume, and clean them."""
+        register = await self.register(key)
+        await self.volumes.route(register.ref).call("checkpoint", True)
+        await self.volumes.cleaner.close(register)
+        await self.volumes.cleaner.clean(register.family)
+
+    def files(self) -> list[Path]:
+        """Return its copies of open segments."""
+        return [OPEN / name for name in self.machine.disk.entries(OPEN)]
+
+    def flip(self, offset: int) -> None:
+        """Damage its first copy."""
+        self.machine.disk.files[self.files()[0]].written[offset] ^= 1
+
+
+@asynccontextmanager
+async def nodes(
+    count: int = 1, segments: int = 1000, layout: Layout = LAYOUT
+) -> AsyncIterator[list[Node]]:
+    """Run machines that have the volume `A`."""
+    async with trio.open_nursery() as nursery:
+        fleet = Fleet(simulated_world(0), nursery, count, segments, layout)
+        for machine in fleet.machines:
+            process = await machine.started()
+        await process.volumes.create(A, SIZE_BYTES)
+        yield [Node(one) for one in fleet.machines]
+        nursery.cancel_scope.cancel()
 
 
 def block(number: int, count: int = 1) -> memoryview:
     """Return blocks that hold a number."""
     return memoryview(number.to_bytes(8, "little") * (BLOCK_BYTES // 8 * count))
-
-
-async def write(volumes: Volumes, name: str, address: int, number: int, count: int = 1) -> None:
-    """Write blocks to an attached volume, and flush them."""
-    async with volumes.export(await volumes.attach(name)) as export:
-        await export.write([(address * BLOCK_BYTES, block(number, count))])
-        await export.flush()
-
-
-async def read(volumes: Volumes, export_name: str) -> list[int]:
-    """Return the number that each block of an export begins with."""
-    async with volumes.export(export_name) as export:
-        data = await export.read(0, export.size_bytes)
-    starts = range(0, len(data), BLOCK_BYTES)
-    return [int.from_bytes(data[start : start + 8], "little") for start in starts]

@@ -1,0 +1,89 @@
+"""A model of the object store, which has a simulation of its own: it keeps just its promises.
+
+Requests are late, are lost, or take effect after their sender has given up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from blake3 import blake3
+
+from atoll.world.memory_disk import MemoryDisk
+from storage.volume.cluster import Listed
+from storage.volume.errors import MissingError, NoRoomError
+
+Send = Callable[[Callable[[], Any]], Awaitable[Any]]
+"""Has a function run in the store, and returns its result."""
+
+
+def _etag(data: bytes | None) -> str | None:
+    return None if data is None else blake3(data).hexdigest(8)
+
+
+@dataclass(frozen=True, slots=True)
+class _Found:
+    objects: ModelObjects
+    name: str
+    data: bytes
+    etag: str
+    size_bytes: int
+    paths: Sequence[Path] = ()
+
+    async def read(self, start: int, stop: int) -> bytearray:
+        if self.objects.content.get(self.name) != self.data:
+            raise MissingError(self.name)
+        return bytearray(self.data[start:stop])
+
+
+@dataclass(frozen=True, slots=True)
+class ModelObjects:
+    """A container as one process reaches it. Implements `storage.volume.cluster.Objects`.
+
+    Attributes:
+        content: shared by all processes.
+        send: the way there.
+        disks: each of them loses the room that objects take.
+    """
+
+    content: dict[str, bytes]
+    send: Send
+    disks: Sequence[MemoryDisk] = ()
+
+    async def find(self, name: str) -> _Found | None:
+        """Return an object."""
+        data = await self.send(lambda: self.content.get(name))
+        return None if data is None else _Found(self, name, data, _etag(data) or "", len(data))
+
+    async def put(self, name: str, pieces: Sequence[bytes], etag: str | None) -> bool:
+        """Store an object if the present one has this etag."""
+        return bool(await self.send(lambda: self._swap(name, etag, b"".join(pieces))))
+
+    async def delete(self, name: str, etag: str) -> bool:
+        """Delete an object if it has this etag."""
+        return bool(await self.send(lambda: self._swap(name, etag, b"")))
+
+    def _swap(self, name: str, etag: str | None, data: bytes) -> bool:
+        if _etag(self.content.get(name)) != etag:
+            return False
+        if any(disk.free_bytes(Path()) < len(data) for disk in self.disks):
+            raise NoRoomError("the devices are full")
+        grown_bytes = len(data) - len(self.content.pop(name, b""))
+        for disk in self.disks:
+            disk.size_bytes -= grown_bytes
+        if data:
+            self.content[name] = data
+        return True
+
+    async def listing(self, prefix: str) -> list[Listed]:
+        """Return the objects whose names begin so."""
+        content = await self.send(self.content.copy)
+        names = sorted(name for name in content if name.startswith(prefix))
+        return [Listed(name, _etag(content[name]) or "", len(content[name])) for name in names]
+
+    async def size_bytes(self) -> int:
+        """Return the size of all objects together."""
+        return sum(one.size_bytes for one in await self.listing(""))

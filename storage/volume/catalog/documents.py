@@ -1,0 +1,88 @@
+"""Dataclasses as objects of the store, changed by compare-and-swap.
+
+An object is `ATOLLVOL`, the version in one byte, and JSON.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any, Final, Generic, TypeVar
+
+import trio
+from pydantic import TypeAdapter, ValidationError
+
+from atoll.world import Random
+from storage.volume.catalog.register import Family, Pool, Register
+from storage.volume.cluster import Objects
+from storage.volume.errors import DamagedError, MissingError, UnreachableError
+from storage.volume.waiting import Locks
+
+HEAD: Final = b"ATOLLVOL\x01"
+ATTEMPTS_MAX: Final = 64
+BACK_OFF_S: Final = 0.005
+D = TypeVar("D", Register, Family, Pool)
+_CODECS: Final[dict[type, TypeAdapter[Any]]] = {
+    one: TypeAdapter(one) for one in (Register, Family, Pool)
+}
+
+
+class Documents(Generic[D]):
+    """The documents of one kind. Methods raise as `Objects`, and DamagedError."""
+
+    def __init__(self, kind: type[D], prefix: str, objects: Objects, random: Random) -> None:
+        self._codec: TypeAdapter[D] = _CODECS[kind]
+        self._prefix = prefix
+        self._objects = objects
+        self._random = random
+        self._locks = Locks()
+
+    async def names(self, prefix: str = "") -> list[str]:
+        """Return the names that begin so."""
+        listed = await self._objects.listing(self._prefix + prefix)
+        return [one.name.removeprefix(self._prefix) for one in listed]
+
+    async def get(self, name: str) -> D | None:
+        """Return a document as it is now."""
+        return (await self._read(name))[0]
+
+    async def change(self, name: str, change: Callable[[D | None], D | None]) -> D | None:
+        """Replace a document by what a function makes of it, and return that. None is no document.
+
+        The function may be called several times. If it returns its argument, nothing is written.
+        On cancel: the change may happen, unless another comes first.
+        """
+        async with self._locks[name]:
+            for attempt in range(ATTEMPTS_MAX):
+                old, etag = await self._read(name)
+                new = change(old)
+                if new is old:
+                    return old
+                if new is None:
+                    is_done = await self._objects.delete(self._prefix + name, etag or "")
+                else:
+                    new = replace(new, revision=new.revision + 1)
+                    data = HEAD + self._codec.dump_json(new)
+                    is_done = await self._objects.put(self._prefix + name, [data], etag)
+                if is_done:
+                    return new
+                await trio.sleep(self._random.random() * BACK_OFF_S * attempt)
+        raise UnreachableError(f"too many change {self._prefix}{name} at once")
+
+    async def _read(self, name: str) -> tuple[D | None, str | None]:
+        name = self._prefix + name
+        for _ in range(ATTEMPTS_MAX):
+            found = await self._objects.find(name)
+            if found is None:
+                return None, None
+            try:
+                data = await found.read(0, found.size_bytes)
+            except MissingError:
+                continue  # it was replaced meanwhile
+            if not data.startswith(HEAD):
+                raise DamagedError(f"{name} has a format that this version does not know")
+            try:
+                return self._codec.validate_json(data[len(HEAD) :]), found.etag
+            except ValidationError as error:
+                raise DamagedError(f"{name} cannot be read: {error}") from error
+        raise UnreachableError(f"too many change {name} at once")

@@ -1,0 +1,330 @@
+"""The register of a volume, which tells all but its blocks, and the changes of it. No I/O.
+
+Whatever a volume was told to be is true once its register is written. The map's root belongs to a
+position of the log. What the log has behind that is applied to it when the volume is opened.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+from native.volume import Place
+from storage.volume.cluster import NO_DEVICE, Site
+from storage.volume.errors import ExistsError, InUseError, MissingError, VolumeError
+from storage.volume.model import Limits
+
+SNAPSHOTS_MAX: Final = 4096
+PASSING: Final = "~"
+"""Begins the names of snapshots that hold a root only while another volume takes it."""
+
+
+class Ref(NamedTuple):
+    """Names one volume for ever: "POOL/NAME", and its id."""
+
+    key: str
+    id: str
+
+
+class Copy(NamedTuple):
+    """A file that holds an open segment, or a part of it."""
+
+    site: Site
+    name: str
+
+
+class Phase(StrEnum):
+    """Users see only volumes that are ready."""
+
+    MAKING = "making"
+    READY = "ready"
+    DELETED = "deleted"
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """An open segment.
+
+    Attributes:
+        serial: unique in the family; it grows along a log.
+        number: by which maps name it; it is used again once nothing does.
+        key: under which its entries count.
+        copies: the first is on the node that wrote it, and had each write before it was answered.
+        quorum: so many of its voters have everything that was flushed.
+        span: its first position and the one behind its last, once it has ended and is synced.
+    """
+
+    serial: int
+    number: int
+    key: int
+    copies: tuple[Copy, ...]
+    quorum: int
+    span: tuple[int, int] | None = None
+
+    @property
+    def voters(self) -> tuple[Copy, ...]:
+        """The copies on devices; or the only one, of a segment that was adopted."""
+        return tuple(one for one in self.copies if one.site.device != NO_DEVICE) or self.copies
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """A state that a volume had.
+
+    Attributes:
+        name: unique in the volume.
+        id: tells it from others that had the name.
+        size_bytes: of the volume at that time.
+        made_s: when, in seconds since 1970.
+        position: of the log.
+        root: of its map; None until that is stored. The log has it as long.
+    """
+
+    name: str
+    id: str
+    size_bytes: int
+    made_s: int
+    position: int
+    root: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Attachment:
+    """The right to use a volume through one node.
+
+    Attributes:
+        name: as its maker chose it.
+        token: the secret in the name of its export.
+        node: that serves it.
+        is_read_only: whether writes are refused.
+        is_remote: whether its clients may be on other machines.
+    """
+
+    name: str
+    token: str
+    node: str
+    is_read_only: bool = False
+    is_remote: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Register:
+    """What a volume is.
+
+    Attributes:
+        key: "POOL/NAME".
+        id: 32 hex digits.
+        family: the id of the volumes that it may share blocks with.
+        size_bytes: as guests see it.
+        made_s: when, in seconds since 1970.
+        phase: of its life.
+        revision: grows with each change.
+        claimed_bytes: a size that it is about to get; it counts for the quota already.
+        limits: of its clients.
+        attachments: that have not ended.
+        generation: grows whenever the owner may have changed; it fences all earlier ones.
+        owner: the node that may open it; empty if any may.
+        writer: the node that opened it and did not close it. It may serve under a lease, and have
+            answered writes that only its own memory has.
+        boot: of that node's machine.
+        root: of the map, at `position`.
+        position: how many entries of the log the root covers.
+        synced: the log is at least so long.
+        log: the open segments, in their order.
+        closed: the serial of the last segment that left them.
+        shared: the roots of all snapshots, deleted ones too, that lie in open segments. Clones may
+            need what they lead to.
+        snapshots: oldest first.
+    """
+
+    key: str
+    id: str
+    family: str
+    size_bytes: int
+    made_s: int
+    phase: Phase = Phase.MAKING
+    revision: int = 0
+    claimed_bytes: int = 0
+    limits: Limits = field(default_factory=Limits)
+    attachments: tuple[Attachment, ...] = ()
+    generation: int = 0
+    owner: str = ""
+    writer: str = ""
+    boot: str = ""
+    root: int = 0
+    position: int = 0
+    synced: int = 0
+    log: tuple[Listing, ...] = ()
+    closed: int = -1
+    shared: tuple[int, ...] = ()
+    snapshots: tuple[Snapshot, ...] = ()
+
+    @property
+    def ref(self) -> Ref:
+        """What names it."""
+        return Ref(self.key, self.id)
+
+    @property
+    def name(self) -> str:
+        """What people call it."""
+        return name_of(self.key)
+
+    @property
+    def writing(self) -> list[Attachment]:
+        """The attachments that may write."""
+        return [one for one in self.attachments if not one.is_read_only]
+
+    @property
+    def roots(self) -> set[int]:
+        """All stored roots."""
+        return {self.root, *(one.root or 0 for one in self.snapshots)} - {0}
+
+    @property
+    def sealed(self) -> tuple[Listing, ...]:
+        """The open segments that the root covers. Any node can close them."""
+        for count, one in enumerate(self.log):
+            if one.span is None or one.span[1] > self.position:
+                return self.log[:count]
+        return self.log
+
+    @property
+    def unsealed(self) -> tuple[Listing, ...]:
+        """The segments that may have entries behind the root."""
+        return self.log[len(self.sealed) :]
+
+    @property
+    def is_rooted(self) -> bool:
+        """Whether the roots tell all, so that nobody has to read the log."""
+        return not self.unsealed and all(one.root is not None for one in self.snapshots)
+
+    def snapshot(self, name: str) -> Snapshot:
+        """Return a snapshot.
+
+        Raises:
+            MissingError: there is none of this name.
+        """
+        found = next((one for one in self.snapshots if one.name == name), None)
+        if found is None:
+            raise MissingError(f"{self.name} has no snapshot {name!r}")
+        return found
+
+    def with_snapshot(self, new: Snapshot) -> Register:
+        """Add a snapshot, unless that is done.
+
+        Raises:
+            VolumeError: its name is taken, or there are too many.
+        """
+        if any(one.id == new.id for one in self.snapshots):
+            return self
+        if any(one.name == new.name for one in self.snapshots):
+            raise ExistsError(f"{self.name} has a snapshot {new.name!r} already")
+        if len(self.snapshots) >= SNAPSHOTS_MAX:
+            raise VolumeError(f"{self.name} has {SNAPSHOTS_MAX} snapshots, and takes no more")
+        return replace(self, snapshots=(*self.snapshots, new))._sharing()
+
+    def without_snapshot(self, id_: str) -> Register:
+        """Remove a snapshot, if it is there."""
+        return replace(self, snapshots=tuple(one for one in self.snapshots if one.id != id_))
+
+    def without_attachments(self, tokens: Collection[str]) -> Register:
+        """End attachments."""
+        kept = tuple(one for one in self.attachments if one.token not in tokens)
+        return replace(self, attachments=kept)
+
+    def with_listing(self, new: Listing) -> Register:
+        """Add a segment to the log, or give it other copies."""
+        if new.serial <= self.closed:
+            return self
+        log = {one.serial: one for one in self.log}
+        log[new.serial] = replace(log.get(new.serial, new), copies=new.copies)
+        return replace(self, log=tuple(log.values()))
+
+    def with_spans(self, spans: Mapping[int, tuple[int, int]], synced: int) -> Register:
+        """Note where segments, by their serials, have ended, and how far the log is synced."""
+        log = (
+            replace(one, span=spans[one.serial]) if one.serial in spans and not one.span else one
+            for one in self.log
+        )
+        return replace(self, log=tuple(log), synced=max(self.synced, synced))
+
+    def with_root(self, root: int, made_at: int, position: int) -> Register:
+        """Store a root whose pages are synced.
+
+        Args:
+            root: of the map.
+            made_at: the position at which it was frozen; snapshots that were made there get it.
+            position: up to which nothing changed it.
+        """
+        snapshots = (
+            replace(one, root=root) if one.root is None and one.position == made_at else one
+            for one in self.snapshots
+        )
+        return replace(self, root=root, position=position, snapshots=tuple(snapshots))._sharing()
+
+    def closed_through(self, serial: int) -> Register:
+        """Forget the open segments up to one, which are objects now."""
+        log = tuple(one for one in self.log if one.serial > serial)
+        return replace(self, log=log, closed=max(self.closed, serial))._sharing()
+
+    def _sharing(self) -> Register:
+        numbers = {one.number for one in self.log}
+        roots = {*self.shared, *(one.root or 0 for one in self.snapshots)}
+        shared = sorted(one for one in roots if Place.of(one).segment in numbers)
+        return replace(self, shared=tuple(shared))
+
+    def released(self) -> Register:
+        """Let any node open it."""
+        return replace(self, generation=self.generation + 1, owner="", writer="", boot="")
+
+    def reset(self, root: int) -> Register:
+        """Drop what the log has behind the root, and begin anew at another.
+
+        Raises:
+            InUseError: somebody is attached, or a snapshot needs the log.
+        """
+        if self.attachments:
+            raise InUseError(f"{self.name} is attached; detach it first")
+        if any(one.root is None for one in self.snapshots):
+            raise InUseError(f"somebody makes a snapshot of {self.name}; try again")
+        log = tuple(replace(one, span=(self.position, self.position)) for one in self.log)
+        return replace(self.released(), root=root, synced=self.position, log=log)
+
+
+Change = Callable[[Register], Register]
+
+
+@dataclass(frozen=True, slots=True)
+class Family:
+    """Volumes that descend from one by cloning. They number their segments together.
+
+    Attributes:
+        members: id → key, oldest first.
+        serial: the next that a segment gets.
+        joins: grows whenever a member has taken a root of another.
+        revision: grows with each change.
+    """
+
+    members: dict[str, str] = field(default_factory=dict)
+    serial: int = 0
+    joins: int = 0
+    revision: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Pool:
+    """The settings of a name space.
+
+    Attributes:
+        quota_bytes: limits the sum of its volumes' sizes; 0 for no limit.
+        revision: grows with each change.
+    """
+
+    quota_bytes: int = 0
+    revision: int = 0
+
+
+def name_of(key: str) -> str:
+    """Return the name of a volume without its pool."""
+    return key.partition("/")[2]

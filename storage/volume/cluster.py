@@ -1,0 +1,132 @@
+"""What volumes need of a cluster: objects, devices, and calls between nodes.
+
+`storage/volume/hosting/` provides it on a real node, and the simulation with faults of its choice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple, Protocol
+
+from typing_extensions import Buffer
+
+from storage.rpc.connection import Reply
+
+NO_DEVICE: Final = -1
+"""The data folder, for the home copies of a node without a usable device. It has no vote."""
+
+Method = Callable[..., Awaitable[Reply]]
+"""Answers a call: it gets the call's data, and then its arguments."""
+
+
+class Listed(NamedTuple):
+    """An object as a listing shows it."""
+
+    name: str
+    etag: str
+    size_bytes: int
+
+
+class Found(Protocol):
+    """One version of an object."""
+
+    @property
+    def etag(self) -> str:
+        """The hash of its bytes."""
+
+    @property
+    def size_bytes(self) -> int:
+        """How many there are."""
+
+    @property
+    def paths(self) -> Sequence[Path]:
+        """Files of this node that may begin with its bytes. Their reader has to verify them."""
+
+    async def read(self, start: int, stop: int) -> bytearray:
+        """Return verified bytes.
+
+        Raises:
+            MissingError: the object was replaced or deleted.
+            DamagedError: no device has them.
+            UnreachableError: none that answers has them.
+        """
+
+
+class Objects(Protocol):
+    """A container, in which each name is a linearizable register.
+
+    All methods raise UnreachableError; a change may then happen, even later.
+    """
+
+    async def find(self, name: str) -> Found | None:
+        """Return an object."""
+
+    async def put(self, name: str, pieces: Sequence[bytes], etag: str | None) -> bool:
+        """Store an object if the present one has this etag, or there is none; tell whether.
+
+        Raises:
+            NoRoomError: the devices are full.
+        """
+
+    async def delete(self, name: str, etag: str) -> bool:
+        """Delete an object if it has this etag; tell whether."""
+
+    async def listing(self, prefix: str) -> list[Listed]:
+        """Return the objects whose names begin so."""
+
+    async def size_bytes(self) -> int:
+        """Return the size of all objects together."""
+
+
+class Site(NamedTuple):
+    """A device, and the node that has it."""
+
+    node: str
+    device: int
+
+
+class Cluster(Protocol):
+    """The cluster as one process sees it.
+
+    Attributes:
+        node: the name of this node.
+        boot: differs after each start of its machine.
+        registers: has what volumes there are.
+        segments: has the closed segments.
+        methods: that this process answers; its parts add theirs.
+    """
+
+    node: str
+    boot: str
+    registers: Objects
+    segments: Objects
+    methods: dict[str, Method]
+
+    @property
+    def copies(self) -> int:
+        """How many copies an open segment should have."""
+
+    def nodes(self) -> Collection[str]:
+        """Return the nodes that answer now, with this one."""
+
+    def folders(self) -> Mapping[int, Path]:
+        """Return the folders of this node's usable devices."""
+
+    def homes(self) -> Sequence[Site]:
+        """Return the sites of this node that take new segments, in the order to try them."""
+
+    def choose(self, held: Collection[Site], shunned: Collection[Site]) -> Site | None:
+        """Return a site for one more copy, which fails independently of those that hold one."""
+
+    def is_sound(self, site: Site) -> bool:
+        """Tell whether a device answers, and is not being drained."""
+
+    async def call(
+        self, node: str, method: str, arguments: tuple[Any, ...], data: Buffer = b""
+    ) -> Reply:
+        """Call a method of a node, which may be this one. It raises what the method raises.
+
+        Raises:
+            UnreachableError: there is no answer; the call may take effect, even later.
+        """

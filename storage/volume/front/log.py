@@ -1,0 +1,267 @@
+"""The open end of a volume's log: where writes go, and what has to be synced for a flush.
+
+An entry belongs to each block and to each run of zeroes. Entries are counted through all segments
+of a log, and a *position* is such a count. An entry also tells how many before it were not known to
+be synced. So who reads the log after a crash can tell what may be missing from what must not be.
+
+If the home copy fails, the log takes nothing any more. The volume is then opened anew, from what
+the devices really have.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import Final
+
+import trio
+from typing_extensions import Buffer
+
+from native.volume import BLOCK_BYTES, Kind, PageMap, Place, Tail, write_blocks, write_mark
+from storage.volume.catalog.register import Listing
+from storage.volume.errors import FailedError, NoRoomError
+from storage.volume.segments.copies import MARGIN, URGENT_MARGIN, Copies
+from storage.volume.segments.layout import PIECE_BLOCKS, FileName
+from storage.volume.segments.reading import Reader
+from storage.volume.segments.replication import OpenSegment
+
+UNSYNCED_SEGMENTS_MAX: Final = 8
+_ZEROES_MAX: Final = (1 << 32) - 1
+
+Guard = Callable[[], None]
+"""Raises if a client may not write any more. Nothing waits between it and the write."""
+
+
+class Log:
+    """Appends to a log, and keeps the map of what it says.
+
+    Methods raise FailedError once it has failed, and NoRoomError on full devices. On cancel, and
+    then: a part of a change may be made.
+
+    Attributes:
+        lock: held by whoever calls a method that appends, or that says so.
+        map: of the volume as it is now.
+        end: the position behind the last entry.
+        changed: the position behind the last that a client made.
+        spans: serial → first and last position of segments that have ended, and last.
+        is_short: whether one of them ended with too few copies.
+        failure: why it takes nothing any more.
+    """
+
+    def __init__(
+        self,
+        copies: Copies,
+        reader: Reader,
+        nursery: trio.Nursery,
+        naming: Callable[[], Awaitable[FileName]],
+        announce: Callable[[Listing], Awaitable[None]],
+        page_map: PageMap,
+        end: int,
+    ) -> None:
+        """Go on behind what there is.
+
+        Args:
+            copies: of segments.
+            reader: reads pages of the map.
+            nursery: runs the segments; it is cancelled when the log fails.
+            naming: draws the name of a new segment.
+            announce: writes a segment to the register, before it has an entry.
+            page_map: at the end of the log.
+            end: up to which all is synced.
+        """
+        self.lock = trio.Lock()
+        self.map = page_map
+        self.end = self._noted = end
+        self.changed = 0
+        self.spans: dict[int, tuple[int, int]] = {}
+        self.is_short = False
+        self.failure = ""
+        self._copies = copies
+        self._layout = copies.layout
+        self._reader = reader
+        self._nursery = nursery
+        self._naming = naming
+        self._announce = announce
+        self._current: OpenSegment | None = None
+        self._next: OpenSegment | None = None
+        self._borrowed: list[OpenSegment] = []  # lie in room that data may not take
+        self._unsynced: list[OpenSegment] = []
+
+    def fail(self, reason: str) -> None:
+        """Take nothing any more."""
+        self.failure = self.failure or reason
+        self._nursery.cancel_scope.cancel()
+
+    def check(self) -> None:
+        """Raise FailedError if the log takes nothing any more."""
+        if self.failure:
+            raise FailedError(self.failure)
+
+    def synced(self) -> int:
+        """Return the position up to which everything lasts."""
+        while self._unsynced and self._unsynced[0].is_done:
+            done = self._unsynced.pop(0)
+            self.spans[done.name.serial] = done.start, done.start + done.count
+        return self._unsynced[0].start + self._unsynced[0].synced if self._unsynced else self.end
+
+    async def write(self, address: int, data: memoryview, guard: Guard) -> None:
+        """Append blocks. They are in the system's cache then, and in the map."""
+        while data:
+            segment = await self._with_room(is_urgent=False)
+            count = min(len(data) // BLOCK_BYTES, self._layout.blocks - segment.count)
+            await self._reader.fill(self.map, address, count)
+            guard()
+            some, at = data[: count * BLOCK_BYTES], Place(segment.number, segment.block)
+            entries, places = write_blocks(
+                segment.key, at, segment.count, Kind.DATA, address, self._lag(), some
+            )
+            self._append(segment, entries, [some], count)
+            self.map.write(address, places)
+            self.changed = self.end
+            address, data = address + count, data[len(some) :]
+
+    async def clear(self, address: int, count: int, guard: Guard) -> None:
+        """Append that blocks read as zeroes. It may take the room that is kept for maps."""
+        for first in range(address, address + count, _ZEROES_MAX):
+            some = min(address + count - first, _ZEROES_MAX)
+            segment = await self._with_room(is_urgent=True)
+            await self._reader.fill(self.map, first, some, clears=True)
+            guard()
+            self._mark(segment, Kind.ZEROES, first, some)
+            self.map.clear(first, some)
+            self.changed = self.end
+
+    async def store_pages(self, page_map: PageMap) -> None:
+        """Append some of the pages of a map that are not stored."""
+        segment = await self._with_room(is_urgent=True)
+        at = Place(segment.number, segment.block)
+        pages = page_map.store(at, min(self._layout.blocks - segment.count, PIECE_BLOCKS))
+        entries, places = write_blocks(
+            segment.key, at, segment.count, Kind.PAGE, 0, self._lag(), pages
+        )
+        self._append(segment, entries, [pages], len(places))
+
+    def note(self) -> None:
+        """Append that everything is synced, if it is and no entry tells.
+
+        From then on, damage to what was flushed last is not taken for a write that never arrived.
+        """
+        segment = self._current
+        is_due = self._noted < self.synced() == self.end
+        if is_due and segment and segment.count < self._layout.blocks:
+            self._mark(segment, Kind.NOTE)
+            self._noted = self.end
+
+    def tail(self) -> Tail | None:
+        """Return where native code can write now, if it can. `extend` has to follow at once."""
+        segment = self._current
+        if self.lock.locked() or not segment or segment.home.refusal or segment in self._borrowed:
+            return None
+        descriptor, layout = segment.home.file.descriptor(), self._layout
+        if descriptor is None:
+            return None
+        at = Place(segment.number, segment.block)
+        return Tail(
+            descriptor,
+            layout.data_offset,
+            segment.key,
+            at,
+            segment.count,
+            layout.blocks,
+            self._lag(),
+        )
+
+    def extend(self, blocks: int) -> None:
+        """Take note of blocks that native code wrote to the tail and to the map."""
+        if segment := self._current:
+            segment.home.index += blocks
+            self._grow(segment, blocks)
+            self.changed = self.end
+
+    async def flush(self) -> None:
+        """Have everything last that was written before, in whichever segment."""
+        self.check()
+        for segment, count in [(one, one.sync_soon()) for one in self._unsynced]:
+            await segment.wait_synced(count)
+
+    async def cut(self) -> None:
+        """End all segments; the next write opens a new one. It needs the lock."""
+        if self._next:
+            with suppress(NoRoomError):
+                await self._turn()  # without a first entry it would be the end of the log
+        if self._current:
+            self._current.end()
+        self._current = None
+
+    def _lag(self) -> int:
+        return self.end - self.synced()
+
+    def _mark(self, segment: OpenSegment, kind: Kind, address: int = 0, count: int = 0) -> None:
+        entry = write_mark(segment.key, segment.count, kind, self._lag(), address, count)
+        self._append(segment, entry, (), 0)
+
+    def _append(
+        self, segment: OpenSegment, entries: Buffer, data: Sequence[Buffer], blocks: int
+    ) -> None:
+        self.check()
+        try:
+            segment.home.write(segment.count, entries, segment.block, data)
+        except FailedError as error:
+            self.fail(str(error))
+            raise
+        self._grow(segment, blocks)
+
+    def _grow(self, segment: OpenSegment, blocks: int) -> None:
+        segment.grow(blocks)
+        self.end = segment.start + segment.count
+        if self._next is None and segment.count * 8 > self._layout.blocks:
+            self._next = self._open(is_urgent=False)  # before anybody waits for it
+
+    def _open(self, *, is_urgent: bool) -> OpenSegment:
+        self.check()
+        pages = self.map.count_pages(unstored=True) // self._layout.blocks
+        margin = URGENT_MARGIN if is_urgent else MARGIN + pages
+        segment = OpenSegment(self._copies, self._announce, margin)
+        if is_urgent:
+            self._borrowed = [*self._borrowed[-1:], segment]
+        self._nursery.start_soon(self._run, segment)
+        return segment
+
+    async def _run(self, segment: OpenSegment) -> None:
+        try:
+            await segment.run(self._naming)
+        except FailedError as error:
+            self.fail(str(error))
+        self.is_short |= segment.is_short
+
+    async def _with_room(self, *, is_urgent: bool) -> OpenSegment:
+        """Return a segment that takes one more entry."""
+        while True:
+            segment = self._current
+            is_allowed = is_urgent or segment not in self._borrowed
+            if segment and is_allowed and segment.count < self._layout.blocks:
+                return segment
+            was_prepared = self._next is not None  # when there may have been less room
+            try:
+                await self._turn()
+            except NoRoomError:
+                if not was_prepared:
+                    if not is_urgent:
+                        raise
+                    await self._turn(is_urgent=True)
+
+    async def _turn(self, *, is_urgent: bool = False) -> None:
+        """Go on in the next segment, which begins with the entry that tells its position."""
+        for old in self._unsynced[:-UNSYNCED_SEGMENTS_MAX]:
+            await old.wait_synced(old.count)
+        segment = self._next = self._next or self._open(is_urgent=is_urgent)
+        try:
+            await segment.opened()
+        except NoRoomError:
+            self._next = None
+            raise
+        if self._current:
+            self._current.end()
+        self._current, self._next, segment.start = segment, None, self.end
+        self._unsynced.append(segment)
+        self._mark(segment, Kind.START, self.end)

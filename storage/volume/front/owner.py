@@ -1,0 +1,236 @@
+"""The volumes that this node has open: how it gets them, and when it lets them go."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+import trio
+
+from atoll.log import get_logger
+from storage.volume.catalog.register import Ref, Register
+from storage.volume.cluster import NO_DEVICE
+from storage.volume.errors import ERRORS, FailedError, UnreachableError
+from storage.volume.front.lease import LEASE_S, Lease
+from storage.volume.front.recovery import Recovered, Recovery
+from storage.volume.front.volume import TICK_S, Volume
+from storage.volume.segments.cleaning import LIVE_SHARE_MAX_IF_FULL, Cleaner
+from storage.volume.segments.reading import Readers
+from storage.volume.waiting import Locks, gather
+
+LEASE_WAIT_S: Final = LEASE_S * 1.1
+"""Clocks run at different rates."""
+IDLE_S: Final = 60.0
+UNATTACHED_IDLE_S: Final = 2.0
+OPEN_S_MAX: Final = 600.0
+"""Then segments are closed, and audited and repaired like all objects."""
+SHORT_S_MAX: Final = 10.0
+"""The same if one lacks a copy, or has one on a device that leaves."""
+
+log = get_logger()
+
+
+class Owner:
+    """Opens and closes volumes.
+
+    Attributes:
+        open: by id; some may have failed.
+    """
+
+    def __init__(self, readers: Readers, cleaner: Cleaner, nursery: trio.Nursery) -> None:
+        self.open: dict[str, Volume] = {}
+        self._readers = readers
+        self._catalog = readers.catalog
+        self._cluster = readers.copies.cluster
+        self._cleaner = cleaner
+        self._nursery = nursery
+        self._locks = Locks()
+        self._answered: dict[str, int] = {}  # how far the logs of failed volumes have to reach
+        self._making_room = trio.Lock()
+        self._is_closed = False
+
+    async def volume(self, ref: Ref) -> Volume:
+        """Return a volume; open it, unless another node has it.
+
+        Raises:
+            FailedError: one has.
+            DamagedError, UnreachableError, VolumeError: it cannot be opened.
+        """
+        if (volume := self.open.get(ref.id)) and not volume.log.failure:
+            return volume
+        async with self._locks[ref.id]:
+            if (volume := self.open.get(ref.id)) and not volume.log.failure:
+                return volume
+            if volume:
+                self._forget(volume)
+            lease = await self._claim(ref)
+            reader = self._readers.of(lease.register.family)
+            found = await Recovery(lease.register, self._readers.copies, reader).run()
+            before = lease.register.attachments
+            await lease.change(partial(self._begin, found))
+            self._answered.pop(ref.id, None)
+            if ended := [one.name for one in before if one not in lease.register.attachments]:
+                log.warning("attachments have ended", volume=ref.key, attachments=ended)
+            started: Volume = await self._nursery.start(self._live, lease, found)
+            return started
+
+    async def _claim(self, ref: Ref) -> Lease:
+        """Begin a generation. Afterwards no other node serves the volume."""
+        node = self._cluster.node
+
+        def claim(now: Register) -> Register:
+            if now.owner not in ("", node) or self._is_closed:
+                raise FailedError(f"{now.name} is not served by node {node}")
+            return replace(now, owner=node, generation=now.generation + 1)
+
+        lease = Lease(await self._catalog.change(ref, claim), self._readers)
+        if lease.register.writer not in ("", node):
+            await self._outwait()
+            await lease.change(_without_writer)
+        return lease
+
+    async def _outwait(self) -> None:
+        await trio.sleep(LEASE_WAIT_S)
+
+    def _begin(self, found: Recovered, now: Register) -> Register:
+        """Write down what a recovery found, and with it end the attachments that knew more."""
+        now = now.without_attachments(self._deceived(found, now))
+        ended = {one.serial: one for one in found.log}
+        listings = tuple(ended.get(one.serial, one) for one in now.log)
+        node, boot = self._cluster.node, self._cluster.boot
+        return replace(now, log=listings, synced=found.end, writer=node, boot=boot)
+
+    def _deceived(self, found: Recovered, now: Register) -> list[str]:
+        """Return the attachments whose clients may have been told of writes that are lost."""
+        if not now.writer or all(one.span for one in now.log):
+            return []
+        if now.boot != self._cluster.boot:  # the clients on this machine ended with it
+            return [one.token for one in now.attachments if one.is_remote or one.node != now.writer]
+        answered = self._answered.get(now.id)
+        is_whole = found.has_homes if answered is None else found.end >= answered
+        return [] if is_whole else [one.token for one in now.attachments]
+
+    async def seize(self, ref: Ref, silent: str, doomed: Collection[str]) -> None:
+        """Take a volume from a node that does not answer.
+
+        Args:
+            ref: the volume.
+            silent: the node.
+            doomed: tokens of attachments that may be lost by it.
+
+        Raises:
+            UnreachableError: a guest there may be writing, and it would lose its attachment.
+        """
+
+        def seize(now: Register) -> Register:
+            if now.owner not in ("", silent):
+                return now
+            if now.writer and any(one.token not in doomed for one in now.writing):
+                raise UnreachableError(f"{now.name} is in use on node {silent}, which is silent")
+            return replace(now, owner=self._cluster.node, generation=now.generation + 1)
+
+        await self._catalog.change(ref, seize)
+
+    async def end(self, ref: Ref, tokens: Collection[str]) -> None:
+        """End attachments, also of a volume that cannot be opened. Nothing of theirs follows."""
+        change = partial(Register.without_attachments, tokens=tokens)
+        async with self._locks[ref.id]:
+            volume = self.open.get(ref.id)
+            if volume and not volume.log.failure:
+                await volume.lease.change(change)
+                await volume.log.flush()
+                return
+            lease = await self._claim(ref)
+            await (lease.change if lease.register.writer else lease.release)(change)
+
+    async def _live(
+        self, lease: Lease, found: Recovered, task_status: trio.TaskStatus[Volume]
+    ) -> None:
+        async with trio.open_nursery() as nursery:
+            volume = Volume(lease, found, self._readers, self._cleaner, nursery)
+            self.open[lease.register.id] = volume
+            task_status.started(volume)
+            self._nursery.start_soon(self._tend, volume)
+
+    async def _tend(self, volume: Volume) -> None:
+        """Seal a volume from time to time, and close it when it is idle or needed elsewhere."""
+        while not volume.log.failure:
+            await trio.sleep(TICK_S)
+            with suppress(*ERRORS):  # its own duties tell why it cannot go on
+                is_idle = self._is_idle(volume)
+                if is_idle or self._is_overdue(volume):
+                    await volume.seal()
+                if self._is_wanted_elsewhere(volume.register) or (
+                    is_idle and self._is_idle(volume)
+                ):
+                    await self._close(volume)
+        if self.open.get(volume.register.id) is volume:
+            self._forget(volume)
+
+    def _forget(self, failed: Volume) -> None:
+        log.warning(
+            "a volume is opened anew", volume=failed.register.key, reason=failed.log.failure
+        )
+        self._answered[failed.register.id] = failed.log.changed
+        del self.open[failed.register.id]
+
+    def _is_idle(self, volume: Volume) -> bool:
+        idle_s = IDLE_S if volume.register.attachments else UNATTACHED_IDLE_S
+        return trio.current_time() > volume.used_at + idle_s
+
+    def _is_overdue(self, volume: Volume) -> bool:
+        sites = {copy.site for one in volume.register.unsealed for copy in one.copies}
+        is_sound = all(self._cluster.is_sound(one) for one in sites if one.device != NO_DEVICE)
+        age_s_max = OPEN_S_MAX if is_sound and not volume.log.is_short else SHORT_S_MAX
+        return trio.current_time() > volume.sealed_at + age_s_max
+
+    def _is_wanted_elsewhere(self, register: Register) -> bool:
+        nodes = {one.node for one in register.writing or register.attachments}
+        return self._cluster.node not in nodes and not nodes.isdisjoint(self._cluster.nodes())
+
+    async def hand_over(self, ref: Ref) -> None:
+        """Close a volume if its clients are on other nodes only; one of these opens it then."""
+        volume = self.open.get(ref.id)
+        if volume and self._is_wanted_elsewhere(volume.register):
+            await self._close(volume)
+
+    async def _close(self, volume: Volume) -> None:
+        async with self._locks[volume.register.id]:
+            await volume.close()
+            if self.open.get(volume.register.id) is volume:
+                del self.open[volume.register.id]
+
+    async def make_room(self) -> None:
+        """Give back what this node can, at any price. Who waits for it meanwhile shares it."""
+        is_first = not self._making_room.locked()
+        async with self._making_room:
+            if not is_first:
+                return
+            volumes = list(self.open.values())
+            for volume in volumes:
+                with suppress(*ERRORS):
+                    await self._cleaner.close(volume.register)
+                    await volume.seal()
+                    await self._cleaner.close(volume.register)
+            for family in sorted({one.register.family for one in volumes} | self._cleaner.wanted):
+                with suppress(*ERRORS):
+                    await self._cleaner.clean(family, LIVE_SHARE_MAX_IF_FULL)
+
+    async def close(self) -> None:
+        """Close all volumes; attachments stay. On cancel: as if the process died."""
+
+        async def close(volume: Volume) -> None:
+            with suppress(*ERRORS):
+                await self._close(volume)
+
+        self._is_closed = True
+        await gather(close, list(self.open.values()))
+
+
+def _without_writer(now: Register) -> Register:
+    """Forget a writer on another node. What it answered and did not flush may be lost."""
+    is_whole = all(one.span for one in now.log)
+    return replace(now, writer="", boot="", attachments=now.attachments if is_whole else ())

@@ -1,0 +1,264 @@
+"""Finds out what the log of a volume holds behind its root, whatever became of its last writer.
+
+1. The caller raises the generation, so the last writer can list no more copies.
+2. Each segment that has not ended is fenced, at so many copies that the rest is no quorum.
+3. Their tables are joined entry by entry. All copies have parts of the same sequence.
+4. The log ends at the first entry that no copy has whole. If entries or the register tell that more
+   was synced, the volume is refused: it would be an older one.
+5. What nothing tells to be synced is synced now, where it lies, or else in new copies.
+6. The caller writes the ends to the register, and only then serves.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from native.volume import ENTRY, ENTRY_BYTES, LAG_MAX, Kind, PageMap, Place, read_entries
+from storage.volume.catalog.register import Copy, Listing, Register
+from storage.volume.cluster import Site
+from storage.volume.errors import ERRORS, DamagedError, UnreachableError
+from storage.volume.segments.copies import Copies
+from storage.volume.segments.layout import PIECE_BLOCKS, FileName
+from storage.volume.segments.reading import Reader
+from storage.volume.waiting import gather
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Recovered:
+    """What a log holds.
+
+    Attributes:
+        map: of the volume at its end.
+        end: the position behind the last entry.
+        log: its segments, which have all ended.
+        frozen: position → the map there, for snapshots that have no root yet.
+        has_homes: whether it has all that the home copies have.
+    """
+
+    map: PageMap
+    end: int
+    log: Sequence[Listing]
+    frozen: Mapping[int, PageMap]
+    has_homes: bool
+
+
+class _Table:
+    """The entries that any copy of a segment has.
+
+    Attributes:
+        written: their bytes, a row for each.
+        entries: the same as an array of `native.volume.ENTRY`.
+        copies: those that were read.
+    """
+
+    def __init__(self, listing: Listing, size: int) -> None:
+        self.listing = listing
+        self.written = np.zeros((size, ENTRY_BYTES), np.uint8)
+        self.entries: NDArray[Any] = np.zeros(size, ENTRY)
+        self.copies: list[Copy] = []
+
+    def join(self, copy: Copy, written: bytes | memoryview) -> None:
+        entries = read_entries(written, self.listing.key, self.listing.number)
+        is_valid = entries["kind"] != 0
+        self.entries[is_valid] = entries[is_valid]
+        self.written[is_valid] = np.frombuffer(written, np.uint8).reshape(-1, ENTRY_BYTES)[is_valid]
+        self.copies.append(copy)
+
+    @property
+    def start(self) -> int | None:
+        """The position of the first entry; None if that is not there."""
+        if self.listing.span:
+            return self.listing.span[0]
+        return int(self.entries["address"][0]) if self.entries["kind"][0] == Kind.START else None
+
+    def synced(self) -> int:
+        """Return how far the log was synced, as the entries say."""
+        if self.listing.span:
+            return self.listing.span[1]
+        entries, index = self.entries, np.arange(len(self.entries), dtype=np.int64)
+        tells = (entries["kind"] != 0) & (entries["lag"] < LAG_MAX)
+        count = int(np.max(index - entries["lag"], where=tells, initial=-(1 << 62)))
+        if self.start is None and count > 0:
+            raise DamagedError(f"the first entry of segment {self.listing.number:06x} is damaged")
+        return max(0, (self.start or 0) + count)
+
+    def last(self, first: int) -> int:
+        """Return the index behind the entries that follow one without a gap."""
+        span = self.listing.span
+        return first + _leading(self.entries["kind"][first : span and span[1] - span[0]] != 0)
+
+
+class Recovery:
+    """One recovery. It changes nothing that counts before step 6, and can be repeated."""
+
+    def __init__(self, register: Register, copies: Copies, reader: Reader) -> None:
+        self._register = register
+        self._copies = copies
+        self._reader = reader
+        self._map = PageMap(register.root)
+        self._frozen: dict[int, PageMap] = {}
+        self._wanted = sorted({one.position for one in register.snapshots if one.root is None})
+        self._silence: Exception | None = None
+        self._has_homes = True
+
+    async def run(self) -> Recovered:
+        """Do steps 2 to 5.
+
+        Raises:
+            DamagedError: the devices lost something that was synced.
+            UnreachableError: too few of them answer.
+            NoRoomError: too few have room for step 5.
+        """
+        register = self._register
+        for listing in register.log:
+            self._reader.expect(listing)
+        try:
+            tables = await gather(self._read, register.unsealed)
+            synced = max([register.synced, *(table.synced() for table in tables)])
+            end, log = await self._follow(tables, synced)
+            _check(end, synced)
+        except DamagedError as error:
+            if self._silence:  # a copy that does not answer may have it
+                raise UnreachableError(f"{error}; {self._silence}") from error
+            raise
+        return Recovered(self._map, end, log, self._frozen, self._has_homes)
+
+    async def _ask(
+        self, copies: Iterable[Copy], question: Callable[[Copy], Awaitable[T]]
+    ) -> dict[Copy, T]:
+        answers: dict[Copy, T] = {}
+
+        async def ask(copy: Copy) -> None:
+            try:
+                answers[copy] = await question(copy)
+            except DamagedError:
+                pass  # it tells nothing: it may have had anything
+            except UnreachableError as error:
+                self._silence = error
+
+        await gather(ask, copies)
+        return answers
+
+    def _need_enough(self, listing: Listing, answers: Mapping[Copy, object]) -> None:
+        """Refuse unless the copies that answered overlap with every quorum."""
+        self._has_homes &= listing.copies[0] in answers
+        heard = sum(one in answers for one in listing.voters)
+        if len(listing.voters) - heard >= listing.quorum:
+            count = f"{heard} of {len(listing.voters)}"
+            raise DamagedError(f"only {count} copies of segment {listing.number:06x} can be read")
+
+    async def _fence_and_read(self, copy: Copy) -> bytes | memoryview:
+        await self._copies.fence(copy)
+        return await self._copies.table(copy)
+
+    async def _read(self, listing: Listing) -> _Table:
+        table = _Table(listing, self._copies.layout.blocks)
+        if listing.span is None:
+            answers = await self._ask(listing.copies, self._fence_and_read)
+            self._need_enough(listing, answers)
+            for copy, written in answers.items():
+                table.join(copy, written)
+            return table
+        for copy in self._copies.nearest(listing.copies):
+            if table.last(0) < listing.span[1] - listing.span[0]:
+                for written in (await self._ask([copy], self._copies.table)).values():
+                    table.join(copy, written)
+        return table
+
+    async def _follow(self, tables: Sequence[_Table], synced: int) -> tuple[int, list[Listing]]:
+        """Apply the log from the root to its end; return that, and where each segment ends."""
+        end, log, is_over = self._register.position, [], False
+        self._freeze(end)
+        for table in tables:
+            start, last = table.start, 0
+            if is_over or start is None or start > end:
+                start, is_over = end, True
+            else:
+                first = end - start
+                last = await self._settle(table, max(first, synced - start), table.last(first))
+                await self._apply(table, start, first, last)
+                end = start + last
+            if not table.listing.span and table.entries["kind"][last:].any():
+                self._has_homes = False
+            log.append(replace(table.listing, span=table.listing.span or (start, end)))
+        return end, log
+
+    async def _settle(self, table: _Table, first: int, last: int) -> int:
+        """Have entries last that may not be synced; return the index behind the whole ones."""
+        listing = table.listing
+        if first >= last:
+            return last
+        answers = await self._ask(
+            table.copies, lambda copy: self._copies.settle(copy, listing.key, first, last)
+        )
+        self._need_enough(listing, answers)
+        has = {copy: np.frombuffer(flags, np.bool_) for copy, flags in answers.items()}
+        count = _leading(np.logical_or.reduce(list(has.values())))
+        if count:
+            sites = [one.site for one in listing.voters if one in has and has[one][:count].all()]
+            await self._replicate(table, first, first + count, sites)
+        return first + count
+
+    async def _replicate(self, table: _Table, first: int, last: int, sites: list[Site]) -> None:
+        """Bring entries, which some sites have, to a quorum."""
+        register, shunned = self._register, list[Site]()
+        name = FileName(*register.ref, register.family, register.generation, table.listing.serial)
+        failure: Exception = UnreachableError("too few devices answer to keep a volume's log")
+        while len(sites) < table.listing.quorum:
+            site = self._copies.cluster.choose(sites, shunned)
+            if site is None:
+                raise failure
+            made = []
+            try:
+                made.append(await self._copies.create(site, name, 0, first))
+                await self._send(table, made[0], first, last)
+            except ERRORS as error:
+                failure = error
+                shunned.append(site)
+                await self._copies.discard(made)
+                continue
+            sites.append(site)
+            table.listing = replace(table.listing, copies=(*table.listing.copies, *made))
+
+    async def _send(self, table: _Table, copy: Copy, first: int, last: int) -> None:
+        for at in range(first, last, PIECE_BLOCKS):
+            stop = min(last, at + PIECE_BLOCKS)
+            places = [one for one in table.entries["place"][at:stop].tolist() if one]
+            block = Place.of(places[0]).block if places else 0
+            data, entries = await self._reader.blocks(places), table.written[at:stop].tobytes()
+            await self._copies.append(copy, at, entries, block, data, syncs=stop == last)
+        await self._copies.fence(copy)
+
+    def _freeze(self, position: int) -> None:
+        if position in self._wanted:
+            self._frozen[position] = self._map.copy()
+
+    async def _apply(self, table: _Table, start: int, first: int, last: int) -> None:
+        """Do what some entries say, and copy the map where snapshots were made."""
+        stops = [one - start for one in self._wanted if first < one - start <= last]
+        for stop in (*stops, last):
+            while first < stop:
+                first += self._map.apply(table.entries[first:stop])
+                if first < stop:
+                    entry = table.entries[first]
+                    address, count = int(entry["address"]), int(entry["count"])
+                    clears = entry["kind"] == Kind.ZEROES
+                    await self._reader.fill(self._map, address, count, clears=clears)
+            self._freeze(start + stop)
+
+
+def _leading(flags: NDArray[np.bool_]) -> int:
+    """Return how many are true before the first that is not."""
+    return len(flags) if flags.all() else int(flags.argmin())
+
+
+def _check(end: int, synced: int) -> None:
+    if end < synced:
+        raise DamagedError(f"the log ends after {end} entries, but {synced} were synced")

@@ -1,0 +1,345 @@
+"""An open volume: what guests read and write, and the states of it that are kept."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Final
+
+import trio
+
+from atoll.log import get_logger
+from atoll.world import wall_s
+from native.volume import BLOCK_BYTES, Front, Outcome, PageMap
+from storage.volume.catalog.register import Change, Listing, Register, Snapshot
+from storage.volume.errors import ERRORS, EndedError, FailedError
+from storage.volume.export import PAGES_MAX, Extent, MappedBytes
+from storage.volume.front.lease import LEASE_S, Lease
+from storage.volume.front.log import Guard, Log
+from storage.volume.front.recovery import Recovered
+from storage.volume.front.throttle import Throttle
+from storage.volume.segments.cleaning import Cleaner
+from storage.volume.segments.layout import PIECE_BLOCKS
+from storage.volume.segments.reading import Readers
+from storage.volume.waiting import Signal
+
+TICK_S: Final = 1.0
+FLUSH_S: Final = 5.0
+"""What no client flushes is synced after so long."""
+
+log = get_logger()
+
+
+@dataclass(slots=True)
+class _State:
+    """The map at a position of the log, whose pages are to be stored.
+
+    Attributes:
+        position: of the log.
+        map: as it is there.
+        is_known: set once the register has the snapshot that it is for, if any. Without that,
+            nothing would keep the snapshot's blocks.
+    """
+
+    position: int
+    map: PageMap
+    is_known: trio.Event = field(default_factory=trio.Event)
+
+
+class Volume:
+    """One generation of a volume. Everything raises FailedError once that is over.
+
+    Attributes:
+        lease: under which it is served.
+        log: that it writes.
+        tickets: node → what its writes have to carry; see `storage.volume.front.routing`.
+        used_at: when a client last asked for something, by trio's clock.
+        sealed_at: when all of its log was sealed last.
+    """
+
+    def __init__(
+        self,
+        lease: Lease,
+        found: Recovered,
+        readers: Readers,
+        cleaner: Cleaner,
+        nursery: trio.Nursery,
+    ) -> None:
+        """Serve what a recovery found, with background work in a nursery of its own."""
+        self.lease = lease
+        self._reader = readers.of(lease.register.family)
+        self._copies = readers.copies
+        self._cleaner = cleaner
+        self._bytes = MappedBytes(self._reader)
+        self.log = Log(
+            self._copies,
+            self._reader,
+            nursery,
+            lease.name_segment,
+            self._list,
+            found.map,
+            found.end,
+        )
+        lease.on_end = self.log.fail
+        self.tickets: dict[str, str] = {}
+        self.used_at = self.sealed_at = trio.current_time()
+        self._throttle = Throttle(lease.register.limits)
+        self._states = [_State(position, one) for position, one in sorted(found.frozen.items())]
+        for state in self._states:
+            state.is_known.set()
+        self._storing = trio.Lock()
+        self._changed = Signal()
+        self._stuck: set[Callable[[], Awaitable[None]]] = set()
+        for duty in (self._renew, self._flush_late, self._store_roots, self._close_segments):
+            nursery.start_soon(self._repeat, duty)
+
+    @property
+    def register(self) -> Register:
+        """What it is said to be."""
+        return self.lease.register
+
+    @property
+    def throttle(self) -> Throttle:
+        """What keeps its limits."""
+        limits = self.register.limits
+        if self._throttle.limits is not limits:
+            if self._throttle.limits != limits:
+                self._throttle = Throttle(limits)
+            self._throttle.limits = limits
+        return self._throttle
+
+    # clients
+
+    def admits(self, token: str) -> bool:
+        """Tell whether an attachment can be served right now."""
+        self.used_at = trio.current_time()
+        return not self.log.failure and self.lease.is_valid and self._has(token)
+
+    def _has(self, token: str) -> bool:
+        return any(one.token == token for one in self.register.attachments)
+
+    async def admit(self, token: str) -> None:
+        """Return when an attachment can be served.
+
+        Raises:
+            EndedError: never.
+        """
+        while not self.admits(token):
+            self.log.check()
+            await self.lease.renew()
+            self.guard(token)
+
+    def guard(self, token: str) -> None:
+        """Raise EndedError if an attachment is known to have ended."""
+        if not self._has(token):
+            raise EndedError(f"the attachment of {self.register.name} has ended")
+
+    def serve(self, front: Front, size_bytes: int, budget_us: int, *, writes: bool) -> Outcome:
+        """Let native code serve a client for a moment."""
+        tail = self.log.tail() if writes else None
+        outcome, blocks = front.serve(self.log.map, size_bytes, self._reader.files, tail, budget_us)
+        if blocks:
+            self.log.extend(blocks)
+        if outcome == Outcome.FAILED:
+            self.log.fail("a write failed")
+        return outcome
+
+    async def read(self, offset: int, size_bytes: int) -> memoryview:
+        """Return some bytes."""
+        return await self._bytes.read(self.log.map, offset, size_bytes)
+
+    def read_now(self, offset: int, size_bytes: int) -> memoryview | None:
+        """Return some bytes if memory has them."""
+        return self._bytes.read_now(self.log.map, offset, size_bytes)
+
+    async def extents(self, offset: int, size_bytes: int, count_max: int) -> list[Extent]:
+        """Tell which bytes are holes."""
+        return await self._bytes.extents(self.log.map, offset, size_bytes, count_max)
+
+    async def write(self, writes: Sequence[tuple[int, memoryview]], guard: Guard) -> None:
+        """Write bytes at offsets."""
+        await self._keep_pace()
+        async with self.log.lock:
+            for offset, data in writes:
+                await self._write(offset, data, guard)
+
+    async def _write(self, offset: int, data: memoryview, guard: Guard) -> None:
+        address, skip = divmod(offset, BLOCK_BYTES)
+        if data and (skip or len(data) % BLOCK_BYTES):
+            stop = skip + len(data)
+            blocks = memoryview(bytearray(-(-stop // BLOCK_BYTES) * BLOCK_BYTES))
+            for at in {one - one % BLOCK_BYTES for one in (skip, stop) if one % BLOCK_BYTES}:
+                blocks[at : at + BLOCK_BYTES] = await self.read(offset - skip + at, BLOCK_BYTES)
+            blocks[skip:stop] = data
+            data = blocks
+        await self.log.write(address, data, guard)
+
+    async def clear(self, offset: int, size_bytes: int, guard: Guard) -> None:
+        """Have zeroes there. For whole blocks it works on full devices, too."""
+        start = min(offset + -offset % BLOCK_BYTES, offset + size_bytes)
+        stop = max(start, (offset + size_bytes) // BLOCK_BYTES * BLOCK_BYTES)
+        async with self.log.lock:
+            await self.log.clear(start // BLOCK_BYTES, (stop - start) // BLOCK_BYTES, guard)
+            await self._write(offset, memoryview(bytes(start - offset)), guard)
+            await self._write(stop, memoryview(bytes(offset + size_bytes - stop)), guard)
+
+    async def rewrite(self, offset: int) -> int:
+        """Write the next piece of data again, as it is; return the offset behind it."""
+        await self._keep_pace()
+        self.used_at = trio.current_time()
+        async with self.log.lock:
+            rest_bytes = self.register.size_bytes - offset
+            first = await self.extents(offset, min(rest_bytes, PIECE_BLOCKS * BLOCK_BYTES), 1)
+            if first[0].is_hole:
+                return offset + (await self.extents(offset, rest_bytes, 1))[0].size_bytes
+            await self._write(offset, await self.read(offset, first[0].size_bytes), self.log.check)
+        return offset + first[0].size_bytes
+
+    async def _keep_pace(self) -> None:
+        """Wait while closing is far behind, unless it cannot go on."""
+        count_max = 2 * self._copies.layout.log_segments
+        await self._changed.until(lambda: len(self.register.log) <= count_max or self._stuck)
+
+    # states
+
+    async def snapshot(self, name: str, id_: str) -> None:
+        """Keep the present state under a name, unless that is done. On cancel: it may be kept."""
+        state = await self._freeze()
+        made_s = int(wall_s(self._copies.world.clock))
+
+        def add(now: Register) -> Register:
+            return now.with_snapshot(Snapshot(name, id_, now.size_bytes, made_s, state.position))
+
+        try:
+            await self.log.flush()
+            await self.lease.change(self._telling(add))
+        finally:
+            state.is_known.set()
+            self._changed.notify()
+
+    async def _freeze(self) -> _State:
+        """Note the present state as one to store. No later one is stored before it."""
+        async with self.log.lock:
+            self.log.check()
+            self._states.append(_State(self.log.end, self.log.map.copy()))
+            return self._states[-1]
+
+    async def store_snapshots(self) -> None:
+        """Store the roots of all snapshots that were made so far."""
+        async with self._storing:
+            for _ in range(len(self._states)):
+                await self._store(seals=False)
+
+    async def checkpoint(self, *, seals: bool = False) -> None:
+        """Store the root of the present state, and maybe end all segments with it."""
+        async with self._storing:
+            (await self._freeze()).is_known.set()
+            for left in reversed(range(len(self._states))):
+                await self._store(seals=seals and not left)
+
+    async def seal(self) -> None:
+        """Have a root cover all segments that there are now, so that they can be closed."""
+        self.log.is_short = False
+        for seals in (True, False):  # the second root covers what was written during the first
+            if self.register.unsealed or self._states:
+                await self.checkpoint(seals=seals)
+        self.sealed_at = trio.current_time()
+
+    async def _store(self, *, seals: bool) -> None:
+        """Store the oldest state that waits for it. On cancel: it waits on.
+
+        1. The pages of its map are written and synced.
+        2. The register gets the root. What the log had before is needed no longer.
+        """
+        state = self._states[0]
+        await state.is_known.wait()
+        while not state.map.is_stored:
+            async with self.log.lock:
+                await self.log.store_pages(state.map)
+        async with self.log.lock:
+            if seals:
+                await self.log.cut()
+            is_present = self.log.changed <= state.position and len(self._states) == 1
+            position = self.log.end if is_present else state.position
+        await self.log.flush()
+        root, made_at = state.map.root, state.position
+        await self._insist(lambda now: now.with_root(root, made_at, max(position, now.position)))
+        self._states.pop(0)
+
+    async def _list(self, listing: Listing) -> None:
+        await self._insist(partial(Register.with_listing, new=listing))
+        self._reader.expect(listing)
+
+    async def _insist(self, change: Change) -> None:
+        told = list(self.log.spans)
+        await self.lease.insist(self._telling(change))
+        for serial in told:
+            self.log.spans.pop(serial, None)
+        self._changed.notify()
+
+    def _telling(self, change: Change) -> Change:
+        """Return a change that also tells how far the log has come."""
+        synced, spans = self.log.synced(), dict(self.log.spans)
+        return lambda now: change(now.with_spans(spans, synced))
+
+    async def close(self) -> None:
+        """Sync everything, and let any node have the volume. On cancel: as if the process died."""
+        try:
+            async with self.log.lock:
+                await self.log.cut()
+                await self.log.flush()
+                self.log.fail("the volume is closed")
+            await self.lease.release(self._telling(replace))
+        finally:
+            self.log.fail("the volume is closed")
+
+    # background
+
+    async def _repeat(self, duty: Callable[[], Awaitable[None]]) -> None:
+        try:
+            while True:
+                try:
+                    await duty()
+                    self._stuck.discard(duty)
+                except ERRORS as error:
+                    if duty not in self._stuck and not isinstance(error, FailedError):
+                        log.warning("a volume waits", volume=self.register.key, reason=str(error))
+                    self._stuck.add(duty)
+                    self._changed.notify()
+                    await trio.sleep(TICK_S)
+        finally:
+            self._stuck.add(duty)
+            self._changed.notify()
+
+    async def _renew(self) -> None:
+        await trio.sleep(TICK_S)
+        if self.lease.age_s > LEASE_S / 4:
+            await self.lease.renew()
+        self._changed.notify()
+        if not self.log.lock.locked():
+            self.log.note()
+
+    async def _flush_late(self) -> None:
+        await trio.sleep(FLUSH_S)
+        await self.log.flush()
+
+    def _is_long(self) -> bool:
+        is_long = len(self.register.unsealed) > self._copies.layout.log_segments
+        return is_long or self.log.map.loaded > PAGES_MAX
+
+    async def _store_roots(self) -> None:
+        await self._changed.until(lambda: self._states or self._is_long())
+        await (self.checkpoint() if self._is_long() else self.store_snapshots())
+        if self.log.map.loaded > PAGES_MAX or self.log.map.count_pages() > PAGES_MAX:
+            async with self.log.lock:
+                self.log.map.shrink()
+
+    async def _close_segments(self) -> None:
+        await self._changed.until(lambda: self.register.sealed)
+        await self._cleaner.close(self.register, self._take_note)
+        await self._take_note()
+
+    async def _take_note(self) -> None:
+        await self.lease.renew()
+        self._changed.notify()

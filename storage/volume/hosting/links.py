@@ -1,0 +1,128 @@
+"""The connections between the `nbd` processes of all nodes.
+
+Each listens on a port of its own, with the store's handshake and TLS. Its node tells the port to
+who asks, and that wakes a process that had no volumes so far.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+import trio
+from typing_extensions import Buffer
+
+from atoll.node_tls import NodesSettings
+from atoll.world import Listener, World
+from storage.node.node import Node
+from storage.node.peers import VOLUME_PORT
+from storage.rpc.connection import Reply
+from storage.rpc.errors import RpcError
+from storage.rpc.peer import Peer
+from storage.rpc.server import Handler, RpcServer
+from storage.rpc.session import Session
+from storage.rpc.settings import RpcSettings
+from storage.volume.cluster import Method
+from storage.volume.errors import ERRORS, UnreachableError, error_named
+
+LOOK_S: Final = 0.5
+COPY_DEADLINE_S: Final = 20.0
+DEADLINE_S: Final = 60.0
+MEETING_S: Final = 3.0
+_SETTINGS: Final = RpcSettings(patience_s=0.1, reconnect_s_max=0.5, bulk_connections=0)
+
+
+class Links:
+    """Two connections to each node: a forwarded write must not wait in front of its own copy."""
+
+    def __init__(self, world: World, node: Node, tls: NodesSettings) -> None:
+        self._world = world
+        self._node = node
+        self._tls = tls
+        self._peers: dict[str, tuple[Peer, Peer]] = {}
+
+    def up(self) -> list[str]:
+        """Return the other nodes that answer."""
+        return [node for node, (one, other) in self._peers.items() if one.is_up and other.is_up]
+
+    async def meet_all(self) -> None:
+        """Give the nodes that run a moment to answer."""
+        await self._node.peers.meet_all()
+        known = self._node.peers.known
+        with trio.move_on_after(MEETING_S):
+            for _ in range(100):
+                if all(node in self.up() for node, one in known.items() if one.is_met):
+                    return
+                await trio.sleep(MEETING_S / 100)
+
+    async def call(self, node: str, method: str, arguments: tuple[Any, ...], data: Buffer) -> Reply:
+        """See `storage.volume.cluster.Cluster.call`."""
+        if node not in self._peers:
+            raise UnreachableError(f"node {node} does not answer")
+        is_copy = method.startswith("copy.")
+        peer, deadline_s = self._peers[node][is_copy], COPY_DEADLINE_S if is_copy else DEADLINE_S
+        try:
+            (kind, value), answer = await peer.call(method, arguments, deadline_s, data)
+        except RpcError as error:
+            raise UnreachableError(f"node {node} does not answer: {error}") from error
+        if kind:
+            raise error_named(kind, value)
+        return Reply(value, answer)
+
+    async def run(self, listener: Listener, methods: Mapping[str, Method]) -> None:
+        """Answer other nodes, and stay connected to them, until cancelled."""
+        handlers = {name: Handler(partial(_answer, method)) for name, method in methods.items()}
+        peers, tls = self._node.peers, self._tls.server(self._world.clock)
+        server = RpcServer(self._world, peers.identity, handlers, _SETTINGS, tls)
+        followed: set[str] = set()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(server.serve, listener, trio.Event())
+            while True:
+                for node in peers.known.keys() - followed:
+                    followed.add(node)
+                    nursery.start_soon(self._follow, node, followed)
+                await trio.sleep(LOOK_S)
+
+    async def _follow(self, node: str, followed: set[str]) -> None:
+        """Stay connected to a node as long as the rings have it."""
+        while node in self._node.peers.known:
+            if address := await self._ask_address(node):
+                await self._connect(node, address)
+            else:
+                await trio.sleep(LOOK_S)
+        followed.discard(node)
+
+    async def _connect(self, node: str, address: str) -> None:
+        peers, tls = self._node.peers, self._tls.client(self._world.clock)
+        known = peers.known.get(node)
+        node_id = known.peer.hello.node_id if known and known.peer.hello else None
+        dial = partial(Peer, self._world, peers.identity, address, _SETTINGS, node_id, tls)
+        self._peers[node] = dial(), dial()
+        async with trio.open_nursery() as nursery:
+            for peer in self._peers[node]:
+                nursery.start_soon(peer.run)
+            with trio.move_on_after(_SETTINGS.handshake_s) as lost:
+                while node in peers.known:
+                    await trio.sleep(LOOK_S)
+                    if node in self.up():
+                        lost.deadline = trio.current_time() + _SETTINGS.handshake_s
+            del self._peers[node]
+            nursery.cancel_scope.cancel()
+
+    async def _ask_address(self, node: str) -> str | None:
+        with suppress(RpcError):  # also a node of a release without volumes
+            reply = await self._node.peers.known[node].peer.call(VOLUME_PORT, (), COPY_DEADLINE_S)
+            return f"{node.rpartition(':')[0]}:{reply.value}"
+        return None
+
+
+async def _answer(
+    method: Method, _: Session, arguments: tuple[Any, ...], data: bytes | memoryview
+) -> Reply:
+    try:
+        value, answer = await method(data, *arguments)
+    except ERRORS as error:
+        return Reply((type(error).__name__, str(error)))
+    return Reply(("", value), answer)

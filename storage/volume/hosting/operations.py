@@ -1,0 +1,135 @@
+"""The other end of `storage.volume.client`: one JSON object each way."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict
+from typing import Any
+
+from atoll.log import get_logger
+from storage.volume.catalog.register import PASSING, Attachment, Phase, Register
+from storage.volume.errors import ERRORS
+from storage.volume.hosting.doors import Doors
+from storage.volume.model import AttachmentInfo, Limits, Mode, Rate, SnapshotInfo, VolumeInfo
+from storage.volume.nbd.exports import Exports, export_name
+from storage.volume.volumes import Volumes, check_name
+
+log = get_logger()
+
+Json = dict[str, Any]
+
+
+async def answer(volumes: Volumes, exports: Exports, doors: Doors, question: str) -> Json:
+    """Return {"result": …}, or {"error": …, "kind": …}."""
+    try:
+        asked = json.loads(question)
+        operations = Operations(volumes, exports, doors, asked.pop("pool"))
+        return {"result": await getattr(operations, f"_do_{asked.pop('do')}")(**asked)}
+    except ERRORS as error:
+        return {"error": str(error), "kind": type(error).__name__}
+    except (ValueError, TypeError, KeyError, AttributeError) as error:
+        log.error("a question about volumes is not understood", error)
+        return {"error": f"not understood: {question}"}
+
+
+class Operations:
+    """Has a method `_do_NAME` for each of `VolumeClient`."""
+
+    def __init__(self, volumes: Volumes, exports: Exports, doors: Doors, pool: str) -> None:
+        check_name(pool)
+        self._volumes = volumes
+        self._exports = exports
+        self._doors = doors
+        self._pool = pool
+
+    def _key(self, name: str) -> str:
+        check_name(name)
+        return f"{self._pool}/{name}"
+
+    async def _do_volumes(self) -> list[Json]:
+        found = await self._volumes.catalog.of_pool(self._pool)
+        return [self._shown(one) for one in found if one.phase == Phase.READY]
+
+    async def _do_get(self, name: str) -> Json:
+        return self._shown(await self._volumes.catalog.named(self._key(name)))
+
+    async def _do_create(self, name: str, size_bytes: int) -> Json:
+        return self._shown(await self._volumes.create(self._key(name), size_bytes))
+
+    async def _do_resize(self, name: str, size_bytes: int, disconnects: bool) -> Json:
+        register = await self._volumes.resize(self._key(name), size_bytes)
+        if disconnects:
+            await self._volumes.disconnect(register.attachments)
+        return self._shown(register)
+
+    async def _do_snapshot(self, name: str, snapshot: str) -> Json:
+        return self._shown(await self._volumes.snapshot(self._key(name), snapshot))
+
+    async def _do_clone(self, name: str, new: str, snapshot: str | None, size_bytes: int) -> Json:
+        made = await self._volumes.clone(self._key(name), snapshot, self._key(new), size_bytes)
+        return self._shown(made)
+
+    async def _do_revert(self, name: str, snapshot: str | None, source: str | None) -> Json:
+        key, source_key = self._key(name), self._key(source or name)
+        return self._shown(await self._volumes.revert(key, snapshot, source_key))
+
+    async def _do_flatten(self, name: str) -> Json:
+        return self._shown(await self._volumes.flatten(self._key(name)))
+
+    async def _do_delete(self, name: str, snapshot: str | None) -> None:
+        key = self._key(name)
+        if snapshot is None:
+            await self._volumes.delete(key)
+        else:
+            kept = (await self._volumes.catalog.named(key)).snapshot(snapshot)
+            await self._exports.wait_unused(kept.id, f"{name}@{snapshot} is being read")
+            await self._volumes.delete_snapshot(key, snapshot)
+
+    async def _do_attach(
+        self, name: str, attachment: str, mode: str, is_read_only: bool, is_remote: bool
+    ) -> Json:
+        key = self._key(name)
+        if is_remote:
+            await self._doors.open_remote()
+        made = await self._volumes.attach(
+            key, attachment, Mode(mode), is_read_only=is_read_only, is_remote=is_remote
+        )
+        return asdict(self._attachment(key, made))
+
+    async def _do_detach(self, name: str, attachment: str) -> Json:
+        return self._shown(await self._volumes.detach(self._key(name), attachment))
+
+    async def _do_limit(self, name: str, limits: Mapping[str, Mapping[str, int]]) -> Json:
+        wanted = Limits(**{kind: Rate(**rate) for kind, rate in limits.items()})
+        return self._shown(await self._volumes.limit(self._key(name), wanted))
+
+    async def _do_usage(self, name: str) -> Json:
+        found = await self._volumes.usage(self._key(name))
+        return {snapshot: asdict(one) for snapshot, one in found.items()}
+
+    async def _do_room(self) -> Json:
+        return asdict(await self._volumes.room(self._pool))
+
+    async def _do_set_quota(self, size_bytes: int) -> None:
+        await self._volumes.set_quota(self._pool, size_bytes)
+
+    def _attachment(self, key: str, one: Attachment) -> AttachmentInfo:
+        export, socket, uri = export_name(key, ":", one.token), None, None
+        if one.node == self._volumes.cluster.node:
+            socket, uri = str(self._doors.socket), self._doors.uri(export, is_remote=one.is_remote)
+        clients = self._exports.clients(one.token)
+        return AttachmentInfo(one.name, one.node, one.is_read_only, export, socket, uri, clients)
+
+    def _shown(self, register: Register) -> Json:
+        key, uri = register.key, self._doors.uri
+        snapshots = tuple(
+            SnapshotInfo(one.name, one.size_bytes, one.made_s, uri(export_name(key, "@", one.name)))
+            for one in register.snapshots
+            if one.name[0] != PASSING
+        )
+        attachments = tuple(self._attachment(key, one) for one in register.attachments)
+        name, clients = register.name, sum(one.clients for one in attachments)
+        return asdict(
+            VolumeInfo(name, register.size_bytes, clients, attachments, snapshots, register.limits)
+        )

@@ -1,0 +1,111 @@
+"""Puts together what the process runs once the cluster has volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import trio
+
+from atoll.config import DeviceSettings
+from atoll.log import get_logger
+from atoll.node_tls import NodesSettings
+from atoll.roles import RoleContext
+from atoll.supervisor.answer import Answer
+from atoll.world import DiskError
+from storage.data_folder import StorageFolder
+from storage.node.node import Node, open_node
+from storage.node.peers import VOLUME_PORT
+from storage.settings import StorageSettings
+from storage.volume.adoption import Adoption
+from storage.volume.errors import ERRORS, UnreachableError, VolumeError
+from storage.volume.hosting import operations
+from storage.volume.hosting.address import reachable
+from storage.volume.hosting.doors import Doors
+from storage.volume.hosting.links import Links
+from storage.volume.hosting.node_cluster import NodeCluster
+from storage.volume.hosting.rehearsals import rehearse_backups
+from storage.volume.hosting.tcp import listen
+from storage.volume.nbd.exports import Exports
+from storage.volume.segments.layout import Layout
+from storage.volume.upkeep import Upkeep
+from storage.volume.volumes import Volumes
+
+VOLUME_SLOT: Final = 4092
+"""Tells this process's timestamps from those of the node's others."""
+RETRY_S: Final = 1.0
+CLOSE_S_MAX: Final = 3.0
+
+log = get_logger()
+
+Answering = Callable[[str], Awaitable[Answer]]
+
+
+async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -> None:
+    """Serve volumes until the process is to stop; start with what answers questions."""
+    world, config, data = context.world, context.config, context.data.absolute()
+    settings = config[StorageSettings]
+    async with open_node(world, data, config, VOLUME_SLOT) as node, trio.open_nursery() as nursery:
+        world.disk.make_folder(node.folder.volumes)
+        links = Links(world, node, config[NodesSettings])
+        cluster = NodeCluster(world, node, links)
+        reserve_bytes = config[DeviceSettings].reserve_size_bytes
+        volumes = Volumes(world, cluster, nursery, Layout(), reserve_bytes)
+        exports, upkeep, is_ready = Exports(volumes), Upkeep(volumes), trio.Event()
+        context.status = partial(_status, node, volumes, exports, upkeep)
+        host, port = node.identity.address.rpartition(":")[0], 0
+        if host:
+            memory = node.folder.volumes / "port"
+            listener, port = await listen(world, host, settings.volume_peer_port, memory)
+            nursery.start_soon(links.run, listener, cluster.methods)
+        address = settings.volume_host or host or "127.0.0.1", settings.volume_port
+
+        async def answer(question: str) -> Answer:
+            if question == VOLUME_PORT:
+                return {"port": port}
+            await is_ready.wait()
+            return await operations.answer(volumes, exports, doors, question)
+
+        with reachable(node.folder.volume_socket) as socket:
+            doors = Doors(world, node.folder, socket, address, exports, nursery)
+            task_status.started(answer)
+            await links.meet_all()
+            await _adopt(volumes, node.folder)
+            try:
+                await doors.open()
+            except VolumeError as error:
+                log.error("other machines get no volumes", reason=str(error))
+            is_ready.set()
+            nursery.start_soon(upkeep.run)
+            if interval_s := settings.volume_rehearsal_interval_s:
+                nursery.start_soon(rehearse_backups, world, node, cluster, interval_s)
+            await context.stopping.wait()
+            with trio.move_on_after(min(CLOSE_S_MAX, context.stop_deadline_s / 2)):
+                await volumes.owner.close()
+            nursery.cancel_scope.cancel()
+
+
+async def _adopt(volumes: Volumes, folder: StorageFolder) -> None:
+    adoption = Adoption(volumes, folder.volumes)
+    while adoption.ids():
+        with suppress(FileExistsError):  # where their guests know the socket
+            await trio.Path(folder.root, "run", "nbd.sock").symlink_to(folder.volume_socket)
+        try:
+            await adoption.run()
+        except UnreachableError:
+            await trio.sleep(RETRY_S)
+        except (*ERRORS, DiskError, OSError) as error:
+            log.error("volumes of an earlier version stay where they are", reason=str(error))
+            return
+
+
+def _status(node: Node, volumes: Volumes, exports: Exports, upkeep: Upkeep) -> Mapping[str, object]:
+    return {
+        "rings": node.epochs.oldest,
+        "open": len(volumes.owner.open),
+        "clients": exports.clients(),
+        "open_segments": {str(device): count for device, count in upkeep.held.items()},
+        "volumes_short": len(upkeep.short),
+    }

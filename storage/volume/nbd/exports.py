@@ -1,0 +1,129 @@
+"""The names under which clients find volumes, and who may use which.
+
+    [POOL/]VOLUME:TOKEN       an attachment of this node; the token is its secret
+    [POOL/]VOLUME@SNAPSHOT    a snapshot, for the owner of the data folder
+
+An attachment that ended is refused for ever. So a client that comes back after a failure never
+takes older data for those that it had.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from enum import Enum
+
+import trio
+from typing_extensions import Buffer
+
+from native.volume import PageMap
+from storage.rpc.connection import Reply
+from storage.volume.catalog.register import PASSING, Attachment, Phase, Register
+from storage.volume.errors import EndedError, InUseError
+from storage.volume.export import Export, FrozenExport
+from storage.volume.front.attached import Attached
+from storage.volume.model import DEFAULT_POOL, NAME
+from storage.volume.volumes import Volumes
+from storage.volume.waiting import Signal
+
+LEAVING_S = 2.0
+
+
+class Trust(Enum):
+    """Who a client is."""
+
+    OWNER = "the owner of the data folder"
+    LOCAL = "another user of this machine"
+    REMOTE = "somebody on the network"
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Client:
+    """A connection: the token of its attachment or the id of its snapshot, and how to end it."""
+
+    uses: str
+    disconnect: Callable[[], None]
+
+
+def export_name(key: str, mark: str, rest: str) -> str:
+    """Return the name of an attachment (":") or of a snapshot ("@")."""
+    return key.removeprefix(f"{DEFAULT_POOL}/") + mark + rest
+
+
+class Exports:
+    """The exports of this node, and their clients."""
+
+    def __init__(self, volumes: Volumes) -> None:
+        self._volumes = volumes
+        self._node = volumes.cluster.node
+        self._clients: list[_Client] = []
+        self._left = Signal()
+        volumes.cluster.methods["export.disconnect"] = self._disconnect
+
+    def clients(self, uses: str | None = None) -> int:
+        """Return how many connections there are: all, or those of one token or snapshot."""
+        return sum(uses in (None, one.uses) for one in self._clients)
+
+    async def wait_unused(self, uses: str, refusal: str) -> None:
+        """Raise InUseError if something has clients that are not just leaving."""
+        with trio.move_on_after(LEAVING_S):
+            return await self._left.until(lambda: not self.clients(uses))
+        raise InUseError(refusal)
+
+    async def names(self) -> list[str]:
+        """Return the names of all exports of the default pool, secrets included."""
+        names = []
+        for one in await self._volumes.catalog.of_pool(DEFAULT_POOL):
+            names += [
+                f"{one.name}:{each.token}" for each in one.attachments if each.node == self._node
+            ]
+            names += [
+                f"{one.name}@{each.name}" for each in one.snapshots if each.name[0] != PASSING
+            ]
+        return names
+
+    @asynccontextmanager
+    async def open(
+        self, name: str, trust: Trust = Trust.OWNER, disconnect: Callable[[], None] = lambda: None
+    ) -> AsyncIterator[Export]:
+        """Serve an export.
+
+        Raises:
+            VolumeError: there is none of this name, for this client.
+        """
+        volumes = self._volumes
+        path, mark, rest = name.partition("@" if trust == Trust.OWNER and "@" in name else ":")
+        key = path if "/" in path else f"{DEFAULT_POOL}/{path}"
+        is_key = all(map(NAME.fullmatch, key.split("/", 1)))
+        register = await volumes.catalog.registers.get(key) if is_key else None
+        export: Export
+        if register and register.phase == Phase.READY and mark == "@":
+            snapshot = await volumes.stored(register, rest)
+            reader, client = volumes.readers.of(register.family), _Client(snapshot.id, disconnect)
+            export = FrozenExport(reader, PageMap(snapshot.root or 0), snapshot.size_bytes)
+        elif register and (attachment := self._attachment(register, rest, trust)):
+            client = _Client(attachment.token, disconnect)
+            export = Attached(register, attachment, volumes.route(register.ref), volumes.owner)
+        else:
+            raise EndedError("there is no such volume, or it is not attached so on this node")
+        self._clients.append(client)
+        try:
+            yield export
+        finally:
+            self._clients.remove(client)
+            self._left.notify()
+
+    def _attachment(self, register: Register, token: str, trust: Trust) -> Attachment | None:
+        for one in register.attachments:
+            if hmac.compare_digest(one.token.encode(), token.encode()) and one.node == self._node:
+                return one if one.is_remote or trust != Trust.REMOTE else None
+        return None
+
+    async def _disconnect(self, _: Buffer, token: str) -> Reply:
+        for one in self._clients:
+            if one.uses == token:
+                one.disconnect()
+        await trio.lowlevel.checkpoint()
+        return Reply(None)

@@ -1,0 +1,1 @@
+"""Where blocks lie: open segments as files on several devices, closed ones as objects."""

@@ -1,0 +1,190 @@
+"""The copies of open segments on all devices: both ends of the calls that reach them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import trio
+from typing_extensions import Buffer
+
+from atoll.world import World
+from native.volume import BLOCK_BYTES, ENTRY_BYTES
+from storage.rpc.connection import Reply
+from storage.volume.catalog.register import Copy
+from storage.volume.cluster import Cluster, Site
+from storage.volume.errors import ERRORS, UnreachableError, VolumeError
+from storage.volume.segments.files import SegmentFiles, Writable
+from storage.volume.segments.layout import FileName, Layout
+from storage.volume.waiting import gather
+
+URGENT_MARGIN: Final = 2
+"""Room for so many segments always stays free: closing and cleaning write before they remove."""
+MARGIN: Final = 6
+"""Data leaves so many; the difference is for trims and the pages of maps."""
+REMOVE_S_MAX: Final = 1.0
+
+
+class Copies:
+    """Methods raise as those of `SegmentFiles` and `Cluster.call`.
+
+    Attributes:
+        on_remove: is told before a file of this node gets another use.
+    """
+
+    def __init__(self, world: World, cluster: Cluster, layout: Layout, reserve_bytes: int) -> None:
+        self.world = world
+        self.cluster = cluster
+        self.layout = layout
+        self.on_remove: Callable[[FileName], None] = lambda _: None
+        self._reserve_bytes = reserve_bytes
+        self._devices: dict[int, SegmentFiles] = {}
+        cluster.methods |= {
+            "copy.create": self._create,
+            "copy.append": self._append,
+            "copy.fence": self._fence,
+            "copy.read": self._read,
+            "copy.settle": self._settle,
+            "copy.remove": self._remove,
+            "copy.room": self._room,
+        }
+
+    def devices(self) -> Mapping[int, SegmentFiles]:
+        """Return the usable devices of this node. The copies of others are fenced."""
+        folders = self.cluster.folders()
+        for number in self._devices.keys() - folders.keys():
+            self._devices.pop(number).close()
+        for number in folders.keys() - self._devices.keys():
+            files = SegmentFiles(self.world, folders[number], self.layout, self._reserve_bytes)
+            self._devices[number] = files
+        return self._devices
+
+    def paths(self, copies: Iterable[Copy]) -> list[Path]:
+        """Return the files of those copies that this node has."""
+        devices, node = self.devices(), self.cluster.node
+        own = (one for one in copies if one.site.node == node and one.site.device in devices)
+        return [devices[one.site.device].open / one.name for one in own]
+
+    def nearest(self, copies: Iterable[Copy]) -> list[Copy]:
+        """Return copies in the order in which to ask them."""
+        node, up = self.cluster.node, self.cluster.nodes()
+        return sorted(copies, key=lambda one: (one.site.node != node, one.site.node not in up))
+
+    async def create(self, site: Site, name: FileName, margin: int, index: int = 0) -> Copy:
+        """Make a new copy; see `SegmentFiles.create`."""
+        copy = Copy(site, str(name._replace(nonce=self.world.random.randbytes(6).hex())))
+        await self._call(copy, "copy.create", index, margin)
+        return copy
+
+    def writable(self, copy: Copy) -> Writable:
+        """Return a copy of this node that takes writes."""
+        return self._files(copy.site.device, copy.name).writable(copy.name)
+
+    async def append(
+        self, copy: Copy, index: int, entries: bytes, block: int, data: Buffer, *, syncs: bool
+    ) -> None:
+        """Append entries and their blocks, and maybe sync."""
+        await self._call(copy, "copy.append", index, entries, block, syncs, data=data)
+
+    async def fence(self, copy: Copy) -> None:
+        """Have a copy take nothing any more."""
+        await self._call(copy, "copy.fence")
+
+    async def table(self, copy: Copy) -> bytes | memoryview:
+        """Return all entries of a copy, valid or not."""
+        size_bytes = self.layout.blocks * ENTRY_BYTES
+        return (await self._call(copy, "copy.read", self.layout.entry_offset(0), size_bytes)).data
+
+    async def blocks(self, copy: Copy, block: int, count: int) -> bytes | memoryview:
+        """Return blocks of a copy, valid or not."""
+        offset = self.layout.block_offset(block)
+        return (await self._call(copy, "copy.read", offset, count * BLOCK_BYTES)).data
+
+    async def settle(self, copy: Copy, key: int, first: int, last: int) -> bytes | memoryview:
+        """See `SegmentFiles.settle`."""
+        return (await self._call(copy, "copy.settle", key, first, last)).data
+
+    async def discard(self, copies: Collection[Copy]) -> None:
+        """Remove copies that no register names. Nodes that miss it find out by themselves."""
+
+        async def remove(copy: Copy) -> None:
+            with suppress(*ERRORS), trio.move_on_after(REMOVE_S_MAX):
+                await self._call(copy, "copy.remove")
+
+        up = self.cluster.nodes()
+        await gather(remove, [one for one in copies if one.site.node in up])
+
+    async def free_bytes(self) -> int:
+        """Return how much more data the devices that answer take, in all of its copies."""
+
+        async def ask(node: str) -> int:
+            with suppress(UnreachableError):
+                return int((await self.cluster.call(node, "copy.room", ())).value)
+            return 0
+
+        return sum(await gather(ask, self.cluster.nodes())) // self.cluster.copies
+
+    def close(self) -> None:
+        """Fence all copies of this node."""
+        for files in self._devices.values():
+            files.close()
+
+    async def _call(self, copy: Copy, method: str, *more: object, data: Buffer = b"") -> Reply:
+        node, device = copy.site
+        return await self.cluster.call(node, method, (device, copy.name, *more), data)
+
+    def _files(self, device: int, name: str) -> SegmentFiles:
+        if "/" in name:
+            raise VolumeError(f"{name!r} is no name of a segment")
+        files = self.devices().get(device)
+        if files is None:
+            raise UnreachableError(f"device {device} cannot be used")
+        return files
+
+    async def _create(self, _: Buffer, device: int, name: str, index: int, margin: int) -> Reply:
+        await self._files(device, name).create(name, index, margin)
+        return Reply(None)
+
+    async def _append(
+        self,
+        data: bytes,
+        device: int,
+        name: str,
+        index: int,
+        entries: bytes,
+        block: int,
+        syncs: bool,
+    ) -> Reply:
+        copy = self._files(device, name).writable(name)
+        if entries:
+            copy.write(index, entries, block, [data] if data else ())
+        await (copy.sync() if syncs else trio.lowlevel.checkpoint())
+        return Reply(None)
+
+    async def _fence(self, _: Buffer, device: int, name: str) -> Reply:
+        self._files(device, name).fence(name)
+        await trio.lowlevel.checkpoint()
+        return Reply(None)
+
+    async def _read(self, _: Buffer, device: int, name: str, offset: int, size_bytes: int) -> Reply:
+        data = await self._files(device, name).read(name, offset, size_bytes)
+        return Reply(None, memoryview(data))
+
+    async def _settle(
+        self, _: Buffer, device: int, name: str, key: int, first: int, last: int
+    ) -> Reply:
+        return Reply(None, await self._files(device, name).settle(name, key, first, last))
+
+    async def _remove(self, _: Buffer, device: int, name: str) -> Reply:
+        await self._files(device, name).remove(name)
+        if parsed := FileName.parse(name):
+            self.on_remove(parsed)
+        return Reply(None)
+
+    async def _room(self, _: Buffer) -> Reply:
+        node, margin_bytes = self.cluster.node, MARGIN * self.layout.size_bytes
+        devices = self.devices().items()
+        sound = [files for number, files in devices if self.cluster.is_sound(Site(node, number))]
+        return Reply(sum([max(0, await files.free_bytes() - margin_bytes) for files in sound]))

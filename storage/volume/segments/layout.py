@@ -1,0 +1,123 @@
+"""The formats and names of segments. No I/O.
+
+An open segment is a head, a table of entries, and the blocks that these are about. A closed one is
+a head that tells which blocks it still has, and these blocks in their order.
+"""
+
+from __future__ import annotations
+
+import struct
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from native.volume import BLOCK_BYTES, ENTRY_BYTES, SEGMENT_BLOCKS_MAX, SEGMENTS_MAX
+from storage.volume.errors import DamagedError
+
+OPEN_HEAD: Final = b"ATOLLSEG\x02\0\0\0"
+"""Magic number and version; the name of the file follows, for rescue by hand."""
+_CLOSED_MAGIC: Final = b"ATOLLBLK\x01\0\0\0"
+_CLOSED: Final = struct.Struct(f"<12sQ{SEGMENT_BLOCKS_MAX // 8}s")
+PIECE_BLOCKS: Final = 256
+"""So many are read or sent at once."""
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The dimensions of logs; only tests have others than these.
+
+    Attributes:
+        blocks: that a segment has room for, and entries.
+        numbers: how many segments a family can have at a time.
+        log_segments: a log that is longer gets a new root.
+    """
+
+    blocks: int = SEGMENT_BLOCKS_MAX
+    numbers: int = SEGMENTS_MAX - 1
+    log_segments: int = 32
+
+    @property
+    def data_offset(self) -> int:
+        """Where the first block of an open segment begins, behind the head and the table."""
+        return BLOCK_BYTES * (1 + -(-self.blocks * ENTRY_BYTES // BLOCK_BYTES))
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of its file."""
+        return self.block_offset(self.blocks)
+
+    def entry_offset(self, index: int) -> int:
+        """Return where an entry lies."""
+        return BLOCK_BYTES + index * ENTRY_BYTES
+
+    def block_offset(self, block: int) -> int:
+        """Return where a block lies."""
+        return self.data_offset + block * BLOCK_BYTES
+
+    def number(self, serial: int) -> int:
+        """Return by which number maps name a segment; 0 is none."""
+        return serial % self.numbers + 1
+
+
+class FileName(NamedTuple):
+    """What the name of a copy tells: enough to find out whether anybody needs it."""
+
+    key: str
+    id: str
+    family: str
+    generation: int
+    serial: int
+    nonce: str = ""
+
+    def __str__(self) -> str:
+        return "+".join(map(str, self)).replace("/", "+")
+
+    @classmethod
+    def parse(cls, text: str) -> FileName | None:
+        """Return what a name tells; None if it is none of ours."""
+        try:
+            pool, name, id_, family, generation, serial, nonce = text.split("+")
+            return cls(f"{pool}/{name}", id_, family, int(generation), int(serial), nonce)
+        except ValueError:
+            return None
+
+
+class ClosedHead(NamedTuple):
+    """The first block of a closed segment.
+
+    Attributes:
+        serial: of the segment.
+        has: for each block that it had, whether it is still there.
+    """
+
+    serial: int
+    has: NDArray[np.bool_]
+
+    def dump(self) -> bytes:
+        """Return the block."""
+        bitmap = np.packbits(self.has, bitorder="little").tobytes()
+        return _CLOSED.pack(_CLOSED_MAGIC, self.serial, bitmap).ljust(BLOCK_BYTES, b"\0")
+
+    @classmethod
+    def parse(cls, data: bytearray) -> ClosedHead:
+        """Return what a block says, which the store has verified."""
+        magic, serial, bitmap = _CLOSED.unpack_from(data)
+        if magic != _CLOSED_MAGIC:
+            raise DamagedError("a segment has a format that this version does not know")
+        return cls(serial, np.unpackbits(np.frombuffer(bitmap, np.uint8), bitorder="little") > 0)
+
+    def slots(self) -> NDArray[np.uint16]:
+        """Return for each block which block of the object it is; 0 if it is gone."""
+        return (np.cumsum(self.has) * self.has).astype(np.uint16)
+
+
+def object_name(family: str, number: int) -> str:
+    """Return the name of a closed segment."""
+    return f"{family}/{number:06x}"
+
+
+def number_of(name: str) -> int:
+    """Return the number in the name of a closed segment."""
+    return int(name.partition("/")[2], 16)

@@ -1,0 +1,361 @@
+"""Reads the blocks that a map leads to. Each is tested against its place before anybody gets it.
+
+So it can be looked for anywhere: first in a file of this node, then in all copies of its segment,
+then wherever the segment lies by now.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final, NamedTuple
+from weakref import WeakValueDictionary
+
+import numpy as np
+import trio
+from numpy.typing import NDArray
+from typing_extensions import Buffer
+
+from atoll.world import BlockFile, DiskError
+from native.volume import (
+    BLOCK_BYTES,
+    SEGMENT_SHIFT,
+    SUM_BITS,
+    Files,
+    PageMap,
+    Place,
+    count_intact,
+    find_damaged,
+)
+from storage.volume.catalog.catalog import Catalog
+from storage.volume.catalog.register import Listing
+from storage.volume.cluster import Found
+from storage.volume.errors import DamagedError, MissingError, UnreachableError
+from storage.volume.segments.copies import Copies
+from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, FileName, object_name
+from storage.volume.waiting import Locks, gather
+
+SOURCES_MAX: Final = 4096
+"""Of all families together. Each takes a descriptor and 16 KiB."""
+SOURCE_S_MAX: Final = 45.0
+"""Then a file is closed, since it may be deleted and only wait for that to free its room."""
+GAP_BLOCKS_MAX: Final = 16
+"""Blocks of another node that lie no further apart are read in one call."""
+MOVES_MAX: Final = 8
+
+_ReadFar = Callable[[int, int], Awaitable[Buffer]]
+
+
+@dataclass(slots=True, eq=False)
+class _Source:
+    """Where a segment lies.
+
+    Attributes:
+        version: differs if it lies elsewhere.
+        far: the ways to read a number of blocks from a slot on.
+        offset: of slot 0 in `file`.
+        slots: the slot of each block, 0 if it is gone; None if each is in its own.
+        file: of this node.
+        users: the cache, and threads that read.
+    """
+
+    version: object
+    far: Sequence[_ReadFar]
+    offset: int = 0
+    slots: NDArray[np.uint16] | None = None
+    file: BlockFile | None = None
+    users: int = 1
+
+    def slot(self, place: int) -> int | None:
+        block = Place.of(place).block
+        return block if self.slots is None else int(self.slots[block]) or None
+
+    def release(self) -> None:
+        self.users -= 1
+        if self.file and not self.users:
+            self.file.close()
+            self.file = None
+
+
+class _Part(NamedTuple):
+    """Bytes that lie in one piece."""
+
+    source: _Source
+    offset: int
+    data: memoryview
+
+    def read(self, *, wait: bool) -> None:
+        if self.source.file:
+            with suppress(DiskError):  # the blocks fail their test, and are looked for elsewhere
+                self.source.file.read_into(self.data, self.offset, wait=wait)
+
+
+class Readers:
+    """The readers of all families, and the limit of what they keep open."""
+
+    def __init__(self, copies: Copies, catalog: Catalog) -> None:
+        self.copies = copies
+        self.catalog = catalog
+        self.opened: dict[tuple[Reader, int], float] = {}
+        self._readers: WeakValueDictionary[str, Reader] = WeakValueDictionary()
+        copies.on_remove = self._forget
+
+    def of(self, family: str) -> Reader:
+        """Return the reader of a family."""
+        return self._readers.get(family) or self._readers.setdefault(family, Reader(family, self))
+
+    def _forget(self, name: FileName) -> None:
+        if reader := self._readers.get(name.family):
+            reader.forget(self.copies.layout.number(name.serial))
+
+    def expire(self, age_s: float = SOURCE_S_MAX) -> None:
+        """Close what was opened so long ago, or is too much."""
+        while self.opened:
+            (reader, number), opened_at = next(iter(self.opened.items()))
+            if len(self.opened) <= SOURCES_MAX and opened_at + age_s > trio.current_time():
+                return
+            reader.close(number)
+
+
+class Reader:
+    """Reads from the segments of a family.
+
+    Methods raise DamagedError if no device has a block, and UnreachableError if one that does not
+    answer may have it.
+
+    Attributes:
+        files: where native code finds the segments that are open for reading.
+    """
+
+    def __init__(self, family: str, readers: Readers) -> None:
+        self.files = Files()
+        self._family = family
+        self._readers = readers
+        self._copies = readers.copies
+        self._sources: dict[int, _Source] = {}
+        self._listings: dict[int, Listing] = {}
+        self._locks = Locks()
+
+    def expect(self, listing: Listing) -> None:
+        """Take note of where an open segment lies."""
+        known = self._listings.get(listing.number)
+        if known is None or known.copies != listing.copies:
+            self.close(listing.number)
+            self._listings[listing.number] = listing
+
+    def forget(self, number: int) -> None:
+        """Take note that a segment has moved."""
+        self._listings.pop(number, None)
+        self.close(number)
+
+    def close(self, number: int) -> None:
+        """Close the file of a segment, once no thread reads it."""
+        if source := self._sources.pop(number, None):
+            del self._readers.opened[self, number]
+            self.files.forget(number)
+            source.release()
+
+    async def fill(
+        self, page_map: PageMap, address: int, count: int, *, clears: bool = False
+    ) -> None:
+        """Load the pages that a range needs. Until the next wait, the range has no gap."""
+        while gap := page_map.gap(address, count, clears=clears):
+            page, lost = await self.fetch([gap.place])
+            if not lost:
+                page_map.load(gap, page)
+            elif page_map.gap(address, count, clears=clears) == gap:  # else the map went on
+                raise DamagedError(f"a page of the map is damaged: {_name(gap.place)}")
+
+    async def read(self, page_map: PageMap, address: int, count: int) -> bytearray:
+        """Return blocks of a volume."""
+        while True:
+            await self.fill(page_map, address, count)
+            places = page_map.read(address, count)
+            data, lost = await self.fetch(places)
+            if not lost:
+                return data
+            await self.fill(page_map, address, count)
+            block, place = address + lost[0], places[lost[0]]
+            if page_map.read(block, 1)[0] == place:  # else it was overwritten, and cleaned away
+                raise DamagedError(f"block {block} is damaged: {_name(place)}")
+
+    def read_now(self, page_map: PageMap, address: int, count: int) -> bytearray | None:
+        """Return blocks if memory has them, and they are what they should be; else None."""
+        if page_map.gap(address, count):
+            return None
+        places = page_map.read(address, count)
+        data = bytearray(count * BLOCK_BYTES)
+        self._read_cached(places, data)
+        return data if count_intact(data, places) == count else None
+
+    async def blocks(self, places: Sequence[int]) -> bytearray:
+        """Return the blocks at some places."""
+        data, lost = await self.fetch(places)
+        if lost:
+            raise DamagedError(f"{_name(places[lost[0]])} is damaged")
+        return data
+
+    async def fetch(self, places: Sequence[int] | array[int]) -> tuple[bytearray, list[int]]:
+        """Return the blocks at some places, zeroes for 0, and the indexes of the lost ones."""
+        data = bytearray(len(places) * BLOCK_BYTES)
+        await gather(
+            self._source, {one >> SEGMENT_SHIFT for one in places if one} - self._sources.keys()
+        )
+        if parts := self._read_cached(places, data):
+            await self._read_disk(parts)
+        missing: dict[int, list[int]] = {}
+        for index in find_damaged(data, places):
+            missing.setdefault(Place.of(places[index]).segment, []).append(index)
+        lost = await gather(partial(self._search, places, data), missing.items())
+        return data, sorted(index for some in lost for index in some)
+
+    def _read_cached(self, places: Sequence[int], data: bytearray) -> list[_Part]:
+        """Read what memory has; return what a disk has, which begins to read all of it."""
+        view, waiting = memoryview(data), []
+        for start, stop in _runs(places):
+            source = self._sources.get(Place.of(places[start]).segment)
+            if source and (slot := source.slot(places[start])) is not None:
+                into = view[start * BLOCK_BYTES : stop * BLOCK_BYTES]
+                part = _Part(source, source.offset + slot * BLOCK_BYTES, into)
+                try:
+                    part.read(wait=False)
+                except BlockingIOError:
+                    waiting.append(part)
+        return waiting
+
+    async def _read_disk(self, parts: Sequence[_Part]) -> None:
+        def work() -> None:
+            for part in parts:
+                part.read(wait=True)
+
+        for part in parts:
+            part.source.users += 1
+        try:
+            await self._copies.world.threads.run(work)
+        finally:
+            for part in parts:
+                part.source.release()
+
+    async def _search(
+        self, places: Sequence[int], data: bytearray, wanted: tuple[int, list[int]]
+    ) -> list[int]:
+        """Look everywhere for some blocks of one segment; return those that are lost."""
+        number, missing = wanted
+        source = await self._source(number)
+        for _ in range(MOVES_MAX):
+            silence = None
+            for read in source.far:
+                try:
+                    missing = await _read_far(source, read, places, data, missing)
+                except UnreachableError as error:
+                    silence = error
+                if not missing:
+                    return []
+            tried, source = source, await self._source(number, is_fresh=True)
+            if source.version == tried.version:
+                if silence:
+                    raise silence
+                return missing
+        raise UnreachableError(f"segment {number:06x} moves all the time")
+
+    async def _source(self, number: int, *, is_fresh: bool = False) -> _Source:
+        async with self._locks[str(number)]:
+            if is_fresh:
+                self.forget(number)
+            if number not in self._sources:
+                source = self._sources[number] = await self._locate(number)
+                self._readers.opened[self, number] = trio.current_time()
+                if source.file and (descriptor := source.file.descriptor()) is not None:
+                    self.files.set(number, descriptor, source.offset, source.slots)
+                self._readers.expire()
+            return self._sources[number]
+
+    async def _locate(self, number: int) -> _Source:
+        """Find a segment. It is an object before its register forgets it, so that is asked last."""
+        if number not in self._listings and (closed := await self._find_closed(number)):
+            return closed
+        listing = self._listings.get(number) or await self._find_open(number)
+        if listing is None:
+            return await self._find_closed(number) or _Source(None, ())
+        copies = self._copies
+        far = [partial(copies.blocks, one) for one in copies.nearest(listing.copies)]
+        file = self._open(copies.paths(listing.copies))
+        return _Source(listing.copies, far, copies.layout.data_offset, None, file)
+
+    async def _find_open(self, number: int) -> Listing | None:
+        catalog = self._readers.catalog
+        for ref in await catalog.refs(self._family):
+            register = await catalog.find(ref)
+            for listing in register.log if register else ():
+                if listing.number == number:
+                    return listing
+        return None
+
+    async def _find_closed(self, number: int) -> _Source | None:
+        while found := await self._copies.cluster.segments.find(object_name(self._family, number)):
+            with suppress(MissingError):  # it was cleaned meanwhile
+                slots = ClosedHead.parse(await found.read(0, BLOCK_BYTES)).slots()
+                far = [partial(_read_object, found)]
+                return _Source(found.etag, far, 0, slots, self._open(found.paths))
+        return None
+
+    def _open(self, paths: Sequence[Path]) -> BlockFile | None:
+        for path in paths:
+            with suppress(FileNotFoundError, DiskError):
+                return self._copies.world.disk.open_blocks(path)
+        return None
+
+
+async def _read_object(found: Found, slot: int, count: int) -> Buffer:
+    return await found.read(slot * BLOCK_BYTES, (slot + count) * BLOCK_BYTES)
+
+
+async def _read_far(
+    source: _Source, read: _ReadFar, places: Sequence[int], data: bytearray, missing: list[int]
+) -> list[int]:
+    """Read some blocks in one way; return those that are still missing."""
+    slots = ((source.slot(places[index]), index) for index in missing)
+    spans: list[list[tuple[int, int]]] = []
+    for slot, index in sorted((slot, index) for slot, index in slots if slot is not None):
+        if not spans or slot > min(
+            spans[-1][-1][0] + GAP_BLOCKS_MAX, spans[-1][0][0] + PIECE_BLOCKS
+        ):
+            spans.append([])
+        spans[-1].append((slot, index))
+    found = set()
+
+    async def read_span(span: list[tuple[int, int]]) -> None:
+        first = span[0][0]
+        with suppress(DamagedError, MissingError):
+            view = memoryview(await read(first, span[-1][0] + 1 - first))
+            for slot, index in span:
+                block = view[(slot - first) * BLOCK_BYTES :][:BLOCK_BYTES]
+                if count_intact(block, [places[index]]):
+                    data[index * BLOCK_BYTES : (index + 1) * BLOCK_BYTES] = block
+                    found.add(index)
+
+    await gather(read_span, spans)
+    return [index for index in missing if index not in found]
+
+
+def _runs(places: Sequence[int]) -> Iterator[tuple[int, int]]:
+    """Yield the ranges of places that follow each other in a segment, but for zeroes."""
+    start, count = 0, len(places)
+    while start < count:
+        stop = start + 1
+        if places[start]:
+            expected = (places[start] >> SUM_BITS) + 1
+            while stop < count and places[stop] >> SUM_BITS == expected:
+                stop += 1
+                expected += 1
+            yield start, stop
+        start = stop
+
+
+def _name(place: int) -> str:
+    segment, block = Place.of(place)
+    return f"block {block} of segment {segment:06x}"

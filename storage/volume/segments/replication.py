@@ -1,0 +1,319 @@
+"""An open segment as its writer has it: a home copy on this node, and mirrors that follow it.
+
+Writes go to the home copy. Each mirror has a task that sends it what it lacks, so a slow one delays
+nobody. An entry is synced once a quorum of the copies that the register lists has synced it.
+
+A copy that fails is out for good, and its task makes a new one. That counts only once the register
+lists it, which a writer who was fenced cannot bring about.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+import trio
+
+from atoll.log import get_logger
+from native.volume import BLOCK_BYTES, ENTRY_BYTES, Place, count_intact, read_entries
+from storage.volume.catalog.register import Copy, Listing
+from storage.volume.cluster import NO_DEVICE, Site
+from storage.volume.errors import ERRORS, FailedError, NoRoomError, UnreachableError
+from storage.volume.segments.copies import URGENT_MARGIN, Copies
+from storage.volume.segments.files import Writable
+from storage.volume.segments.layout import PIECE_BLOCKS, FileName
+from storage.volume.waiting import Signal
+
+GRACE_S: Final = 0.05
+"""How long a new segment that has a quorum waits for its other copies, to list all at once."""
+RETRY_S: Final = 0.25
+
+log = get_logger()
+
+
+@dataclass(slots=True, eq=False)
+class _Follower:
+    """A copy on a device that has not failed, and how many entries it has."""
+
+    copy: Copy
+    sent: int = 0
+    synced: int = 0
+    is_listed: bool = False
+
+
+class OpenSegment:
+    """One segment, from its opening until all copies have its end.
+
+    Attributes:
+        key: under which its entries count.
+        name: of its files, once it is opened.
+        number: by which maps name it, once it is opened.
+        home: the copy to write to, once it is opened; `grow` has to follow each write.
+        start: the position of its first entry in the log.
+        block: the next that is written.
+        synced: how many entries last.
+        is_short: whether it has ended with fewer copies than it should have.
+    """
+
+    def __init__(
+        self, copies: Copies, announce: Callable[[Listing], Awaitable[None]], margin: int
+    ) -> None:
+        """Be nowhere yet.
+
+        Args:
+            copies: on all devices.
+            announce: writes the segment to the register under the writer's generation.
+            margin: room for so many segments has to stay free on each device.
+        """
+        self.key = int.from_bytes(copies.world.random.randbytes(8), "little")
+        self.name: FileName
+        self.home: Writable
+        self._home: Copy
+        self.number = self.start = self.block = self.synced = 0
+        self.is_short = self.is_ended = False
+        self._copies = copies
+        self._announce = announce
+        self._margin = margin
+        self._width = copies.cluster.copies
+        self._quorum = self._width // 2 + 1
+        self._followers: list[_Follower] = []
+        self._sites: list[Site] = []
+        self._listed: tuple[Copy, ...] = ()
+        self._wanted = self._woken_at = 0
+        self._error: Exception | None = None
+        self._scope = trio.CancelScope()
+        self._work, self._progress, self._members = Signal(), Signal(), Signal()
+
+    @property
+    def count(self) -> int:
+        """How many entries it has."""
+        return self.home.index
+
+    @property
+    def is_done(self) -> bool:
+        """Whether it has ended, and all of it lasts."""
+        return self.is_ended and self.synced == self.count
+
+    async def opened(self) -> None:
+        """Wait until it takes writes.
+
+        Raises:
+            NoRoomError: too few devices have room.
+            FailedError: it never will.
+        """
+        await self._progress.until(lambda: self._listed or self._error)
+        if self._error:
+            raise self._error
+
+    def grow(self, blocks: int) -> None:
+        """Take note of a write to the home copy. Mirrors get it in large pieces, or at a sync."""
+        self.block += blocks
+        if self.count - self._woken_at >= PIECE_BLOCKS:
+            self._woken_at = self.count
+            self._work.notify()
+
+    def sync_soon(self) -> int:
+        """Have all copies sync what there is; return how many entries that is."""
+        if self._wanted < self.count:
+            self._wanted = self.count
+            self._work.notify()
+        return self._wanted
+
+    async def wait_synced(self, count: int) -> None:
+        """Wait until so many entries last.
+
+        Raises:
+            FailedError: they never will by this writer.
+        """
+        await self._progress.until(lambda: self.synced >= count or self._error)
+        if self.synced < count:
+            raise FailedError(str(self._error))
+
+    def end(self) -> None:
+        """Take no more entries, and sync."""
+        self.is_ended = True
+        self.sync_soon()
+        self._work.notify()
+        self._members.notify()
+
+    async def run(self, naming: Callable[[], Awaitable[FileName]]) -> None:
+        """Open the segment, and keep its copies until they have all of it.
+
+        Raises:
+            FailedError: the home copy failed, or the writer was fenced.
+        """
+        try:
+            self.name = await naming()
+            self.number = self._copies.layout.number(self.name.serial)
+            await self._create_home()
+            with self._scope:
+                async with trio.open_nursery() as nursery:
+                    for home in self._followers:
+                        nursery.start_soon(self._sync_home, home)
+                    nursery.start_soon(self._keep_listed)
+                    for _ in range(self._width - len(self._followers)):
+                        nursery.start_soon(self._keep_mirror)
+            if self._error:
+                raise self._error
+            self.is_short = sum(one.is_listed for one in self._followers) < self._width
+            await self._copies.fence(self._home)
+        except ERRORS as error:
+            self._error = error
+            if self._listed or not isinstance(error, NoRoomError):
+                self._error = FailedError(str(error))
+                raise self._error from error
+        finally:
+            self._error = self._error or FailedError("the volume is closed")
+            self._progress.notify()
+
+    def _give_up(self, error: Exception) -> None:
+        self._error = self._error or error
+        self._scope.cancel()
+
+    async def _create_home(self) -> None:
+        failure: Exception = UnreachableError("this node has no device")
+        for site in self._copies.cluster.homes():
+            try:
+                copy = await self._copies.create(site, self.name, self._margin)
+            except ERRORS as error:
+                failure = error
+                continue
+            self._home, self.home = copy, self._copies.writable(copy)
+            if site.device != NO_DEVICE:
+                self._sites.append(site)
+                self._followers.append(_Follower(copy))
+            return
+        raise failure
+
+    async def _sync_home(self, home: _Follower) -> None:
+        while True:
+            await self._work.until(lambda: home.synced < self._wanted or self.is_ended)
+            count = self.count
+            if home.synced == count:
+                return
+            try:
+                await self.home.sync()
+            except FailedError as error:
+                self._give_up(error)
+                return
+            home.synced = count
+            self._count_synced()
+
+    def _count_synced(self) -> None:
+        counts = sorted((one.synced for one in self._followers if one.is_listed), reverse=True)
+        if len(counts) >= self._quorum and counts[self._quorum - 1] > self.synced:
+            self.synced = counts[self._quorum - 1]
+            self._progress.notify()
+        if self.is_done or len(counts) < len(self._followers):
+            self._members.notify()
+
+    async def _keep_mirror(self) -> None:
+        """Keep one more copy, wherever there can be one."""
+        failed: dict[Site, Exception] = {}
+        while not self.is_done:
+            site = self._copies.cluster.choose(self._sites, failed)
+            if site is None:
+                await self._refuse_if_full(failed)
+                failed.clear()
+                await trio.sleep(RETRY_S)
+                continue
+            self._sites.append(site)
+            try:
+                await self._mirror(site)
+                return
+            except ERRORS as error:
+                if self.home.refusal:
+                    self._give_up(error)
+                failed[site] = error
+                self._sites.remove(site)
+
+    async def _refuse_if_full(self, failed: dict[Site, Exception]) -> None:
+        """Give up a new segment if lack of room keeps it from having a quorum."""
+        full = [one for one in failed.values() if isinstance(one, NoRoomError)]
+        if full and self._margin and len(self._sites) < self._quorum:
+            self._error = full[0]  # from now on it is not listed
+            await self._copies.discard(self._all_copies())
+            self._scope.cancel()
+
+    async def _mirror(self, site: Site) -> None:
+        mirror = _Follower(
+            await self._copies.create(site, self.name, self._margin or URGENT_MARGIN)
+        )
+        self._followers.append(mirror)
+        self._members.notify()
+        try:
+            while not self.is_ended or mirror.synced < self.count:
+                await self._send(mirror)
+        except ERRORS as error:
+            log.info("a copy of a segment is out", device=site.device, reason=str(error))
+            self._followers.remove(mirror)
+            raise
+        with suppress(*ERRORS):
+            await self._copies.fence(mirror.copy)
+
+    async def _send(self, mirror: _Follower) -> None:
+        """Send a mirror the next piece, once there is a reason."""
+        await self._work.until(
+            lambda: (
+                mirror.synced < self._wanted
+                or self.count - mirror.sent >= PIECE_BLOCKS
+                or self.is_ended
+            )
+        )
+        first, last = mirror.sent, min(self.count, mirror.sent + PIECE_BLOCKS)
+        # One that is behind syncs, too, or steady flushes would never find it at the end.
+        syncs = mirror.synced < self._wanted and (self._wanted <= last or not self.is_ended)
+        await self._copies.append(mirror.copy, first, *self._read(first, last), syncs=syncs)
+        mirror.sent = last
+        if syncs:
+            mirror.synced = last
+            self._count_synced()
+
+    def _read(self, first: int, last: int) -> tuple[bytes, int, bytearray]:
+        """Return verified entries of the home copy, their first block, and their data."""
+        layout = self._copies.layout
+        table = self.home.read(layout.entry_offset(first), (last - first) * ENTRY_BYTES)
+        entries = read_entries(table, self.key, self.number, first)
+        places = [one for one in entries["place"].tolist() if one]
+        block = Place.of(places[0]).block if places else 0
+        data = self.home.read(layout.block_offset(block), len(places) * BLOCK_BYTES)
+        if not entries["kind"].all() or count_intact(data, places) < len(places):
+            self.home.fence("the device damaged what was written to it")
+            self.home.check()
+        return bytes(table), block, data
+
+    def _all_copies(self) -> tuple[Copy, ...]:
+        return self._home, *(one.copy for one in self._followers if one.copy != self._home)
+
+    def _can_list(self) -> bool:
+        """Tell whether there are new copies, and a quorum of all has what was flushed."""
+        current = sum(one.synced >= self.synced for one in self._followers)
+        is_new = not all(one.is_listed for one in self._followers)
+        return is_new and current >= self._quorum and not self._error
+
+    async def _keep_listed(self) -> None:
+        await self._members.until(self._can_list)
+        with trio.move_on_after(GRACE_S):
+            await self._members.until(lambda: len(self._followers) == len(self._sites))
+        while True:
+            await self._members.until(lambda: self._can_list() or self.is_done)
+            if not self._can_list():
+                return
+            self._margin = 0  # it may be listed from now on, and then must get its quorum
+            followers, before = list(self._followers), self._listed
+            copies = self._all_copies()
+            try:
+                await self._announce(
+                    Listing(self.name.serial, self.number, self.key, copies, self._quorum)
+                )
+            except ERRORS as error:
+                self._give_up(error)
+                return
+            self._listed = copies
+            for one in followers:
+                one.is_listed = True
+            self._count_synced()
+            self._progress.notify()
+            await self._copies.discard([one for one in before if one not in copies])

@@ -1,0 +1,80 @@
+"""Walks stored maps, to learn which blocks are in use and by whom."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from typing import Final
+
+import numpy as np
+import trio
+from numpy.typing import NDArray
+
+from native.volume import BLOCK_BYTES, HEIGHT, SEGMENT_SHIFT, Marks
+from storage.volume.model import Usage
+from storage.volume.segments.reading import Reader
+
+PAGES_AT_ONCE: Final = 64
+
+Places = NDArray[np.uint64]
+Visit = Callable[[Places], object]
+
+
+async def walk(
+    reader: Reader,
+    roots: Collection[int],
+    on_data: Visit,
+    on_pages: Visit = lambda _: None,
+    within: Collection[int] | None = None,
+) -> None:
+    """Visit everything that some roots lead to. A page that several share is read once.
+
+    Args:
+        reader: reads the pages; its errors are raised.
+        roots: of maps.
+        on_data: gets the places of data.
+        on_pages: gets those of pages.
+        within: if given, only what lies in these segments is visited and followed.
+    """
+
+    def wanted(words: Places) -> Places:
+        if within is None:
+            return words[np.flatnonzero(words)]
+        return words[np.isin(words >> np.uint64(SEGMENT_SHIFT), np.array([*within], np.uint64))]
+
+    below = [wanted(np.array([*roots], np.uint64))]
+    for height in reversed(range(HEIGHT)):
+        if not below:
+            return
+        pages, below = np.unique(np.concatenate(below)), []
+        on_pages(pages)
+        for at in range(0, len(pages), PAGES_AT_ONCE):
+            data = await reader.blocks(pages[at : at + PAGES_AT_ONCE].tolist())
+            (below.append if height else on_data)(wanted(np.frombuffer(data, np.uint64)))
+            await trio.lowlevel.checkpoint()
+
+
+async def measure(
+    reader: Reader, segments: Collection[int], roots: Mapping[str, int], others: Collection[int]
+) -> dict[str, Usage]:
+    """Return how much data each of some roots has, and how much of it no other has.
+
+    Args:
+        reader: reads the pages.
+        segments: all of the family.
+        roots: to measure, by name.
+        others: the rest of the family's.
+    """
+    once, twice = Marks(segments), Marks(segments)
+
+    def mark(places: Places) -> None:
+        twice.add(np.setdiff1d(places, once.add(places), assume_unique=True))
+
+    async def count(root: int) -> Usage:
+        counts = [(0, 0)]
+        await walk(reader, [root], lambda some: counts.append((len(some), len(twice.add(some)))))
+        return Usage(*(sum(column) * BLOCK_BYTES for column in zip(*counts, strict=True)))
+
+    await walk(reader, others, once.add)
+    for root in roots.values():
+        await walk(reader, [root], mark)
+    return {name: await count(root) for name, root in roots.items()}

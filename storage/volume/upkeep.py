@@ -1,0 +1,182 @@
+"""The background work of volumes that nobody has open. Each part is a reconciler."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Final
+
+import trio
+
+from atoll.log import get_logger
+from atoll.world import wall_s
+from storage.volume.catalog.register import PASSING, Copy, Phase, Ref, Register
+from storage.volume.cluster import Site
+from storage.volume.errors import ERRORS, FailedError, MissingError
+from storage.volume.segments.layout import FileName
+from storage.volume.volumes import Volumes
+
+SWEEP_S: Final = 3.0
+CLEAN_S: Final = 3.0
+TIDY_S: Final = 600.0
+REST_S_MAX: Final = 30.0
+PAUSES: Final = 2
+"""A duty rests so many times as long as it has worked."""
+ABANDONED_S: Final = 300.0
+"""A node that is silent so long loses its volumes, so that their segments get all copies again."""
+STALE_S: Final = 600
+"""What a command began so long ago, it will not finish."""
+
+log = get_logger()
+
+
+class Upkeep:
+    """The upkeep of one node.
+
+    Attributes:
+        held: device → how many copies of open segments it has.
+        short: the volumes with such a segment that lacks a copy.
+    """
+
+    def __init__(self, volumes: Volumes) -> None:
+        self.held: Counter[int] = Counter()
+        self.short: set[str] = set()
+        self._volumes = volumes
+        self._catalog = volumes.catalog
+        self._cluster = volumes.cluster
+        self._unsettled: list[Ref] = []
+        self._silent_since: dict[str, float] = {}
+        self._roots: dict[str, int] = {}
+
+    async def run(self) -> None:
+        """Do everything again and again."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_every, SWEEP_S, self.sweep)
+            nursery.start_soon(_every, SWEEP_S, self.settle)
+            nursery.start_soon(_every, CLEAN_S, self.clean)
+            nursery.start_soon(_every, TIDY_S, self.tidy)
+
+    async def sweep(self) -> None:
+        """Remove the files of this node that no register names, or ever will."""
+        self._volumes.readers.expire()
+        copies: dict[Ref, dict[Copy, FileName]] = {}
+        for number, files in list(self._volumes.copies.devices().items()):
+            with _trying(f"device {number}"):
+                await files.trim()
+                for name in await files.names():
+                    if told := FileName.parse(name):
+                        copy = Copy(Site(self._cluster.node, number), name)
+                        copies.setdefault(Ref(told.key, told.id), {})[copy] = told
+        self.held = Counter(copy.site.device for some in copies.values() for copy in some)
+        self._unsettled = [ref for ref in copies if ref.id not in self._volumes.owner.open]
+        self.short &= {ref.key for ref in copies}
+        for ref, some in copies.items():
+            with _trying(ref.key):
+                register = await self._catalog.find(ref)
+                is_short = register and self._is_short(register)
+                (self.short.add if is_short else self.short.discard)(ref.key)
+                unused = [copy for copy, told in some.items() if _is_unused(copy, told, register)]
+                await self._volumes.copies.discard(unused)
+
+    def _is_short(self, register: Register) -> bool:
+        is_sound = self._cluster.is_sound
+        sites = ({copy.site for copy in one.copies if is_sound(copy.site)} for one in register.log)
+        return any(len(some) < self._cluster.copies for some in sites)
+
+    async def settle(self) -> None:
+        """Close the segments here whose volume nobody has open."""
+        for node in self._cluster.nodes():
+            self._silent_since.pop(node, None)
+        for ref in self._unsettled:
+            with _trying(ref.key):
+                if register := await self._catalog.find(ref):
+                    await self._settle(register)
+
+    async def _settle(self, register: Register) -> None:
+        up, volumes = self._cluster.nodes(), self._volumes
+        holders = [copy.site.node for one in register.log for copy in one.copies]
+        steward = next((one for one in holders if one in up), None)
+        if steward != self._cluster.node or register.id in volumes.owner.open:
+            return
+        if register.owner not in up:
+            await volumes.cleaner.close(register)
+        if register.owner and register.owner not in up:
+            since = self._silent_since.setdefault(register.owner, trio.current_time())
+            if trio.current_time() < since + ABANDONED_S:
+                return
+            tokens = [one.token for one in register.attachments]
+            await volumes.owner.seize(register.ref, register.owner, tokens)
+        if register.phase == Phase.READY and (register.unsealed or register.owner):
+            await volumes.route(register.ref).call("open")  # it is sealed when it stays idle
+
+    async def clean(self) -> None:
+        """Give back the room of what was deleted or overwritten through this node."""
+        volumes, wanted = self._volumes, self._volumes.cleaner.wanted
+        for ref in sorted(volumes.deleted):
+            with _trying(ref.key):
+                await volumes.remove(ref)
+                volumes.deleted.discard(ref)
+        for family in sorted(wanted):
+            wanted.discard(family)
+            with _trying(family):
+                try:
+                    await volumes.cleaner.clean(family)
+                except ERRORS:
+                    wanted.add(family)
+                    raise
+
+    async def tidy(self) -> None:
+        """Finish what any node left when it died. One node does it for all."""
+        if self._cluster.node != min(self._cluster.nodes()):
+            return
+        roots = {family: set[int]() for family in await self._catalog.families.names()}
+        for key in await self._catalog.registers.names():
+            with _trying(key):
+                if register := await self._catalog.registers.get(key):
+                    roots.setdefault(register.family, set()).update({0, *register.roots})
+                    await self._tidy(register)
+        before, self._roots = self._roots, {one: hash(frozenset(roots[one])) for one in roots}
+        changed = (one for one, now in self._roots.items() if before.get(one) != now)
+        self._volumes.cleaner.wanted.update(changed)
+
+    async def _tidy(self, register: Register) -> None:
+        stale_s = wall_s(self._volumes.world.clock) - STALE_S
+
+        def finish(now: Register) -> Register:
+            kept = (one for one in now.snapshots if one.name[0] != PASSING or one.made_s > stale_s)
+            return replace(now, snapshots=tuple(kept), claimed_bytes=0)
+
+        if register.phase == Phase.READY:
+            if finish(register) != register:
+                await self._catalog.change(register.ref, finish)
+        elif register.phase == Phase.DELETED or register.made_s < stale_s:
+            await self._volumes.remove(register.ref)
+
+
+def _is_unused(copy: Copy, name: FileName, register: Register | None) -> bool:
+    if register is None:
+        return True
+    if any(copy in one.copies for one in register.log):
+        return False
+    return name.generation < register.generation or name.serial <= register.closed
+
+
+@contextmanager
+def _trying(subject: str) -> Iterator[None]:
+    """Let the trouble of one thing not hold up the others."""
+    try:
+        yield
+    except (MissingError, FailedError):
+        pass  # somebody else got there first
+    except ERRORS as error:
+        log.warning("the upkeep of volumes will try again", of=subject, reason=str(error))
+
+
+async def _every(interval_s: float, once: Callable[[], Awaitable[None]]) -> None:
+    while True:
+        begin_s = trio.current_time()
+        with _trying("all"):
+            await once()
+        await trio.sleep(max(interval_s, min(REST_S_MAX, PAUSES * (trio.current_time() - begin_s))))

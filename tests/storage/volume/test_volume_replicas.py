@@ -1,0 +1,168 @@
+"""Volumes on several nodes: copies, fences, and the way from one node to another."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import pytest
+import trio
+from trio.testing import MockClock
+from volume_rig import SIZE_BYTES, A, Node, block, nodes
+
+from native.volume import BLOCK_BYTES
+from storage.simulation.volumes.machine import LAYOUT
+from storage.volume.errors import (
+    DamagedError,
+    EndedError,
+    FailedError,
+    InUseError,
+    NoRoomError,
+    UnreachableError,
+)
+from storage.volume.model import Mode
+from storage.volume.upkeep import ABANDONED_S
+
+
+async def test_a_paused_host_that_wakes_up_writes_nothing(autojump_clock: MockClock) -> None:
+    async with nodes(3) as (old, new, _):
+        export = await old.attach()
+        await old.write(export, 0, 1, 3)
+        await trio.sleep(0.1)
+        (volume,) = old.volumes.owner.open.values()
+        old.machine.is_paused = True
+        with pytest.raises(InUseError):
+            await new.attach()
+        await new.write(await new.attach(A, Mode.TAKE_OVER), 1, 2)
+        await volume.write([(0, block(9, 3))], lambda: None)  # it had tested its lease before
+        volume.lease.on_end = lambda _: None  # so only the devices stand in its way
+        old.machine.resume()
+        with pytest.raises(FailedError):
+            await volume.log.flush()
+        with pytest.raises(EndedError):
+            await old.read(export)
+        await new.restart()
+        assert await new.read() == [1, 2, 1]
+
+
+async def test_nothing_but_a_take_over_ends_the_attachment_of_a_silent_node(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes(3) as (owner, other, _):
+        export = await owner.attach()
+        await owner.write(export, 0, 1, flushes=False)
+        owner.machine.is_paused = True
+        with pytest.raises(UnreachableError, match="in use on node 0"):
+            await other.volumes.snapshot(A, "s")
+        owner.machine.resume()
+        assert await owner.read(export) == [1]
+
+
+async def test_a_migration_keeps_its_connection_and_waits_for_no_lease(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes(3) as (source, target, _):
+        await source.write(A, 0, 1, flushes=False)
+        begin_s = trio.current_time()
+        async with target.process.exports.open(await target.attach(A, Mode.BESIDE)) as export:
+            await export.write([(BLOCK_BYTES, block(2))])
+            assert (await target.register()).owner == "0"
+            await source.detach()
+            source.machine.is_paused = True
+            await export.write([(2 * BLOCK_BYTES, block(3))])
+        assert await target.read() == [1, 2, 3]
+        assert trio.current_time() - begin_s < 1
+
+
+async def test_readers_on_all_nodes_see_what_one_writes(autojump_clock: MockClock) -> None:
+    async with nodes(3) as (writer, *readers):
+        exports = [await one.attach(is_read_only=True) for one in readers]
+        assert await readers[0].read(exports[0]) == []
+        for number in (1, 2):
+            await writer.write(A, 0, number, flushes=False)
+            for one, export in zip(readers, exports, strict=True):
+                assert await one.read(export) == [number]
+        assert (await writer.register()).owner == "0"
+
+
+async def test_nodes_can_start_again_one_after_the_other_within_a_segment(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes(3) as (owner, *others):
+        for number, one in enumerate(others * 2):
+            await owner.write(A, number, 1)
+            await one.restart(cuts_power=True)
+        await owner.write(A, 4, 2)
+        owner.machine.is_paused = True
+        assert await one.read(await one.attach(A, Mode.TAKE_OVER)) == [1, 1, 1, 1, 2]
+
+
+async def test_copies_are_joined_entry_by_entry_and_not_written_again(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes(3) as all_nodes:
+        await all_nodes[0].write(A, 0, 1, 9)
+        await all_nodes[0].write(A, 9, 2)
+        await trio.sleep(0.1)
+        files = [one.files() for one in all_nodes]
+        for number, one in enumerate(all_nodes):
+            one.flip(LAYOUT.entry_offset(number))
+            one.flip(LAYOUT.block_offset(number))
+            one.machine.cut_power()
+        await trio.sleep(1)
+        assert await all_nodes[0].read() == [1] * 9 + [2]
+        assert [one.files() for one in all_nodes] == files
+
+
+async def test_an_empty_device_is_no_witness(autojump_clock: MockClock) -> None:
+    """The one copy that is left may be the one that was behind."""
+    async with nodes(3) as all_nodes:
+        await all_nodes[0].write(A, 0, 1)
+        for one in all_nodes[:2]:
+            one.machine.disk.files.clear()
+            await one.restart()
+        with pytest.raises(DamagedError, match="1 of 3 copies"):
+            await all_nodes[0].read()
+
+
+async def test_open_segments_leave_a_device_that_is_drained(autojump_clock: MockClock) -> None:
+    async with nodes(4) as (owner, *_):
+        await owner.write(A, 0, 1)
+        owner.machine.is_leaving = True
+        for number in range(1, 20):
+            await owner.write(A, number, 1)
+            await trio.sleep(1)
+        assert (owner.files(), owner.process.upkeep.held[0]) == ([], 0)
+        assert await owner.read() == [1] * 20
+
+
+@pytest.mark.slow
+async def test_the_segments_of_a_node_that_stays_away_become_objects(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes(3) as (owner, other, _):
+        await owner.write(A, 0, 1)
+        owner.machine.is_paused = True
+        await trio.sleep(10)
+        assert other.process.upkeep.short == {A}
+        await trio.sleep(ABANDONED_S + 30)
+        assert (other.files(), other.process.upkeep.short) == ([], set())
+        assert await other.read() == [1]
+
+
+async def test_a_quota_holds_against_all_nodes_at_once(autojump_clock: MockClock) -> None:
+    async def grow(node: Node) -> None:
+        with suppress(NoRoomError):
+            await node.volumes.clone(A, None, f"default/{node.process.node}")
+            await node.volumes.resize(f"default/{node.process.node}", 2 * SIZE_BYTES)
+
+    async with nodes(4) as all_nodes:
+        volumes = all_nodes[0].volumes
+        await volumes.set_quota("default", 3 * SIZE_BYTES)
+        async with trio.open_nursery() as nursery:
+            for one in all_nodes:
+                nursery.start_soon(grow, one)
+        left_bytes = 3 * SIZE_BYTES - (await volumes.room("default")).provisioned_bytes
+        await volumes.resize(A, SIZE_BYTES + left_bytes)
+        with pytest.raises(NoRoomError, match="quota"):
+            await volumes.create("default/more", BLOCK_BYTES)
+        await volumes.create("other/more", SIZE_BYTES)
