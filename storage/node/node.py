@@ -41,7 +41,7 @@ from storage.placement.rollback import CommitHistory
 from storage.placement.voters import Placement
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.payloads.upload import Intakes
-from storage.proxy.settings import EngineSettings
+from storage.proxy.settings import CacheSettings, EngineSettings
 from storage.proxy.store import Store
 from storage.replica.interface import Replica
 from storage.rpc.connection import Reply
@@ -134,6 +134,7 @@ def _engine_settings(config: Config) -> EngineSettings:
         write_deadline_s=settings.write_deadline_s,
         pieces_bytes_max=settings.upload_memory_bytes_max,
         device_patience_s=settings.device_patience_s,
+        cache_servers=config[CacheSettings].servers,
     )
 
 
