@@ -182,6 +182,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "atoll.control.cli:control_group",
             "List and restore copies of the services' tables.",
         ),
+        "compute": ("compute.cli:compute_group", "List and drain hosts; find and mend drift."),
         "net": ("net.cli:net_group", "Show this host's networks, or run their agent as root."),
         "ring": ("ring.cli:ring_group", "Build and inspect rings."),
         "key": ("storage.auth.cli:key_group", "Create, list and delete access keys for S3."),

@@ -30,6 +30,7 @@ SUITES = (
     "cluster",
     "identity",
     "metering",
+    "placement",
     "volume",
 )
 

@@ -123,7 +123,7 @@ async def make_things(cloud: Cloud, name: str) -> dict[str, str]:
             made = answer.json if answer.status < 300 else {}
             for shown in (made, *made.values()):  # with an envelope, or without
                 if isinstance(shown, dict) and "id" in shown:
-                    things[parameter] = shown["id"]
+                    things[parameter] = str(shown["id"])
     return things
 
 

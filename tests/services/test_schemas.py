@@ -53,10 +53,11 @@ def test_migrations_lead_to_what_is_declared(schema: Schema, engines: Engines) -
 @pytest.mark.slow
 def test_data_goes_up_and_back(schema: Schema, engines: Engines) -> None:
     """One row in every table, at every revision but the last; each step back and up again."""
+    filled = []  # a revision that only adds columns finds its rows there
     for revision in schema.revisions:
         upgrade(engines, schema, revision)
         with engines.writer.begin() as connection:
-            filled = fill(connection)
+            filled += fill(connection)
         before = schema.revisions[schema.revisions.index(revision) - 1]
         downgrade(engines, schema, EMPTY if revision == schema.revisions[0] else before)
         upgrade(engines, schema, revision)
