@@ -12,6 +12,11 @@ from atoll.config.settings import address_complaint
 class ComputeSettings:
     """Servers (Nova 2.1), and the guests on this host that they are."""
 
+    driver: str = setting(
+        "qemu",
+        "What this host runs guests with: `qemu`, `libvirt`, or an entry point in the group "
+        "`atoll.hypervisors`. It can be changed only while the host has no guest.",
+    )
     accelerator: str = setting(
         "auto",
         "What runs guests: the processor's own virtualization (`kvm`), or emulation (`tcg`), which "

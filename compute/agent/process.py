@@ -16,9 +16,9 @@ from atoll.roles import RoleContext
 from compute.agent.agent import Agent
 from compute.agent.door import Door
 from compute.agent.following import Following
-from compute.agent.place import guests_folder
+from compute.agent.place import driver_of_guests, guests_folder, note_driver
+from compute.driver.choosing import find_driver
 from compute.driver.interface import Driver
-from compute.driver.qemu import open_qemu
 from compute.settings import ComputeSettings
 from net.taps import take_tap, taps_socket
 
@@ -64,10 +64,14 @@ def _door(context: RoleContext) -> Door:
 
 @asynccontextmanager
 async def _open_driver(context: RoleContext) -> AsyncIterator[Driver]:
-    """Have QEMU run guests."""
+    """Have the driver that the operator names. Another would start running guests once more."""
     guests, settings = guests_folder(context.data), context.config[ComputeSettings]
+    before = driver_of_guests(context.world.disk, context.data)
+    if before not in (None, settings.driver):
+        raise RefusedError(f"compute.driver: {before} has guests here; move them away first")
     try:
-        async with open_qemu(guests, settings, context.world) as driver:
+        async with find_driver(settings.driver)(guests, settings, context.world) as driver:
+            note_driver(context.world.disk, context.data, settings.driver)
             yield driver
     except OperatorError as error:
         raise RefusedError(str(error)) from error

@@ -1,1 +1,1 @@
-"""What runs guests: QEMU, and a simulation that keeps the same promises in memory."""
+"""What runs guests: QEMU, libvirt, and a simulation that keeps the same promises in memory."""

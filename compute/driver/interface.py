@@ -64,6 +64,7 @@ class Feature(StrEnum):
 
     LIVE_MIGRATION = "live-migration"
     LIVE_RESIZE = "live-resize"
+    SUSPEND = "suspend"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,12 +9,17 @@ from compute.driver.interface import Feature, Host
 
 
 def this_host(
-    kind: str, version: int, accelerator: str, cpu: str, features: tuple[Feature, ...]
+    kind: str,
+    version: tuple[int, int, int],
+    accelerator: str,
+    cpu: str,
+    features: tuple[Feature, ...],
 ) -> Host:
     """Return this machine with a hypervisor; see `Host`."""
+    major, minor, micro = version
     return Host(
         kind=kind,
-        version=version,
+        version=1_000_000 * major + 1000 * minor + micro,
         accelerator=accelerator,
         cpu=cpu,
         features=features,

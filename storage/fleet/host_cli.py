@@ -42,3 +42,17 @@ def host(url: str, data: Path, bus: str, name: str) -> None:
         raise OperatorError(f"{data}: is no node of a cluster yet; see atoll node join")
     become_host(disk, data, Host(name, address), Home(0, url.rstrip("/"), bus))
     click.echo(f"{name} takes servers from its next start on")
+
+
+def empty_host(data: Path) -> None:
+    """Have the servers of a node moved to other hosts, if it joined as one.
+
+    Raises:
+        OperatorError: some cannot be moved.
+    """
+    from atoll.control.home import read_host
+    from atoll.registry import DRAIN_HOST, load
+    from atoll.world import real_world
+
+    if found := read_host(real_world().disk, data.absolute()):
+        load(DRAIN_HOST)(data.absolute(), found.name)

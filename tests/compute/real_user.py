@@ -18,12 +18,12 @@ NOVA, NEUTRON, GLANCE = "/compute/v2.1", "/network/v2.0", "/image/v2"
 BOOT = "cat /proc/sys/kernel/random/boot_id"
 
 
-def until(find: Callable[[], Any], patience_s: float = PATIENCE_S) -> Any:
+def until(find: Callable[[], Any], patience_s: float = PATIENCE_S, pause_s: float = 0.5) -> Any:
     """Return what is found, once that is anything."""
     deadline = time.monotonic() + patience_s
     while not (found := find()):
         assert time.monotonic() < deadline, "waited in vain"
-        time.sleep(0.3)
+        time.sleep(pause_s)
     return found
 
 
@@ -74,7 +74,12 @@ class User:
         return {one["host"] for one in services if one["state"] == "up"}
 
     def create(self, name: str = FIRST_PORT, **facts: object) -> str:
-        """Have a server made, on the port of its name, to which a floating IP leads."""
+        """Have a server made; return its id."""
+        server = self.describe(name) | facts
+        return self.ask("POST", f"{NOVA}/servers", {"server": server})["server"]["id"]
+
+    def describe(self, name: str = FIRST_PORT) -> dict[str, object]:
+        """Return a small server on the port of its name, to which a floating IP leads."""
         port = self.named(f"{NEUTRON}/ports", FIRST_PORT)
         if name != FIRST_PORT:
             alike = {key: port[key] for key in ("network_id", "security_groups")}
@@ -82,14 +87,13 @@ class User:
             outside = self._floating(FIRST_PORT)["floating_network_id"]
             floating = {"floating_network_id": outside, "port_id": port["id"]}
             self.ask("POST", f"{NEUTRON}/floatingips", {"floatingip": floating})
-        server = {
+        return {
             "name": name,
             "imageRef": self.named(f"{GLANCE}/images?status=active", FIRST_IMAGE)["id"],
             "flavorRef": self.named(f"{NOVA}/flavors", FIRST_FLAVOR)["id"],
             "key_name": FIRST_KEY_PAIR,
             "networks": [{"port": port["id"]}],
         }
-        return self.ask("POST", f"{NOVA}/servers", {"server": server | facts})["server"]["id"]
 
     def show(self, server_id: str) -> Any:
         """Return a server that has not failed."""
@@ -110,6 +114,17 @@ class User:
 
         return until(settled)["OS-EXT-SRV-ATTR:host"]
 
+    def migrate_live(self, server_id: str, host: str) -> None:
+        """Have a server on another host, without a reboot."""
+        asked = {"host": host, "block_migration": False, "disk_over_commit": False}
+        self.act(server_id, "os-migrateLive", asked)
+        actions = f"{NOVA}/servers/{server_id}/os-instance-actions"
+        assert self.becomes(server_id) == host, self.ask("GET", actions)
+
+    def address(self, name: str = FIRST_PORT) -> str:
+        """Return the floating IP of a server."""
+        return self._floating(name)["floating_ip_address"]
+
     def first_boot(self, server_id: str, patience_s: float = PATIENCE_S) -> Any:
         """Return how the first boot of a server ended."""
 
@@ -121,7 +136,7 @@ class User:
 
     def ssh(self, name: str = FIRST_PORT, user: str = "root") -> list[str]:
         """Return the command that logs in to a server, once that is possible."""
-        address = self._floating(name)["floating_ip_address"]
+        address = self.address(name)
         options = ("-F", str(ssh_config(self._data)), "-o", f"HostName={address}", "-l", user)
         return ["ssh", *options, FIRST_PORT]
 

@@ -1,9 +1,12 @@
 """Each driver with what its guests need, for tests that hold all drivers to the same promises."""
 
+import ctypes
 import fcntl
 import os
 import signal
 import struct
+import subprocess
+import time
 import uuid
 from collections import defaultdict
 from collections.abc import AsyncIterator
@@ -16,16 +19,38 @@ import trio
 from exports import Export
 
 from atoll.world import real_world
+from compute.driver.choosing import find_driver
 from compute.driver.interface import Driver
-from compute.driver.qemu import open_qemu
 from compute.driver.simulated import SimulatedDriver
 from compute.settings import ComputeSettings
 from compute.wanted import Disk, Guest, Power
 
 CLOUD = "c" * 32
 PATIENCE_S = 200
+_PR_SET_CHILD_SUBREAPER = 36
 _TUNSETIFF = 0x400454CA
 _TAP_WITH_HEADER = 0x0002 | 0x1000 | 0x4000  # IFF_TAP | IFF_NO_PI | IFF_VNET_HDR
+_LIBVIRTD = """
+PATH=$PATH:/usr/sbin
+for name in /etc/libvirt /var/lib /var/log /var/cache /sys/fs/cgroup; do
+    mount -t tmpfs none $name
+done
+[ ! -e /dev/kvm ] || { : >kvm; mount --bind -o ro kvm /dev/kvm; }
+{ cat /etc/passwd; echo libvirt-qemu:x:0:0::/:; } >passwd; mount --bind passwd /etc/passwd
+{ cat /etc/group; echo libvirt-qemu:x:0:; } >group; mount --bind group /etc/group
+cat >/etc/libvirt/qemu.conf <<END
+user = "root"
+group = "root"
+namespaces = []
+cgroup_controllers = []
+security_driver = "none"
+stdio_handler = "file"
+remember_owner = 0
+END
+echo 'auth_unix_rw = "none"' >/etc/libvirt/libvirtd.conf
+libvirtd
+exit
+"""
 
 
 @dataclass(frozen=True)
@@ -100,6 +125,8 @@ class SimulatedRig:
 class QemuRig:
     """This machine, within a sandbox."""
 
+    driver = "qemu"
+
     def __init__(self, folder: Path, image: Path) -> None:
         self._folder = folder  # nobody else may enter it, as a user's home
         self._served = folder / "served"
@@ -111,7 +138,7 @@ class QemuRig:
     @asynccontextmanager
     async def open(self, host: str = "guests") -> AsyncIterator[Driver]:
         settings = ComputeSettings(accelerator="tcg")
-        async with open_qemu(self._folder / host, settings, real_world()) as driver:
+        async with find_driver(self.driver)(self._folder / host, settings, real_world()) as driver:
             yield driver
 
     def new_disk(self, *, boots: bool = False) -> Disk:
@@ -146,6 +173,40 @@ class QemuRig:
         """End what serves the disks."""
         for export in self._exports.values():
             export.end()
+
+
+def _adopt_orphans() -> None:
+    """libvirt waits until a QEMU is reaped, which the first process of a sandbox never does."""
+    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
+class LibvirtRig(QemuRig):
+    """This machine with a libvirtd that sees none of its settings, cgroups or KVM."""
+
+    driver = "libvirt"
+
+    def __init__(self, folder: Path, image: Path) -> None:
+        super().__init__(folder, image)
+        self._daemon = subprocess.Popen(
+            ["unshare", "--mount", "sh", "-ec", _LIBVIRTD],
+            cwd=folder,
+            preexec_fn=_adopt_orphans,
+            start_new_session=True,
+        )
+        deadline = time.monotonic() + PATIENCE_S
+        while not Path("/run/libvirt/libvirt-sock").exists():
+            assert self._daemon.poll() is None
+            assert time.monotonic() < deadline
+            time.sleep(0.05)
+
+    def process(self, guest_id: str) -> Path:
+        return Path("/proc") / Path(f"/run/libvirt/qemu/atoll-{guest_id}.pid").read_text().strip()
+
+    def close(self) -> None:
+        super().close()
+        os.killpg(self._daemon.pid, signal.SIGKILL)
+        self._daemon.wait()
+        Path("/run/libvirt/libvirt-sock").unlink(missing_ok=True)
 
 
 async def has_booted(driver: Driver, guest_id: str) -> None:

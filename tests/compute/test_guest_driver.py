@@ -7,21 +7,35 @@ from pathlib import Path
 
 import pytest
 import trio
-from rigs import CLOUD, PATIENCE_S, QemuRig, Rig, SimulatedRig, guest, has_booted, new_id
+from rigs import (
+    CLOUD,
+    PATIENCE_S,
+    LibvirtRig,
+    QemuRig,
+    Rig,
+    SimulatedRig,
+    guest,
+    has_booted,
+    new_id,
+)
 
+from atoll.errors import OperatorError
+from compute.driver.choosing import ENTRY_POINTS, find_driver
 from compute.driver.interface import Console, Driver, DriverError, Feature, Found, Phase
 from compute.streams import Buffered, SocketEnd
 from compute.wanted import Guest
 
 QEMU = pytest.param("qemu", marks=[pytest.mark.sandbox, pytest.mark.slow])
+LIBVIRT = pytest.param("libvirt", marks=[pytest.mark.sandbox, pytest.mark.long])
 
 
-@pytest.fixture(params=["simulated", QEMU])
+@pytest.fixture(params=["simulated", QEMU, LIBVIRT])
 def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Rig]:
     if request.param == "simulated":
         yield SimulatedRig()
         return
-    rig = QemuRig(tmp_path, request.getfixturevalue("tiny_image"))
+    kind = QemuRig if request.param == "qemu" else LibvirtRig
+    rig = kind(tmp_path, request.getfixturevalue("tiny_image"))
     yield rig
     rig.close()
 
@@ -32,6 +46,11 @@ async def becomes(driver: Driver, guest_id: str, is_so: Callable[[Found], bool])
         while not is_so(found := (await driver.find())[guest_id]):
             await driver.changed()
     return found
+
+
+async def need(driver: Driver, feature: Feature) -> None:
+    if feature not in (await driver.describe()).features:
+        pytest.skip(f"this driver says that it has no {feature}")
 
 
 async def phase(driver: Driver, guest_id: str) -> Phase:
@@ -123,6 +142,7 @@ async def test_a_guest_that_has_booted_does_what_it_is_asked(rig: Rig) -> None:
 async def test_a_suspended_guest_comes_back_until_its_power_is_cut(rig: Rig) -> None:
     one = guest(rig.new_disk())
     async with rig.open() as driver:
+        await need(driver, Feature.SUSPEND)
         await driver.start(CLOUD, one, {}, bytes(4096))
         await driver.resume(one.id)
         await driver.suspend(one.id)
@@ -145,7 +165,7 @@ async def test_a_guest_answers_questions_and_learns_that_its_disk_grew(rig: Rig)
     disk = rig.new_disk()
     one = guest(disk, vcpus=2)
     async with rig.open() as driver:
-        await driver.start(CLOUD, one, {})
+        await driver.start(CLOUD, one, {}, bytes(4096))
         await driver.resume(one.id)
         async with aclosing(await driver.open_console(one.id, Console.VNC)) as screen:
             assert await screen.receive() == b"RFB 003.008\n"
@@ -183,8 +203,7 @@ async def test_a_guest_moves_with_all_that_it_was_given(rig: Rig) -> None:
     first, second, lost, port_id = rig.new_disk(), rig.new_disk(), rig.new_disk(), new_id()
     one = guest(first, ports=(port_id,), grows=True, has_agent=True)
     async with rig.open("other") as source, rig.open() as destination:
-        if Feature.LIVE_MIGRATION not in (await source.describe()).features:
-            pytest.skip("this driver says that it does not move guests")
+        await need(source, Feature.LIVE_MIGRATION)
         await source.start(CLOUD, one, {port_id: rig.new_tap()}, bytes(4096))
         await source.resume(one.id)
         await source.plug_disk(one.id, second)
@@ -208,3 +227,15 @@ async def test_a_guest_moves_with_all_that_it_was_given(rig: Rig) -> None:
         await destination.resume(one.id)
         assert (await destination.find())[one.id].can_grow_to(8, 1024)
         await destination.forget(one.id)
+
+
+def test_other_packages_bring_drivers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    package = tmp_path / "mine-1.dist-info"
+    package.mkdir()
+    (package / "entry_points.txt").write_text(f"[{ENTRY_POINTS}]\nmine = rigs:guest\nodd = nil:x\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert find_driver("mine") is guest
+    with pytest.raises(OperatorError, match="odd needs the module nil"):
+        find_driver("odd")
+    with pytest.raises(OperatorError, match="no 'xen'; there are qemu, libvirt, mine"):
+        find_driver("xen")

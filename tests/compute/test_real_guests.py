@@ -4,13 +4,14 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trio
 from rigs import CLOUD, PATIENCE_S, QemuRig, guest, has_booted
 
-from compute.driver.interface import Driver, Phase
+from compute.driver.interface import Driver, DriverError, Phase
 from compute.driver.qemu.program import runs_guests
 from compute.driver.qemu.users import ROOTS_FIRST, GuestUsers
 
@@ -94,3 +95,30 @@ async def test_a_probe_tells_whether_guests_run() -> None:
     with trio.move_on_after(2) as waited:
         await runs_guests("tcg", users, HANG)
     assert waited.cancelled_caught
+
+
+async def test_saved_memory_that_changed_is_not_used(rig: QemuRig, tmp_path: Path) -> None:
+    async with rig.open() as driver:
+        one = guest(rig.new_disk())
+        await driver.start(CLOUD, one, {})
+        await driver.suspend(one.id)
+        with (tmp_path / "guests" / one.id / "saved").open("r+b") as saved:
+            saved.seek(100_000)
+            saved.write(b"rot")
+        with pytest.raises(DriverError, match="saved memory is damaged"):
+            await driver.start(CLOUD, one, {})
+        await driver.start(CLOUD, replace(one, starts=2), {})
+        assert (await driver.find())[one.id].phase is Phase.READY
+        await driver.forget(one.id)
+
+
+async def test_a_process_that_takes_too_much_memory_is_broken(
+    rig: QemuRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with rig.open() as driver:
+        one = guest(memory_mib=16)
+        await driver.start(CLOUD, one, {})
+        assert (await driver.find())[one.id].phase is Phase.READY
+        monkeypatch.setattr("compute.driver.qemu.driver.OVERHEAD_MIB_MAX", -15)
+        assert (await driver.find())[one.id].phase is Phase.BROKEN
+        await driver.forget(one.id)

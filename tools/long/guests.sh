@@ -9,6 +9,7 @@ say() { echo "guests: $*" >&2; }
 packages="tigervnc-viewer xvfb xauth libvirt-daemon libvirt-daemon-driver-qemu libvirt-dev pkgconf"
 # shellcheck disable=SC2086 # a list of words
 dpkg -s $packages >/dev/null 2>&1 || apt_install $packages
+mkdir -p /etc/libvirt # where tests mount their settings
 # shellcheck source=tools/uv.sh
 . tools/uv.sh
 install_into .venv libvirt-python==9.0.0

@@ -9,7 +9,6 @@ from typing import Any
 from compute.driver.interface import Tap
 from compute.driver.qemu.devices import (
     DIMMS_MAX,
-    MIB,
     device_name,
     dimm,
     disk_device,
@@ -29,8 +28,6 @@ _DMI = "manufacturer=OpenStack Foundation,product=OpenStack Nova,family=Virtual 
 """By this cloud-init knows where it is."""
 _OPEN_FILES_MAX = 1024
 _THREADS_MAX = 512
-_OVERHEAD_MIB, _STACK_MIB = 1024, 8
-"""What QEMU may map beside its guest's memory, and for the thread of each processor."""
 _CODE_CACHE_MIB_MIN, _CODE_CACHE_MIB_MAX = 32, 256
 
 
@@ -45,13 +42,10 @@ def command_line(
         fds: descriptors that it inherits, by their names in its folder; "state" brings its memory.
         taps: of its ports.
     """
-    memory_mib = (spec.memory_mib_max or spec.guest.memory_mib) + _OVERHEAD_MIB
-    memory_mib += _STACK_MIB * (spec.vcpus_max or spec.guest.vcpus)
     return [
         *("setsid", "--fork", "sh", "-c", LAUNCH, "sh"),
         *users.command(spec.user),
         *("prlimit", "--core=0", f"--fsize={4 * CONSOLE_SIZE_BYTES_MAX}"),
-        f"--data={memory_mib * MIB}",
         *(f"--nofile={_OPEN_FILES_MAX}", f"--nproc={_THREADS_MAX}", "--"),
         *(PROGRAM, "-nodefaults", "-no-user-config", "-S", "-no-shutdown", "-sandbox", _SANDBOX),
         *_machine(spec),

@@ -45,6 +45,11 @@ def socket_of(disk: Disk) -> Path:
     return Path(parse_qs(urlsplit(disk.uri).query)["socket"][0])
 
 
+def export_of(disk: Disk) -> str:
+    """Return the name that a disk is served under."""
+    return unquote(urlsplit(disk.uri).path[1:])
+
+
 def disk_node(disk: Disk, folders: Mapping[str, int]) -> dict[str, Any]:
     """Return where a disk's bytes are, for `blockdev-add`.
 
@@ -62,7 +67,7 @@ def disk_node(disk: Disk, folders: Mapping[str, int]) -> dict[str, Any]:
             "type": "unix",
             "path": str(socket) if fd is None else f"/proc/self/fd/{fd}/{socket.name}",
         },
-        "export": unquote(urlsplit(disk.uri).path[1:]),
+        "export": export_of(disk),
         "reconnect-delay": RECONNECT_S,
         "discard": "unmap",
         "read-only": disk.is_read_only,

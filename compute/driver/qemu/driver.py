@@ -6,6 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import aclosing, asynccontextmanager, contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import trio
@@ -28,7 +29,7 @@ from compute.driver.interface import (
 from compute.driver.qemu import growing, transfer
 from compute.driver.qemu.command_line import command_line
 from compute.driver.qemu.devices import MIB, socket_of
-from compute.driver.qemu.diagnostics import diagnose
+from compute.driver.qemu.diagnostics import diagnose, resident_mib
 from compute.driver.qemu.folder import (
     CONSOLE_SIZE_BYTES_MAX,
     SAVED,
@@ -53,6 +54,9 @@ from compute.wanted import Disk, Guest
 START_DEADLINE_S = 30.0
 DISK_RESERVED_MIB = 1024
 """What suspended guests leave free of the host's disk."""
+OVERHEAD_MIB_MAX = 1024
+"""What QEMU may have beside its guest's memory. No rlimit can say so: they count what is mapped,
+and each request to a disk maps a stack of 1 MiB."""
 _ID = re.compile(r"[0-9a-f-]{36}")
 
 
@@ -103,9 +107,7 @@ class QemuDriver:
     async def describe(self) -> Host:
         """Return what the host has."""
         program = self._program
-        major, minor, micro = program.version
-        version = 1_000_000 * major + 1000 * minor + micro
-        return this_host("QEMU", version, program.accelerator, program.cpu, tuple(Feature))
+        return this_host("QEMU", program.version, program.accelerator, program.cpu, tuple(Feature))
 
     async def find(self) -> Mapping[str, Found]:
         """Return all guests that there is a trace of."""
@@ -258,7 +260,7 @@ class QemuDriver:
         """Return what a guest has used."""
         with _blaming(guest_id):
             machine = await self._reach(guest_id)
-            return await diagnose(machine.monitor, self._of(guest_id).pid() or 0)
+            return await diagnose(machine.monitor.ask)
 
     async def set_password(self, guest_id: str, user: str, password: str) -> None:
         """Have the agent in a guest set a user's password."""
@@ -322,7 +324,8 @@ class QemuDriver:
             return
         folder.trim_console()
         try:
-            found[guest_id] = await (await self._reach(guest_id, LOOK_DEADLINE_S)).look()
+            machine = await self._reach(guest_id, LOOK_DEADLINE_S)
+            found[guest_id] = _within_limits(await machine.look(), folder)
         except LostError as error:
             if folder.is_held():
                 phase, reason = Phase.SILENT, str(error)
@@ -389,6 +392,18 @@ class QemuDriver:
 
     def _of(self, guest_id: str) -> GuestFolder:
         return GuestFolder(self._files, self._folder / guest_id)
+
+
+def _within_limits(found: Found, folder: GuestFolder) -> Found:
+    """Return how a guest is; one whose process takes more memory than is its due is broken."""
+    memory_mib = found.memory_mib
+    if not memory_mib and (spec := folder.read()):  # it does not say
+        memory_mib = spec.memory_mib_max or spec.guest.memory_mib
+    taken_mib = resident_mib(folder.pid() or 0)
+    if memory_mib and taken_mib > memory_mib + OVERHEAD_MIB_MAX:
+        reason = f"its process took {taken_mib} MiB for a guest of {memory_mib}"
+        return replace(found, phase=Phase.BROKEN, reason=reason)
+    return found
 
 
 @contextmanager

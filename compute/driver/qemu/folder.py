@@ -134,7 +134,7 @@ class GuestFolder:
 
     def read_drive(self) -> bytes:
         """Return the config drive that the guest was started with, if any."""
-        return self._tail(DRIVE, FRAME_SIZE_BYTES_MAX)
+        return self.tail(DRIVE, FRAME_SIZE_BYTES_MAX)
 
     def inherit_console(self, written: bytes) -> None:
         """Begin the console with what the guest wrote elsewhere, unless it has one here."""
@@ -209,14 +209,14 @@ class GuestFolder:
 
     def last_words(self) -> str:
         """Return the last line that QEMU said; none if it ended without a word."""
-        lines = self._tail("log", WORDS_SIZE_BYTES_MAX).decode(errors="replace").splitlines()
+        lines = self.tail("log", WORDS_SIZE_BYTES_MAX).decode(errors="replace").splitlines()
         spec = self.read()
         return explain(lines[-1], spec.folders if spec else {}) if lines else ""
 
     def read_console(self, size_bytes_max: int) -> bytes:
         """Return the end of what the guest wrote to its console."""
-        last = self._tail("console.log", size_bytes_max)
-        return self._tail("console.log.1", size_bytes_max - len(last)) + last
+        last = self.tail("console.log", size_bytes_max)
+        return self.tail("console.log.1", size_bytes_max - len(last)) + last
 
     def trim_console(self) -> None:
         """Keep the console's files to their size; what is written at this very moment is lost."""
@@ -227,7 +227,7 @@ class GuestFolder:
         except FileNotFoundError:
             return
         self._files.replace(
-            self.path / "console.log.1", self._tail("console.log", CONSOLE_SIZE_BYTES_MAX)
+            self.path / "console.log.1", self.tail("console.log", CONSOLE_SIZE_BYTES_MAX)
         )
         os.truncate(path, 0)  # QEMU goes on at its end, wherever that is
 
@@ -248,7 +248,8 @@ class GuestFolder:
             raise HeldError from error
         return fd
 
-    def _tail(self, name: str, size_bytes_max: int) -> bytes:
+    def tail(self, name: str, size_bytes_max: int) -> bytes:
+        """Return the end of one of the files; none where it is missing."""
         try:
             file = self._files.open(self.path / name)
         except FileNotFoundError:

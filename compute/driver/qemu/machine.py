@@ -28,7 +28,7 @@ from compute.wanted import Disk
 
 LOOK_DEADLINE_S = 3.0
 QUIT_DEADLINE_S = 3.0
-_PHASES = {
+PHASES = {
     "prelaunch": Phase.READY,
     "paused": Phase.PAUSED,
     "inmigrate": Phase.ARRIVING,
@@ -104,7 +104,7 @@ class Machine:
     async def _look(self) -> Found:
         await self.monitor.begin()
         status = (await self.monitor.ask("query-status"))["status"]
-        phase = _PHASES.get(status, Phase.RUNNING)
+        phase = PHASES.get(status, Phase.RUNNING)
         reason = f"its processors stopped for good ({status})" if phase is Phase.BROKEN else ""
         whole, sizes_bytes = frozenset(await self._plugged()), await self._nodes()
         found = replace(

@@ -1,0 +1,1 @@
+"""QEMU as libvirt runs it, for hosts whose tools and confinement are libvirt's."""

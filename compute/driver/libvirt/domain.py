@@ -1,0 +1,110 @@
+"""One guest of libvirt's. All of this blocks, and raises `libvirtError`.
+
+libvirt takes taps by name only, and ours are descriptors from another namespace. So interfaces are
+plugged in through its passage to QEMU's monitor, from the last slot down; it fills slots upwards.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import libvirt
+import libvirt_qemu
+
+from compute.driver.interface import Found, Phase, Tap
+from compute.driver.libvirt.description import ALIAS, TARGETS, disk_xml, targets_of
+from compute.driver.qemu.devices import device_id, device_name, port_device
+from compute.driver.qemu.folder import Spec
+from compute.driver.qemu.machine import PHASES
+from compute.driver.qemu.monitor import RefusedError
+from compute.wanted import Disk
+
+_SLOTS = frozenset(range(32))
+_READS_TO_RECONNECT = 4
+"""No read waits for a connection here: one fails, one has it made, and a later one finds it."""
+
+
+def ask(domain: Any, command: str, fds: Sequence[int] = (), **arguments: object) -> Any:
+    """Return what a command of QMP returns; raises `RefusedError`, too."""
+    asked = json.dumps({"execute": command, "arguments": arguments})
+    said = json.loads(libvirt_qemu.qemuMonitorCommandWithFiles(domain, asked, list(fds))[0])
+    if "error" in said:
+        raise RefusedError(said["error"]["desc"])
+    return said["return"]
+
+
+def look(domain: Any, spec: Spec) -> Found:
+    """Return how a guest is."""
+    state, reason = domain.state()
+    if state == libvirt.VIR_DOMAIN_SHUTOFF:
+        is_own_will = reason == libvirt.VIR_DOMAIN_SHUTOFF_SHUTDOWN
+        return spec.found(Phase.HALTED if is_own_will else Phase.DEAD)
+    targets, guest = targets_of(domain.XMLDesc()), spec.guest
+    return replace(
+        spec.found(PHASES.get(ask(domain, "query-status")["status"], Phase.RUNNING)),
+        devices=frozenset((*targets, *filter(None, _slots(domain).values()))),
+        sizes_bytes={id_: domain.blockInfo(target)[0] for id_, target in targets.items()},
+        vcpus=guest.vcpus,
+        vcpus_max=guest.vcpus,
+        memory_mib=guest.memory_mib,
+        memory_mib_max=guest.memory_mib,
+    )
+
+
+def resume(domain: Any) -> None:
+    """Let a guest run, unless it does."""
+    if domain.state()[0] != libvirt.VIR_DOMAIN_RUNNING:
+        domain.resume()
+
+
+def plug_disk(domain: Any, disk: Disk) -> None:
+    """Give a guest a disk, unless it has it."""
+    targets = targets_of(domain.XMLDesc())
+    if disk.id not in targets:
+        domain.attachDevice(disk_xml(disk, min(set(TARGETS) - set(targets.values()))))
+
+
+def grow_disk(domain: Any, disk: Disk) -> None:
+    """Tell a guest that a disk grew; see `compute.driver.qemu.growing.grow_disk`."""
+    read = f'qemu-io -d {ALIAS}{disk.id}/virtio-backend "read -q 0 512"'
+    for _ in range(_READS_TO_RECONNECT):
+        ask(domain, "human-monitor-command", (), **{"command-line": read})
+    target = targets_of(domain.XMLDesc()).get(disk.id, disk.id)
+    domain.blockResize(target, disk.size_bytes, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
+
+
+def plug_port(domain: Any, port_id: str, tap: Tap) -> None:
+    """Give a guest an interface, unless it has it."""
+    name, slots = device_name(port_id), _slots(domain)
+    if port_id not in slots.values():
+        with suppress(RefusedError):  # none is left of an earlier attempt
+            ask(domain, "netdev_del", id=name)
+        ask(domain, "getfd", [tap.fd], fdname=name)
+        ask(domain, "netdev_add", type="tap", id=name, fd=name)
+        slot = max(_SLOTS - slots.keys(), default=0)
+        ask(domain, "device_add", addr=f"{slot:x}", **port_device(port_id, tap))
+
+
+def unplug(domain: Any, id_: str) -> None:
+    """Ask a guest to let go of a disk or port."""
+    if id_ in targets_of(domain.XMLDesc()):
+        try:
+            domain.detachDeviceAlias(f"{ALIAS}{id_}", libvirt.VIR_DOMAIN_AFFECT_LIVE)
+        except libvirt.libvirtError as error:
+            is_gone = error.get_error_code() == libvirt.VIR_ERR_DEVICE_MISSING
+            if not (is_gone or "in the process of unplug" in str(error)):
+                raise
+        return
+    for command in ("netdev_del", "device_del"):
+        with suppress(RefusedError):  # it was asked already
+            ask(domain, command, id=device_name(id_))
+
+
+def _slots(domain: Any) -> dict[int, str | None]:
+    """Return the slots that are taken, each with the port that is in it, if one is."""
+    devices = ask(domain, "query-pci")[0]["devices"]
+    return {one["slot"]: device_id(one["qdev_id"]) for one in devices}
