@@ -76,6 +76,9 @@ which is also served at its root.
 STORE = "storage.services.declaration:STORE"
 """The store's declaration for the services, an `atoll.object_store.StoreDeclaration`."""
 
+DRAIN_HOST = "compute.cli:drain_host"
+"""Moves all servers off a host before its node leaves: ``def drain(data, name)``."""
+
 ASGI_SERVER = "atoll.hosting:host"
 """Serves the control role's application, with the HTTP server of the data path."""
 

@@ -28,6 +28,7 @@ SUITES = (
     "s3",
     "swift",
     "cluster",
+    "guests",
     "identity",
     "metering",
     "placement",
