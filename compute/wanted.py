@@ -55,7 +55,7 @@ class Disk:
     __pydantic_config__: ClassVar = _STRICT
 
     id: Id
-    uri: Annotated[str, Field(pattern=r"^nbd\+unix:///[\w.~%:-]+\?socket=/[\w.~%/-]+$")]
+    uri: Annotated[str, Field(pattern=r"^nbd\+unix:///[\w.~%:/-]+\?socket=/[\w.~%/-]+$")]
     serial: Annotated[str, Field(pattern=r"^[0-9a-f-]{0,20}$")] = ""
     size_bytes: Count = 0
     is_read_only: bool = False
