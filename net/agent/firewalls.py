@@ -8,17 +8,16 @@ firewall that is loaded anew forgets them, so they are looked at again and again
 from __future__ import annotations
 
 import shlex
-import subprocess
 from collections.abc import Collection, Sequence
 from shutil import which
 
 from atoll.log import get_logger
+from net.agent.kernel.programs import ProgramError, run
 from net.naming import short
 
 CHAINS = ("DOCKER-USER", "ufw-user-forward")
 """Chains for rules of people's own, which Docker and ufw ask first."""
 
-DEADLINE_S = 10
 _ZONE = "--zone=trusted"
 
 log = get_logger()
@@ -73,5 +72,7 @@ def changes(
 
 def _run(*command: str) -> str | None:
     """Return what a program prints, or nothing where it fails."""
-    done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
-    return None if done.returncode else done.stdout
+    try:
+        return run(*command)
+    except ProgramError:
+        return None

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import shutil
-import subprocess
 from pathlib import Path
 
 from atoll.errors import RefusedError
 from atoll.log import get_logger
 from net.agent.inside import inside
+from net.agent.kernel import programs
 from net.agent.kernel.nftables import RulesError, run
 from net.agent.rules.table import chain, table, without_table
 from net.lack import lack_of_programs
@@ -19,13 +18,16 @@ log = get_logger()
 _BRIDGE_SETTINGS = Path("/proc/sys/net/bridge")
 _NEIGHBOURS = Path("/proc/sys/net/ipv4/neigh/default")
 _THRESHOLDS = {"gc_thresh1": 4096, "gc_thresh2": 16_384, "gc_thresh3": 32_768}
-_MODULE_DEADLINE_S = 10
 _TRIAL = "atoll_trial"
 _PARTS = (
     ("bridge", ("meta mark 1 accept",), "type filter hook forward priority filter;"),
     (
         "inet",
-        ("ct state new ct count over 1 limit rate 1/second accept",),
+        (
+            "ct state new ct count over 1 limit rate 1/second accept",
+            "fib daddr type local accept",
+            "ct zone set 1",
+        ),
         "type filter hook prerouting priority filter;",
     ),
     ("ip", ("masquerade",), "type nat hook postrouting priority srcnat;"),
@@ -83,10 +85,8 @@ def _raise_thresholds() -> None:
 
 def _load(module: str) -> bool:
     """Load a module of the kernel; return whether it is there."""
-    program = shutil.which("modprobe")
-    if program is None:
+    try:
+        programs.run("modprobe", module)
+    except programs.ProgramError:
         return False
-    done = subprocess.run(
-        [program, module], capture_output=True, timeout=_MODULE_DEADLINE_S, check=False
-    )
-    return not done.returncode
+    return True

@@ -22,9 +22,10 @@ from net.agent.kernel.connections import cut
 from net.agent.kernel.neighbours import announce
 from net.agent.kernel.nftables import RulesError
 from net.agent.kernel.reading import read
-from net.agent.plan import Give, Plug, ServerStep, Step, plan, unknown_taps
+from net.agent.plan import Give, Plug, ServerStep, Step, Tune, plan, unknown_taps
 from net.agent.report import Plugged, Report
 from net.agent.rules.table import Stamp, digest
+from net.agent.servers.processes import find_servers
 from net.agent.shape import Link, Shape, place
 from net.agent.shapes.haproxy import balancer_folder
 from net.agent.shapes.host import SETTINGS, host_place, host_shape, our_part
@@ -50,7 +51,7 @@ class Host:
         wanted: the latest documents, by id.
         ports: guests' ports that are ready, by id.
         doors: sockets by which guests ask for metadata and names, by network.
-        servers: folders of the daemons that were started, by network or router.
+        servers: folders of the daemons that were started, by network, router or `PLUGIN`.
         unsettled: ids of what is to be settled once more, soon.
     """
 
@@ -177,7 +178,10 @@ class Host:
                 made[id_] = self._settle_network(self.wanted[id_], networks[id_], there)
                 check_guarantees(self._site, networks[id_])
         with self._blaming(PLUGIN):
+            self.servers[PLUGIN] = []
             self.plugin.connect(self._site, networks)
+            daemons = find_servers(place(self.cloud, naming.SWITCH).folder)
+            self.servers[PLUGIN] = [server.folder for server in daemons]
             for id_, ports in made.items():
                 self._offer(id_, ports)
                 self._done[id_] = self.wanted[id_].revision
@@ -196,7 +200,15 @@ class Host:
         steps = self._plan(document, shape, there)
         self._wait_for(id_, shape, steps, there)
         self.servers[id_] = []
-        carry_out(where, steps)
+        subports = {naming.tap(port.id): port.id for port in guests(network) if port.parent}
+        parts: dict[str, list[Step]] = {}
+        for step in steps:
+            part = subports.get(step.name, id_) if isinstance(step, Plug | Tune) else id_
+            parts.setdefault(part, []).append(step)
+        carry_out(where, parts.pop(id_, ()))
+        for part, own in parts.items():  # a kernel without VLANs fails these, and no neighbour
+            with self._blaming(id_, part):
+                carry_out(where, own)
         self.servers[id_] = [server.folder for server in shape.servers]
         old = self._in_force.get(id_)
         if old is not network and (not isinstance(old, Network) or narrows(old, network)):

@@ -9,17 +9,18 @@ from __future__ import annotations
 import ctypes
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
-from pyroute2 import netns
-
+from net.agent.kernel.programs import run
 from net.naming import HOST
 
 T = TypeVar("T")
 
 FOLDER = Path("/run/netns")
 _CLONE_NEWNET = 0x40000000
+_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def inside(namespace: str, work: Callable[[], T]) -> T:
@@ -31,7 +32,9 @@ def inside(namespace: str, work: Callable[[], T]) -> T:
 
     def there() -> T:
         if namespace != HOST:
-            netns.setns(str(FOLDER / namespace), flags=0)
+            with (FOLDER / namespace).open("rb") as file:
+                if _LIBC.setns(file.fileno(), _CLONE_NEWNET):
+                    raise OSError(ctypes.get_errno(), f"cannot enter the namespace {namespace}")
         return work()
 
     return _in_a_thread(there)
@@ -42,38 +45,36 @@ def namespaces() -> frozenset[str]:
     if not FOLDER.exists():
         return frozenset()
     folder = FOLDER.stat().st_dev
-    return frozenset(path.name for path in FOLDER.iterdir() if path.stat().st_dev != folder)
+    found = set()
+    for path in FOLDER.iterdir():
+        with suppress(FileNotFoundError):  # its owner has just removed it
+            if path.stat().st_dev != folder:
+                found.add(path.name)
+    return frozenset(found)
 
 
 def make_namespace(name: str) -> None:
     """Make a namespace that lasts until it is removed."""
-
-    def there() -> None:
-        libc = ctypes.CDLL(None, use_errno=True)
-        if libc.unshare(_CLONE_NEWNET):
-            raise OSError(ctypes.get_errno(), "cannot make a network namespace")
-        netns.attach(name, threading.get_native_id())
-
     (FOLDER / name).unlink(missing_ok=True)  # a crash may have left the file without its mount
-    _in_a_thread(there)
+    run("ip", "netns", "add", name)
 
 
 def remove_namespace(name: str) -> None:
     """Remove a namespace; the kernel ends it when the last process there has left."""
-    netns.remove(name)
+    run("ip", "netns", "delete", name)
 
 
 def _in_a_thread(work: Callable[[], T]) -> T:
     results: list[T] = []
     errors: list[BaseException] = []
 
-    def run() -> None:
+    def attempt() -> None:
         try:
             results.append(work())
         except BaseException as error:
             errors.append(error)
 
-    thread = threading.Thread(target=run, name="inside", daemon=True)
+    thread = threading.Thread(target=attempt, name="inside", daemon=True)
     thread.start()
     thread.join()
     if errors:

@@ -43,7 +43,7 @@ class Observer:
         for id_, folders in host.servers.items():
             if not all(map(server_pid, folders)):
                 host.unsettled.add(id_)
-            thing = host.wanted[id_].thing
+            thing = host.wanted[id_].thing if id_ in host.wanted else None
             if isinstance(thing, Router):
                 for one in thing.balancers:
                     if told := statistics(balancer_folder(place(host.cloud, id_).folder, one.id)):

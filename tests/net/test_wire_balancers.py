@@ -73,8 +73,9 @@ def test_members_share_the_load_while_they_are_healthy(wire: Lab) -> None:
         return Observer(wire.host).look()["balancers"][BALANCER]
 
     with web_server(TWO, "two"):
-        settle(wire, balanced(LISTENER, pool))
+        settle(wire, balanced(LISTENER, replace(pool, monitor=None)))
         assert Counter(get() for _ in range(8)) == {"one": 6, "two": 2}
+    settle(wire, balanced(LISTENER, pool))
     assert wire.comes(lambda: told()["members"] == {id_(11): "ONLINE", id_(12): "ERROR"})
     assert {get() for _ in range(4)} == {"one"}
     settle(wire, balanced(LISTENER, POOL))

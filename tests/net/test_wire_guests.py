@@ -272,7 +272,7 @@ def test_qos_limits_each_direction_and_marks(wire: Lab) -> None:
         assert flood(one, two, "10.0.0.12", 1)[0]
         assert tag_of(sock, IP + bytes((0x45, 26 << 2))) == 0
     for sender, receiver, address, burst in ((one, two, "12", 64), (two, one, "11", 145)):
-        arrived, took_s = flood(sender, receiver, f"10.0.0.{address}", 300)
+        arrived, took_s = flood(sender, receiver, f"10.0.0.{address}", 300, burst - 5)
         assert burst - 5 <= arrived <= burst + 2 + took_s
 
 

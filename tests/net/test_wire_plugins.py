@@ -32,7 +32,9 @@ from atoll.errors import RefusedError
 from net import naming
 from net.agent.inside import inside
 from net.agent.kernel.programs import ProgramError, run
+from net.agent.observing import Observer
 from net.agent.removal import remove_networks
+from net.agent.servers.processes import dismiss
 from net.plugins.interface import GROUP, load_plugin
 from net.settings import NetSettings
 from net.wanted import Network, Parent, Port, Qos, Segment
@@ -232,6 +234,11 @@ def test_an_outside_controller_sets_the_flows_and_groups_still_hold(tmp_path: Pa
         stack.callback(stack.enter_context(subprocess.Popen(command)).kill)
         assert host.comes(lambda: not is_stopped(two, one, "10.0.0.11"))
         assert is_stopped(one, two, "10.0.0.12")
+        dismiss(naming.run_folder(host.cloud) / naming.SWITCH / "ovs-vswitchd")
+        Observer(host.host).look()
+        assert host.host.unsettled
+        assert not host.host.settle(host.host.unsettled).problems
+        assert host.comes(lambda: not is_stopped(two, one, "10.0.0.11"))
 
 
 def test_a_plug_in_is_found_by_its_entry_point() -> None:

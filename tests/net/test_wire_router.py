@@ -16,15 +16,16 @@ from documents import (
     external,
     guest_port,
     id_,
+    mac,
     routed,
 )
-from lab import Lab, ip, lab
+from lab import Lab, ip, lab, underlay
 from traffic import SILENCE_S, caller, carries, connection, flood, is_stopped, opened
 
 from net.agent.host import UPLINKS
 from net.agent.inside import make_namespace, remove_namespace
 from net.naming import namespace
-from net.wanted import Forwarding, Limit, Qos, Route
+from net.wanted import Document, Forwarding, Limit, Qos, Route, Segment
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
@@ -183,9 +184,9 @@ def test_a_floating_address_and_a_gateway_have_their_own_limits(wire: Lab, world
     assert caller(guest, "world", WORLD)
     assert flood(guest, "world", WORLD, 200)[0] == 200
     wire.settle(changed(router, floating=(replace(router.thing.floating[0], qos=slow),)))
-    assert 50 < flood("", guest, "172.30.0.50", 200)[0] < 100
+    assert 50 < flood("", guest, "172.30.0.50", 200, 60)[0] < 100
     wire.settle(changed(router, qos=slow, floating=()))
-    assert 50 < flood(guest, "world", WORLD, 200)[0] < 100
+    assert 50 < flood(guest, "world", WORLD, 200, 60)[0] < 100
 
 
 def test_a_guest_cannot_send_vxlan_under_the_address_of_its_host(wire: Lab, world: None) -> None:
@@ -220,3 +221,30 @@ def test_extra_routes_lead_on_and_a_scan_does_not_fill_the_table_of_neighbours(
             sock.sendto(b"", (str(OUTSIDE[last]), 9))
     assert caller(guest, hop, "10.7.0.1")
     assert 10 < ip(namespace(wire.cloud, id_(5)), "neighbour show").count("172.30.0.1") < 25
+
+
+def test_a_router_moves_though_its_old_host_has_not_heard_of_it() -> None:
+    port = guest_port(11, OPEN)
+    network, router, outside = routed(port)
+
+    def placed(one: Document, peer: Lab, *roles: str, **more: object) -> Document:
+        ports = tuple(replace(p, is_here=p.role in (*roles, "service")) for p in one.thing.ports)
+        segment = Segment(kind="vxlan", number=int(one.id[:8]), peers=(peer.address,))
+        return changed(one, ports=ports, segment=segment, mtu=1450, **more)
+
+    with underlay(2), ExitStack() as stack:
+        near, far = Lab(stack, number=1), Lab(stack, number=2)
+        far.settle(
+            placed(network, near, "router"), placed(outside, near, "router", uplinks=()), router
+        )
+        near.settle(placed(network, far, "guest"), placed(outside, far))
+        guest = near.leased(port).name
+        assert caller(near.name, guest, "172.30.0.50")
+        near.settle(placed(network, far, "guest", "router"), placed(outside, far, "router"), router)
+        near.settle()
+        far.settle()  # announces the router's addresses once more
+        far.settle(changed(router, is_up=False))
+        assert "dev rtr" in run(
+            f"bridge -n {namespace(near.cloud, id_(1))} fdb get {mac(20)} br lan"
+        )
+        assert caller(near.name, guest, "172.30.0.50")

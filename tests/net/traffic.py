@@ -71,8 +71,13 @@ def carries(near: socket.socket, far: socket.socket, within_s: float = DEADLINE_
     return False
 
 
-def flood(sender: str, receiver: str, address: str, count: int) -> tuple[int, float]:
-    """Send datagrams of 1,000 bytes; return how many arrived, and in what time."""
+def flood(
+    sender: str, receiver: str, address: str, count: int, least: int = 0
+) -> tuple[int, float]:
+    """Send datagrams of 1,000 bytes; return how many arrived, and in what time.
+
+    It waits patiently for the `least` that must arrive, by default for all.
+    """
     with (
         opened(receiver, socket.SOCK_DGRAM, port=9) as far,
         opened(sender, socket.SOCK_DGRAM) as near,
@@ -84,7 +89,7 @@ def flood(sender: str, receiver: str, address: str, count: int) -> tuple[int, fl
         with suppress(TimeoutError):
             while arrived < count and far.recv(1):
                 arrived += 1
-                far.settimeout(SILENCE_S)
+                far.settimeout(SILENCE_S if arrived >= (least or count) else DEADLINE_S)
         return arrived, time.monotonic() - begin_s
 
 

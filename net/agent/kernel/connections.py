@@ -8,9 +8,6 @@ from ipaddress import ip_address
 from socket import AF_INET, AF_INET6
 from typing import Any
 
-from pyroute2 import Conntrack
-from pyroute2.netlink.exceptions import NetlinkError
-
 from net.agent.judging import Flow
 from net.agent.kernel.reading import SETTINGS
 from net.wanted import ICMP, ICMP6
@@ -28,6 +25,8 @@ def cut(lets: Callable[[Flow], bool]) -> None:
 
 
 def _cut(family: int, lets: Callable[[Flow], bool]) -> None:
+    from pyroute2 import Conntrack, NetlinkError  # slow, and a new host does not need it
+
     with Conntrack(nfgen_family=family) as table:
         for entry in [one for one in table.dump_entries() if not lets(_flow(one))]:
             try:

@@ -81,7 +81,8 @@ def run(command: str) -> str:
         library.nft_ctx_buffer_error(context)
         failed = library.nft_run_cmd_from_buffer(context, command.encode())
         if failed:
-            raise RulesError(_text(ffi, library.nft_ctx_get_error_buffer(context)))
+            said = _text(ffi, library.nft_ctx_get_error_buffer(context))
+            raise RulesError(": ".join(said.splitlines()[:2]))  # the first fault, and its line
         return _text(ffi, library.nft_ctx_get_output_buffer(context))
     finally:
         library.nft_ctx_free(context)

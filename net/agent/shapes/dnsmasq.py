@@ -13,7 +13,7 @@ from pathlib import Path
 from net.agent.rules.network import METADATA
 from net.agent.shape import Server
 from net.naming import LAN, leg
-from net.values import Address
+from net.values import Address, Range
 from net.wanted import Network, Port, Router, Subnet
 
 DOMAIN = "openstacklocal"
@@ -75,7 +75,7 @@ def advertisers(router: Router, folder: Path) -> tuple[Server, ...]:
     for one in router.legs if router.is_up else ():
         name = leg(one.id)
         for prefix in one.advertised:
-            first, length, mode = prefix.range[0], prefix.range.prefixlen, _MODES[prefix.mode]
+            first, length, mode = prefix.range[0], _length(prefix.range), _MODES[prefix.mode]
             arguments.append(f"--dhcp-range={first},{mode},{length},{LEASE_S}")
         if servers := [at for prefix in one.advertised for at in prefix.name_servers]:
             arguments.append(f"--dhcp-option=tag:{name},option6:dns-server,{_listed(servers)}")
@@ -106,15 +106,21 @@ def _range(subnet: Subnet) -> str:
     range_ = subnet.range
     rest = f"{range_.netmask},{LEASE_S}"
     if range_.version == 6:
-        rest = f"{max(range_.prefixlen, 64)},{LEASE_V6_S}"  # dnsmasq takes no larger one
+        rest = f"{_length(range_)},{LEASE_V6_S}"
     return f"--dhcp-range=set:{_tag(subnet.id)},{range_[0]},static,{rest}"
+
+
+def _length(range_: Range) -> int:
+    """Return the length of a prefix of IPv6; of a larger subnet, dnsmasq serves the first /64."""
+    return max(range_.prefixlen, 64)
 
 
 def _hosts(port: Port, served: Sequence[Subnet]) -> Iterator[str]:
     """Yield what a guest gets when it asks; an address of SLAAC it makes up itself."""
     tag = f",set:{_tag(port.id)}" if port.options else ""
     for at in port.addresses:
-        if at.version == 4 or any(at in s.range and s.mode == "dhcpv6-stateful" for s in served):
+        is_stateful = any(at in one.range and one.mode == "dhcpv6-stateful" for one in served)
+        if at.version == 4 or is_stateful or tag:
             # dnsmasq would read a name such as `12h` or `ignore` as a lease time or an order.
             yield f"{port.mac},{_listed([at])},{_name(port, at)}.{tag}"
 

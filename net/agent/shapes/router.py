@@ -12,7 +12,7 @@ from net.agent.shape import End, Link, Shape, Way, place
 from net.agent.shapes.dnsmasq import advertisers
 from net.agent.shapes.haproxy import balancer_server
 from net.agent.shapes.network import STATIC, with_link_local
-from net.values import Address
+from net.values import Address, Interface
 from net.wanted import Leg, Router
 
 EVERYWHERE = {4: ip_network("0.0.0.0/0"), 6: ip_network("::/0")}
@@ -67,6 +67,12 @@ def _is_near(address: Address, leg: Leg) -> bool:
     return any(address in one.network for one in leg.addresses)
 
 
+def _is_own(address: Address, own: Interface) -> bool:
+    """Return whether the router takes an address for itself: also broadcast and anycast."""
+    shared = own.network[-1 if own.version == 4 else 0]
+    return address == own.ip or (address == shared and own.network.num_addresses > 2)
+
+
 def _ways(router: Router, legs: Sequence[Leg]) -> frozenset[Way]:
     """Return one route to each range; the kernel knows those to the router's own networks."""
     own = [address for leg in legs for address in leg.addresses]
@@ -78,6 +84,6 @@ def _ways(router: Router, legs: Sequence[Leg]) -> frozenset[Way]:
         way.to: way
         for way in ways
         if any(_is_near(way.via, leg) for leg in legs)
-        and not any(way.to == one.network or way.via == one.ip for one in own)
+        and not any(way.to == one.network or _is_own(way.via, one) for one in own)
     }
     return frozenset(usable.values())
