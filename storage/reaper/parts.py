@@ -121,6 +121,8 @@ class PartSweeper:
         After the last container of the last device, the next call starts again at the first.
         """
         numbers = sorted(self._indexes)
+        if not numbers:  # a node without devices
+            return None
         if self._device >= len(numbers):
             self._device, self._key = 0, b""
         number = numbers[self._device]
