@@ -62,11 +62,13 @@ class Tree:
         }
 
     def pool(self, row: Ref) -> Ref:
-        """Show a pool."""
+        """Show a pool. Terraform takes its `listeners` for those whose default it is."""
         members, persistence = self._members[row["id"]], row["session_persistence"]
         return self._base(row, _overall(map(self.member, members))) | {
             "loadbalancers": _ids([self._root]),
-            "listeners": _ids(one for one in self._listeners if row["id"] in self._pool_ids(one)),
+            "listeners": _ids(
+                one for one in self._listeners if one["default_pool_id"] == row["id"]
+            ),
             "members": _ids(members),
             "healthmonitor_id": next((one["id"] for one in self._monitors[row["id"]]), None),
             "session_persistence": {"cookie_name": None, **persistence} if persistence else None,
@@ -116,14 +118,11 @@ class Tree:
             "listeners": list(map(listener, self._listeners))
         }
 
-    def _pool_ids(self, listener: Ref) -> set[str]:
-        return {
+    def _behind(self, listener: Ref) -> list[Ref]:
+        ids = {
             listener["default_pool_id"],
             *(one["redirect_pool_id"] for one in self._policies[listener["id"]]),
         }
-
-    def _behind(self, listener: Ref) -> list[Ref]:
-        ids = self._pool_ids(listener)
         return [one for one in self._pools if one["id"] in ids]
 
     def _base(self, row: Ref, health: str = "ONLINE") -> Ref:
