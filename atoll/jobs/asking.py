@@ -13,13 +13,14 @@ import trio
 from atoll.bus.handling import read_answer
 from atoll.failures import UnavailableError
 from atoll.http.loan import Loan
-from atoll.jobs.job import RECEIVE_SIZE_BYTES, Order, Sink, Site, perform
+from atoll.jobs.job import Order, Sink, Site, perform
 from atoll.jobs.wire import receive_message, send_message
 from atoll.together import together
 from atoll.world.unix_address import unix_address
 
 WORKER_DEADLINE_S: Final = 15.0
 """For a worker to be there, and for a cancelled job to end."""
+RECEIVE_SIZE_BYTES: Final = 2**18
 _RETRY_S: Final = 0.05
 
 

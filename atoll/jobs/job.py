@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, TypeVar
 
 import trio
+from trio.lowlevel import wait_readable, wait_writable
 
 from atoll.config import Config
 from atoll.failures import InvalidError
@@ -21,7 +21,8 @@ from atoll.object_store import ObjectStore
 from atoll.registry import JOBS, load
 from atoll.world import World
 
-RECEIVE_SIZE_BYTES: Final = 2**20
+T = TypeVar("T")
+
 BROKE_OFF: Final = "The transfer broke off"
 
 Order: TypeAlias = Mapping[str, Any]
@@ -50,8 +51,7 @@ class Site:
 class Peer:
     """The other end of a lent connection. Methods raise InvalidError if it leaves or stalls."""
 
-    def __init__(self, sock: trio.socket.SocketType, loan: Loan, limits: Limits) -> None:
-        self._sock = sock
+    def __init__(self, loan: Loan, limits: Limits) -> None:
         self._loan = loan
         self._limits = limits
 
@@ -63,30 +63,41 @@ class Peer:
         parser.feed(b"PUT / HTTP/1.1\r\nhost: lent\r\n%b\r\n\r\n" % framing + self._loan.received)
         parser.next_request()
         while not parser.body_done:
-            with self._patience():
-                while not (piece := parser.next_body()) and not parser.body_done:
-                    data = await self._sock.recv(RECEIVE_SIZE_BYTES)
-                    if not data:
-                        raise ConnectionError("the body ended before its end was due")
-                    parser.feed(data)
-            await sink(piece)
+            try:
+                piece = parser.next_body()
+            except ProtocolError as error:
+                raise InvalidError(f"The body is malformed: {error.reason}.") from error
+            if piece or parser.body_done:
+                await sink(piece)
+            elif data := await self._move(os.read, self._limits.receive_bytes, wait_readable):
+                parser.feed(data)
+            else:
+                raise InvalidError(f"{BROKE_OFF}: the body ended before its end was due.")
 
     async def send(self, data: bytes | memoryview) -> None:
         """Send bytes of the response's body. On cancel: an unknown part was sent."""
         rest = memoryview(data)
         while rest:
-            with self._patience():
-                rest = rest[await self._sock.send(rest) :]
+            rest = rest[await self._move(os.writev, [rest], wait_writable) :]
 
-    @contextmanager
-    def _patience(self) -> Iterator[None]:
-        try:
-            with trio.fail_after(self._limits.stall_timeout_s):
-                yield
-        except trio.TooSlowError as error:
-            raise InvalidError(f"{BROKE_OFF}: the client was too slow.") from error
-        except (OSError, ProtocolError) as error:
-            raise InvalidError(f"{BROKE_OFF}: {error}.") from error
+    async def _move(
+        self,
+        call: Callable[[int, Any], T],
+        argument: object,
+        wait: Callable[[int], Awaitable[None]],
+    ) -> T:
+        """Read or write. A deadline costs as much as the call, so only a wait gets one."""
+        await trio.lowlevel.checkpoint()
+        while True:
+            try:
+                return call(self._loan.descriptor, argument)
+            except BlockingIOError:
+                with trio.move_on_after(self._limits.stall_timeout_s) as patience:
+                    await wait(self._loan.descriptor)
+            except OSError as error:
+                raise InvalidError(f"{BROKE_OFF}: {error.strerror}.") from error
+            if patience.cancelled_caught:
+                raise InvalidError(f"{BROKE_OFF}: the client was too slow.")
 
 
 async def perform(site: Site, name: str, order: Order, loan: Loan | None) -> Order:
@@ -94,5 +105,4 @@ async def perform(site: Site, name: str, order: Order, loan: Loan | None) -> Ord
     job: Callable[..., Awaitable[Order]] = load(JOBS[name])
     if loan is None:
         return await job(site, order)
-    with trio.socket.socket(fileno=os.dup(loan.descriptor)) as sock:
-        return await job(site, order, Peer(sock, loan, site.config[Limits]))
+    return await job(site, order, Peer(loan, site.config[Limits]))

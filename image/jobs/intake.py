@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Final, TypeAlias
 
 import trio
@@ -91,8 +92,9 @@ class Intake:
     async def digest(self, algorithm: str, chunks: Chunks) -> None:
         """Hash the bytes."""
         digest = hashlib.new(algorithm, usedforsecurity=False)
+        threads = _hashing(self.threads, algorithm)
         async for chunk in chunks:
-            await self.threads.run_apart(digest.update, chunk)
+            await threads.run_apart(digest.update, chunk)
         self.sums[algorithm] = digest.hexdigest()
 
     async def inspect(self, unpacked_bytes_max: int, chunks: Chunks) -> None:
@@ -108,6 +110,12 @@ class Intake:
         async for chunk in chunks:
             sample.add(chunk)
         self.content = await self.threads.run(examine, sample)
+
+
+@cache
+def _hashing(threads: Threads, _algorithm: str) -> Threads:
+    """Return the one thread in which a worker hashes so. More would only crowd out the services."""
+    return threads.limited(1)
 
 
 def check_sums(found: Mapping[str, str], expected: Mapping[str, str]) -> None:

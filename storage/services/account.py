@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import (
+    AsyncGenerator,
     AsyncIterable,
     AsyncIterator,
     Awaitable,
@@ -10,7 +11,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from typing import Final
 
 from atoll.failures import (
@@ -58,7 +59,11 @@ class StoredAccount:
             stop = record.size_bytes if stop is None else stop
             if not 0 <= start <= stop <= record.size_bytes:
                 raise InvalidError(f"{name} has {record.size_bytes} bytes, not {start} to {stop}.")
-            yield OpenObject(describe(record), _chunks(payload, start, stop))
+            pieces = payload.read(start, stop)
+            if isinstance(pieces, AsyncGenerator):  # a reader may leave before the end
+                stack.push_async_callback(pieces.aclose)
+            async with aclosing(_chunks(pieces)) as chunks:
+                yield OpenObject(describe(record), chunks)
 
     async def _open(
         self, container: str, name: str, stack: AsyncExitStack
@@ -137,9 +142,8 @@ class StoredAccount:
             await (await self._engine()).delete_account(self._name)
 
 
-async def _chunks(payload: Payload, start: int, stop: int) -> AsyncIterator[bytes | memoryview]:
+async def _chunks(pieces: AsyncIterator[bytes | memoryview]) -> AsyncGenerator[bytes | memoryview]:
     """Yield verified bytes; each wait has a deadline."""
-    pieces = payload.read(start, stop)
     while True:
         with answering():
             piece = await anext(pieces, None)

@@ -58,15 +58,18 @@ class ImageCloud(RunningCloud):
 
     def run(self, *words: object, status: int = 0, **variables: str) -> str:
         """Return what a program prints that has the cloud's credentials."""
+        ends = os.openpty()  # `openstack` takes any input but a terminal for an image
         done = subprocess.run(
             list(map(str, words)),
             env={**os.environ, **self.credentials(), **variables},
-            stdin=subprocess.DEVNULL,
+            stdin=ends[1],
             capture_output=True,
             text=True,
             timeout=PATIENCE_S,
             check=False,
         )
+        for end in ends:
+            os.close(end)
         assert done.returncode == status, (words, done.stdout[-20_000:], done.stderr)
         return (done.stderr if status else done.stdout).strip()
 

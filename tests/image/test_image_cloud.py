@@ -1,0 +1,203 @@
+"""Images in a real cloud: lent connections, processes that die, and the clients that people use."""
+
+import hashlib
+import json
+import os
+import random
+import re
+import signal
+import socket
+from collections.abc import Iterator
+from contextlib import aclosing
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, urlsplit
+
+import pytest
+import trustme
+from disk_images import DISK, converted
+from image_calls import PATCH
+from image_cloud import CLIENTS, ImageCloud, bad_line, image_cloud
+from running_cloud import wait_for
+from store_contract import try_store
+from web_server import WebServer
+
+from atoll.world import real_world
+from image.stores.s3 import S3Store
+from storage.s3.replication.remote import RemoteBucket
+
+pytestmark = pytest.mark.slow
+
+LARGE = DISK * 20
+"""More than the buffers of a connection hold."""
+SDK = """
+import io, sys, openstack
+cloud = openstack.connect()
+for imports in (False, True):
+    image = cloud.image.create_image(f"sdk{imports}", filename=sys.argv[1], use_import=imports)
+    image = cloud.image.wait_for_status(cloud.image.get_image(image.id), "active", interval=1)
+    cloud.image.download_image(image, output=(out := io.BytesIO()))
+    assert out.getvalue() == open(sys.argv[1], "rb").read()
+cloud.image.add_member(image, member_id="other")
+assert cloud.image.update_member("other", image, status="accepted").status == "accepted"
+assert [task.status for task in cloud.image.image_tasks(image)] == ["success"]
+"""
+
+
+@pytest.fixture(scope="module")
+def web() -> Iterator[WebServer]:
+    with WebServer() as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def cloud(tmp_path_factory: pytest.TempPathFactory, web: WebServer) -> Iterator[ImageCloud]:
+    with image_cloud(tmp_path_factory.mktemp("images") / "data", **web.rules) as cloud:
+        yield cloud
+
+
+def begin_upload(cloud: ImageCloud, image: Any) -> socket.socket:
+    """Return a connection on which `LARGE` was sent, and is due once more."""
+    sock = socket.create_connection(("127.0.0.1", urlsplit(cloud.api).port), timeout=60)
+    sock.sendall(
+        f"PUT /image{image['file']} HTTP/1.1\r\nHost: x\r\nX-Auth-Token: {cloud.token}\r\n"
+        f"Content-Type: application/octet-stream\r\nContent-Length: {2 * len(LARGE)}\r\n"
+        "Expect: 100-continue\r\n\r\n".encode()
+    )
+    assert b" 100 " in sock.recv(1000)
+    sock.sendall(LARGE)
+    return sock
+
+
+def test_bytes_flow_while_the_control_process_stands_still(cloud: ImageCloud) -> None:
+    image, control = cloud.create(), cloud.pid("control")
+    try:
+        with begin_upload(cloud, image) as sock:
+            os.kill(control, signal.SIGSTOP)
+            sock.sendall(LARGE)
+            os.kill(control, signal.SIGCONT)
+            assert b" 204 " in sock.recv(1000)
+        with cloud.ask("GET", image["file"], stream=True) as answer:
+            first = answer.raw.read(1)
+            os.kill(control, signal.SIGSTOP)
+            is_same = first + answer.raw.read() == LARGE * 2
+    finally:
+        os.kill(control, signal.SIGCONT)
+    assert is_same
+    cloud.ask("GET", image["file"], stream=True).close()  # which is no error of the cloud's
+
+
+def test_a_client_that_leaves_and_a_worker_that_dies(cloud: ImageCloud) -> None:
+    image, before = cloud.create(), cloud.payload_files()
+    begin_upload(cloud, image).close()
+    wait_for(lambda: cloud.show(image)["status"] == "queued")
+    with begin_upload(cloud, image) as sock:
+        cloud.kill("worker-0")
+        assert b" 503 " in sock.recv(1000)
+    assert cloud.payload_files() <= before
+    assert cloud.ask("PUT", image["file"], data=iter([b"in ", b"chunks"])).status_code == 204
+    assert cloud.ask("GET", image["file"]).content == b"in chunks"
+
+
+@pytest.mark.parametrize(
+    ("size_mib", "cut"), [(40, {2}), pytest.param(2048, {1, 9, 30, 31, 64}, marks=pytest.mark.long)]
+)
+def test_an_upload_through_cuts(
+    cloud: ImageCloud, tmp_path: Path, size_mib: int, cut: set[int]
+) -> None:
+    path, digest, noise = tmp_path / "disk", hashlib.sha512(), random.Random(4).randbytes(2**20 - 4)
+    with path.open("wb") as file:
+        for number in range(size_mib):
+            file.write(piece := number.to_bytes(4) + noise)
+            digest.update(piece)
+    with bad_line(cloud, cut) as (url, sent):
+        image_id = cloud.image("upload", path, OS_IMAGE_ENDPOINT_OVERRIDE=url)
+        assert cloud.image("upload", path, OS_IMAGE_ENDPOINT_OVERRIDE=url) == image_id
+    path.unlink()
+    assert sent == {number: 1 + (number in cut) for number in range(1, max(cut) + 1)}
+    assert cloud.ask("GET", f"/v2/images/{image_id}").json()["os_hash_value"] == digest.hexdigest()
+    cloud.ask("DELETE", f"/v2/images/{image_id}")
+
+
+async def test_an_s3_endpoint_as_a_store(cloud: ImageCloud) -> None:
+    told, world = cloud.credentials(), real_world()
+    keys = f"{told['AWS_ACCESS_KEY_ID']}:{quote(told['AWS_SECRET_ACCESS_KEY'], safe='')}"
+    url = told["AWS_ENDPOINT_URL"].replace("//", f"//{keys}@") + "/images"
+
+    async def held() -> list[object]:
+        listed = [(await bucket.ask("GET", "", query)).body for query in ({}, {"uploads": ""})]
+        return re.findall(rb"<Key>(.*?)</Key>", b"".join(listed))
+
+    async with aclosing(RemoteBucket(world, url, 60)) as bucket:
+        await bucket.ask("PUT", "")
+        await try_store(S3Store(world, url), held)
+
+
+def test_the_catalogue_command(cloud: ImageCloud, web: WebServer, tmp_path: Path) -> None:
+    sums = web.put("SUMS", hashlib.sha512(DISK).hexdigest().encode())
+    (file := tmp_path / "own.toml").write_text(
+        f'bad = {{url = "{web.put("bad", b"x")}", checksums = "{sums}"}}\n'
+        f'good = {{url = "{web.put("good", DISK)}", checksums = "{sums}"}}\n'
+    )
+    told = cloud.image("catalog", "--file", file, "--all", status=1)
+    assert told.startswith("bad: failed: The checksum is wrong")
+    assert cloud.image("catalog", "--file", file, "good").startswith("good: current")
+
+
+@pytest.mark.long
+def test_replication_to_a_cloud_with_tls(cloud: ImageCloud, tmp_path: Path) -> None:
+    authority, pem = trustme.CA(), tmp_path / "server.pem"
+    authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+    image = cloud.create(name="twin", tags=["t"], os_hidden=True, **{"a/b": "c"})
+    cloud.ask("PUT", image["file"], data=LARGE)
+    tls = (f"server.tls_certificate={pem}", f"server.tls_key={pem}")
+    with image_cloud(tmp_path / "data", *tls) as other:
+        other.authority, file = str(tmp_path / "ca.pem"), tmp_path / "other.env"
+        file.write_text(f"{other.storage.credentials.read_text()}\nOS_CACERT={other.authority}\n")
+        other.create(id=image["id"])  # as a run that broke off leaves it
+        other.ask("POST", f"{image['self']}/parts", json={"size": len(LARGE)})
+        other.ask("PUT", f"{image['self']}/parts/1", data=LARGE[: 2**25])
+        other.kill("control")
+        other.kill("worker-0")
+        assert other.ask("GET", f"{image['self']}/parts").json()["missing"] == [2]
+        for outcome in ("copied", "current"):
+            assert cloud.image("replicate", "--to", file, "twin") == f"twin: {outcome}"
+        cloud.ask("PATCH", image["self"], json=[{"op": "remove", "path": "/a~1b"}], headers=PATCH)
+        cloud.ask("POST", f"{image['self']}/actions/deactivate")
+        cloud.ask("PUT", cloud.create(name="new")["file"], data=DISK)
+        told = cloud.image("replicate", "--to", file, "twin", "new")
+        assert told.splitlines() == ["new: copied", "twin: changed"]
+        copy = other.show(image)
+        assert (copy["status"], copy["tags"], "a/b" in copy) == ("deactivated", ["t"], False)
+        assert other.ask("GET", image["file"]).content == LARGE
+
+
+@pytest.mark.long
+def test_the_openstack_command_and_its_sdk(
+    cloud: ImageCloud, web: WebServer, tmp_path: Path
+) -> None:
+    programs, file, copy = CLIENTS / "openstack" / "bin", tmp_path / "disk.qcow2", tmp_path / "copy"
+    file.write_bytes(converted("qcow2"))
+
+    def image(line: str) -> str:
+        return cloud.run(programs / "openstack", "image", *line.split())
+
+    image(f"create --disk-format qcow2 --file {file} one")
+    image("set --property os_distro=debian --min-ram 64 --tag t --community one")
+    assert image("list --community --tag t -f value -c Name") == "one"
+    image(f"save --file {copy} one")
+    assert copy.read_bytes() == file.read_bytes()
+    made = [json.loads(image(f"create --disk-format qcow2 -f json {n}")) for n in ("two", "three")]
+    image(f"stage --file {file} two")
+    image("import two")
+    image(f"import --method web-download --uri {web.put('disk', file.read_bytes())} three")
+    for one in made:
+        wait_for(lambda one=one: cloud.show({"self": f"/v2/images/{one['id']}"})["size"])
+    assert "success" in image("task list")
+    image("metadef namespace create mine")
+    image("metadef namespace set --public mine")
+    image("metadef property create --name p --title P --type string --schema {} mine")
+    image("metadef property set --title Q mine p")
+    assert "Q" in image("metadef property list mine")
+    cloud.run(programs / "python", "-c", SDK, file)
