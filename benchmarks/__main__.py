@@ -31,6 +31,7 @@ SUITES = (
     "guests",
     "identity",
     "metering",
+    "network_control",
     "placement",
     "volume",
 )
