@@ -1,0 +1,219 @@
+"""The operations of the administrators' API, and its declaration as a service.
+
+`fleet` is imported where it is used: it brings the store's engine, which a start does without.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, cast
+
+import trio
+from pydantic import BaseModel, Field, NonNegativeInt
+
+from atoll.errors import OperatorError
+from atoll.failures import ConflictError, UnavailableError
+from atoll.listing import Listing
+from atoll.reconciler import Report
+from atoll.sql import DatabaseError
+from atoll.web import Call, Json, Problem, Route, Service, ServiceContext
+from atoll.world import wall_s
+from dashboard.admin import capacity
+from dashboard.admin.audit import AuditIndex
+from dashboard.admin.model import SCHEMA
+from storage.model.errors import StoreError
+
+if TYPE_CHECKING:
+    from storage.node.running import Running
+    from storage.services.opening import Accounts
+
+FLUSH_INTERVAL_S: Final = 2.0
+FIRST_SAMPLE_S: Final = 600.0
+PERMISSIONS: Final = {
+    "admin:get_fleet": "admin or reader@system",
+    "admin:drain_devices": "admin",
+    "admin:replace_device": "admin",
+    "admin:list_audit": "admin or reader@system",
+    "admin:list_events": "reader@project",
+    "admin:get_safety": "reader",
+}
+_OF_EVENT: Final = ("time", "operation", "target", "user_id", "status")
+
+
+class Drain(BaseModel, extra="forbid"):
+    """The devices to move everything off."""
+
+    devices: set[NonNegativeInt] = Field(min_length=1)
+
+
+class Replace(BaseModel, extra="forbid"):
+    """The device that has a new disk."""
+
+    device: NonNegativeInt
+
+
+@dataclass(frozen=True, slots=True)
+class Admin:
+    """The service while it runs."""
+
+    context: ServiceContext
+    audit: AuditIndex
+
+    async def running(self) -> Running:
+        """Return the node that this process belongs to."""
+        return await cast("Accounts", self.context.store).running()
+
+    async def sample(self) -> Report:
+        """Note how much room each device has."""
+        from dashboard.admin import fleet
+
+        devices = (await fleet.status(await self.running()))["devices"]
+        free = {one["device"]: one["free_bytes"] for one in devices if one["state"] == "up"}
+        hour = int(wall_s(self.context.world.clock)) // capacity.HOUR_S
+        await self.context.database.write(capacity.record, hour, free)
+        return {"devices": len(free)}
+
+
+@contextmanager
+def _as_failure() -> Iterator[None]:
+    try:
+        yield
+    except OperatorError as error:
+        reason = str(error)
+        raise ConflictError(f"{reason[:1].upper()}{reason[1:]}.") from error
+    except (StoreError, ConnectionError) as error:
+        raise UnavailableError(f"The store does not answer: {error}.") from error
+
+
+async def get_fleet(admin: Admin, _call: Call[None]) -> Json:
+    """Show nodes, devices and how fast they fill, repairs, and changes of the rings."""
+    from dashboard.admin import fleet
+
+    with _as_failure():
+        found = await fleet.status(await admin.running())
+    growth = await admin.context.database.read(capacity.growth)
+    for one in found["devices"]:
+        one["growth_bytes_per_day"] = growth.get(one["device"])
+    return {"fleet": found}
+
+
+async def get_ledger(admin: Admin, _call: Call[None]) -> Json:
+    """Show how many copies there are now, as `atoll durability` does."""
+    from dashboard.admin import fleet
+
+    with _as_failure():
+        return {"ledger": await fleet.ledger(await admin.running())}
+
+
+async def get_safety(admin: Admin, _call: Call[None]) -> Json:
+    """Show how many failures of devices all data survives; null while that is not known."""
+    from dashboard.admin import fleet
+
+    with _as_failure():
+        found = await fleet.durability(admin.context.world, admin.context.data)
+    distances = [int(one) for one, count in found.get("failures_from_loss", {}).items() if count]
+    if not distances:
+        return {"safety": None}
+    return {"safety": {"failures_from_loss": min(distances), "is_whole": not found["short"]}}
+
+
+async def drain(admin: Admin, call: Call[Drain], *, is_preview: bool = False) -> Json:
+    """Begin to move everything off devices."""
+    from dashboard.admin import fleet
+
+    with _as_failure():
+        return await fleet.drain(await admin.running(), call.body.devices, is_preview=is_preview)
+
+
+async def preview_drain(admin: Admin, call: Call[Drain]) -> Json:
+    """Show what draining devices would move; change nothing."""
+    return await drain(admin, call, is_preview=True)
+
+
+async def replace(admin: Admin, call: Call[Replace], *, is_preview: bool = False) -> Json:
+    """Begin to fill a new disk in the place of a device of this node."""
+    from dashboard.admin import fleet
+
+    with _as_failure():
+        return await fleet.replace(await admin.running(), call.body.device, is_preview=is_preview)
+
+
+async def preview_replace(admin: Admin, call: Call[Replace]) -> Json:
+    """Show what a new disk would receive; change nothing."""
+    return await replace(admin, call, is_preview=True)
+
+
+async def list_audit(admin: Admin, call: Call[None]) -> Json:
+    """List the latest records of the audit log."""
+    rows = await admin.audit.find(call.page)
+    return {
+        "records": [one["record"] for one in rows.entries],
+        "next": call.next_url(rows.next_marker),
+    }
+
+
+async def list_events(admin: Admin, call: Call[None]) -> Json:
+    """List the latest changes that were made with tokens of the caller's project."""
+    rows = await admin.audit.find(call.page, call.own_project())
+    events = [{name: one["record"][name] for name in _OF_EVENT} for one in rows.entries]
+    return {"events": events, "next": call.next_url(rows.next_marker)}
+
+
+_RECORDS: Final = Listing(filters=("project_id", "user_id", "refused"), sort=("time",))
+ROUTES = (
+    Route("GET", "/v1/fleet", get_fleet, "admin:get_fleet"),
+    Route("GET", "/v1/ledger", get_ledger, "admin:get_fleet"),
+    Route("GET", "/v1/safety", get_safety, "admin:get_safety"),
+    Route("POST", "/v1/drain", drain, "admin:drain_devices", body=Drain, status=202),
+    Route(
+        "POST", "/v1/drain/preview", preview_drain, "admin:get_fleet", body=Drain, is_change=False
+    ),
+    Route("POST", "/v1/replace", replace, "admin:replace_device", body=Replace, status=202),
+    Route(
+        "POST",
+        "/v1/replace/preview",
+        preview_replace,
+        "admin:get_fleet",
+        body=Replace,
+        is_change=False,
+    ),
+    Route("GET", "/v1/audit", list_audit, "admin:list_audit", listing=_RECORDS),
+    Route("GET", "/v1/events", list_events, "admin:list_events", listing=_RECORDS),
+)
+
+
+@asynccontextmanager
+async def open_admin(context: ServiceContext) -> AsyncIterator[Admin]:
+    """Index the audit log, and watch the devices fill."""
+    admin = Admin(context, AuditIndex(context.database))
+    begins_at = trio.current_time() + FIRST_SAMPLE_S
+
+    async def sample() -> Report:
+        return await admin.sample() if trio.current_time() > begins_at else {}
+
+    context.duties.add("admin.sample", sample, interval_s=capacity.HOUR_S)
+    context.duties.add("admin.index", admin.audit.flush, interval_s=FLUSH_INTERVAL_S)
+    context.duties.add("admin.trim", admin.audit.trim, interval_s=capacity.HOUR_S)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(context.bus.listen, "admin", "audit.#", admin.audit.hear)
+        yield admin
+        with trio.move_on_after(FLUSH_INTERVAL_S), suppress(DatabaseError):  # the log has them
+            await admin.audit.flush()
+        nursery.cancel_scope.cancel()
+
+
+def error_body(problem: Problem) -> Mapping[str, object]:
+    """Write an error."""
+    return {"error": {"code": problem.status, "message": problem.message}}
+
+
+SERVICE: Service[Admin] = Service(
+    kind="admin",
+    open=open_admin,
+    routes=ROUTES,
+    permissions=PERMISSIONS,
+    error_body=error_body,
+    schema=SCHEMA,
+)

@@ -1,0 +1,95 @@
+"""Looks at the nodes of the store and changes its devices, by the same code as the commands."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from atoll.data_folder import DataFolder
+from atoll.world import World
+from ring.builder import Builder
+from storage.data_folder import StorageFolder
+from storage.fleet.devices import Change, Replacement
+from storage.fleet.status import UP, fleet_status
+from storage.ledger.ledger import Ledger
+from storage.node.planning import known_device
+from storage.node.report import ask_nodes, ask_supervisor
+from storage.node.running import Running, find_node
+
+BEGIN_S: Final = 3.0
+"""How long a replacement is accompanied; keepers do the rest."""
+_OF_PROCESS: Final = ("name", "phase", "reason")
+
+
+async def status(running: Running) -> dict[str, Any]:
+    """Return what `atoll status` shows, with the size of devices and the processes of nodes."""
+    node = running.node
+    rings, ask = node.follower.rings, ask_supervisor(running.world, DataFolder(running.data))
+    reports = await ask_nodes(node.identity, rings, node.peers, ask)
+    clocks = {at: known.clock_ahead_s for at, known in node.peers.known.items()}
+    found = fleet_status(rings, reports, {node.identity.address: 0.0, **clocks})
+    roles = {at: report["roles"] for at, report in reports.items() if report is not None}
+    facts = {one["name"]: one["status"] for some in roles.values() for one in some}
+    for device in found["devices"]:
+        device["total_bytes"] = facts.get(f"disk-{device['device']}", {}).get("total_bytes", 0)
+    for one in found["nodes"]:
+        own = roles.get(one["address"], ())
+        one["processes"] = [{key: role[key] for key in _OF_PROCESS} for role in own]
+    return found
+
+
+async def durability(world: World, data: Path) -> Mapping[str, Any]:
+    """Return what this node's keeper last read from the ledger; empty before it has."""
+    folder = await world.threads.run(find_node, data)
+    roles = (await ask_supervisor(world, folder)("status"))["roles"]
+    keepers = (one["status"] for one in roles if one["role"] == "keeper")
+    return next((one["durability"] for one in keepers if "durability" in one), {})
+
+
+async def ledger(running: Running) -> Mapping[str, object]:
+    """Return how many copies of everything there are now."""
+    return (await Ledger(running.node.placement, running.node.replicas).read()).facts()
+
+
+async def drain(running: Running, devices: Collection[int], *, is_preview: bool) -> dict[str, Any]:
+    """Begin to move everything off devices, and return what that takes.
+
+    Raises:
+        OperatorError: it is impossible.
+    """
+    for number in devices:
+        known_device(running.node.follower.rings, number)
+
+    def edit(builder: Builder) -> None:
+        for number in devices:
+            builder.remove_device(number)
+
+    change = await running.world.threads.run(Change, running, edit)
+    others = [one for one in (await status(running))["devices"] if one["device"] not in devices]
+    found = asdict(await change.preview())
+    found["free_bytes"] = sum(one["free_bytes"] for one in others if one["state"] == UP)
+    if not is_preview:
+        await change.begin()
+    return found
+
+
+async def replace(running: Running, device: int, *, is_preview: bool) -> dict[str, Any]:
+    """Begin to fill a new disk in the place of a device, and return what that takes.
+
+    Raises:
+        OperatorError: the device works, belongs to another node, or its folder is not empty.
+    """
+    replacement = await running.world.threads.run(Replacement, running, device)
+    found = asdict(await replacement.preview())
+    if not is_preview:
+        with trio.CancelScope() as patience:
+
+            def on_formatted(_line: str) -> None:
+                patience.deadline = trio.current_time() + BEGIN_S
+
+            await replacement.carry_out(on_formatted)
+    return {**found, "folder": str(StorageFolder(running.data).device(device))}

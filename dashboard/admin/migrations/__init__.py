@@ -1,0 +1,1 @@
+"""How the tables of the administrators' API are created and changed."""
