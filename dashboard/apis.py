@@ -18,6 +18,7 @@ from atoll.web import HttpError
 from atoll.web.operations import Operations, Reply
 
 ROOTS: Final[Mapping[str, tuple[str, ...]]] = {
+    "admin": ("v1",),
     "identity": ("v3",),
     "image": ("v2",),
     "network": ("v2.0",),
@@ -80,7 +81,9 @@ async def ask(
     """
     if question.service not in operations:
         raise HttpError(404, f"The service {question.service} does not run in this cloud.")
-    root = (one.format(project_id=project_id) for one in ROOTS[question.service])
+    if not all(question.path):  # the request would be one about the whole list
+        raise HttpError(400, "Nothing was chosen. Choose something first.")
+    root = (one.format(project_id=project_id) for one in ROOTS.get(question.service, ()))
     path = "".join(f"/{quote(one, safe='')}" for one in (*root, *question.path))
     is_binary = isinstance(question.body, AsyncGenerator)
     media_type = "application/octet-stream" if is_binary else "application/json"
@@ -106,6 +109,9 @@ def reason_of(body: bytes) -> str:
         told = from_json(body)
     except ValueError:
         return body.decode("utf-8", "replace")[:500]
-    while isinstance(told, dict) and "message" not in told and told:
-        told = next(iter(told.values()))
-    return str(told["message"]) if isinstance(told, dict) and "message" in told else str(told)[:500]
+    inner = told.values() if isinstance(told, dict) else ()
+    for key in ("message", "description"):
+        for one in (told, *inner):
+            if isinstance(one, dict) and key in one:
+                return str(one[key])
+    return str(told)[:500]

@@ -1,29 +1,51 @@
-"""The commands that do the same as a form, ready to be pasted into a shell."""
+"""The commands that do the same as a form, ready to be pasted into a shell.
+
+A pattern names fields of the form: `{name}` is a value, `{name:json}` the same as a string of JSON,
+and `{--image image}` an option that is left out while its field is empty. The script keeps them up
+to date while the user types.
+"""
 
 from __future__ import annotations
 
+import json
+import re
 import shlex
-from collections.abc import Iterable
+from collections.abc import Mapping
+from typing import Final
 
-WIDTH = 44
-"""Longer commands continue on the next line, before an option."""
+from markupsafe import Markup
+
+_FIELD: Final = re.compile(r"( \\\n  )?\{(--[\w-]+ )?(\w+)(:json)?\}")
+_CLIENTS: Final = {"openstack": "OpenStack", "aws": "S3", "heat_template_version:": "Template"}
 
 
-def openstack(*words: str, **options: str | Iterable[str]) -> str:
-    """Return a command of OpenStack's command line.
+def command(pattern: str, values: Mapping[str, object]) -> Markup:
+    """Return a command, or a template of a stack, as a figure."""
+    program = pattern.partition(" ")[0]
+    client = _CLIENTS.get(program, program.capitalize())
+    pattern = re.sub(r" (?=\{?--)", r" \\\n  ", pattern)  # a line for each option
+    pieces: list[str] = []
+    end = 0
+    for found in _FIELD.finditer(pattern):
+        space, option, name, as_json = found.groups("")
+        value = str(values[name])
+        text = json.dumps(value, ensure_ascii=False) if as_json else value
+        ways = ["json"] if as_json else []
+        if client != "Template":
+            text, ways = shlex.quote(text), [*ways, "shell"]
+        told = Markup('{}{}<var data-field="{}" data-as="{}">{}</var>').format(
+            space, option, name, " ".join(ways), text
+        )
+        if option:
+            told = Markup("<span{}>{}</span>").format("" if value else " hidden", told)
+        pieces += [pattern[end : found.start()], told]
+        end = found.end()
+    html = Markup('<figure class="code"><figcaption>{}</figcaption><pre>{}</pre></figure>')
+    return html.format(client, Markup().join([*pieces, pattern[end:]]))
 
-    Args:
-        words: what is done, and to what.
-        options: name → value or values; empty ones are left out.
-    """
-    lines = [" ".join(["openstack", *map(shlex.quote, words)])]
-    for name, told in options.items():
-        for value in (told,) if isinstance(told, str) else told:
-            if not value:
-                continue
-            part = f"--{name.replace('_', '-')} {shlex.quote(value)}"
-            if len(lines[-1]) + len(part) < WIDTH:
-                lines[-1] += f" {part}"
-            else:
-                lines.append(part)
-    return " \\\n  ".join(lines)
+
+def template(kind: str, **properties: str) -> str:
+    """Return the pattern of a stack's template with one resource."""
+    lines = ["heat_template_version: 2021-04-16", "resources:", "  it:", f"    type: {kind}"]
+    lines += ["    properties:", *(f"      {name}: {one}" for name, one in properties.items())]
+    return "\n".join(lines)

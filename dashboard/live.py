@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from typing import Final
 
@@ -11,7 +12,7 @@ from starlette.responses import Response
 
 from atoll.web import HttpError
 from atoll.web.streaming import Stream
-from dashboard.rendering import HEADERS
+from dashboard.responses import HEADERS
 from dashboard.visit import Visit
 
 INTERVAL_S: Final = 2.0
@@ -20,6 +21,13 @@ AGAIN_MS: Final = 3000
 
 Look = Callable[[], Awaitable[Mapping[str, str]]]
 """Returns the parts as they are: id of the element → its HTML, empty if it is gone."""
+_PART: Final = re.compile(r"<!--live (\S+)-->(.*?)<!--/live-->", re.DOTALL)
+"""What the macro `live` marks. No text of users looks like that: it is escaped."""
+
+
+def parts_of(html: str) -> Mapping[str, str]:
+    """Return the live parts of a page by their ids."""
+    return dict(_PART.findall(html))
 
 
 def follow(visit: Visit, look: Look) -> Response:
@@ -38,7 +46,7 @@ async def _changes(stopping: trio.Event, look: Look) -> AsyncGenerator[str]:
         except HttpError:  # signed out, or gone: the page finds out when it connects again
             return
         changed = {id_: html for id_, html in found.items() if shown.get(id_) != html}
-        shown |= changed
+        shown = dict(found)
         for id_, html in changed.items():
             yield f"data: {to_json({'id': id_, 'html': html}).decode()}\n\n"
         if not changed:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import partial
+from functools import lru_cache, partial
 from hashlib import sha256
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final
+from zlib import crc32
 
 from jinja2 import (
     BaseLoader,
@@ -22,7 +23,8 @@ from jinja2.runtime import Context
 from markupsafe import Markup
 
 from atoll.world import Clock, wall_s
-from dashboard import telling
+from dashboard import commands, telling
+from dashboard.addresses import address
 
 _FOLDER: Final = Path(__file__).parent
 STATIC: Final = _FOLDER / "static"
@@ -30,19 +32,6 @@ SITE_STYLE: Final = "site.css"
 MEDIA_TYPES: Final = MappingProxyType(
     {".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
 )
-HEADERS: Final = MappingProxyType(
-    {
-        "content-security-policy": (
-            "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
-            "connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
-        ),
-        "cache-control": "no-store",
-        "cross-origin-opener-policy": "same-origin",
-        "referrer-policy": "same-origin",
-        "x-content-type-options": "nosniff",
-    }
-)
-"""Of every page: nothing of another host, nothing inline, and no copy in a cache."""
 
 
 class Templates:
@@ -52,20 +41,22 @@ class Templates:
         files: name → content.
     """
 
-    def __init__(self, clock: Clock, site: Path | None = None) -> None:
+    def __init__(self, clock: Clock, site: Path | None, packages: Mapping[str, Path]) -> None:
         """Read the files; templates are compiled when they are first used.
 
         Args:
             clock: tells what is today.
             site: folder of the site, whose files and templates replace ours of the same names.
                 Its templates find ours below `atoll/`.
+            packages: name → folder of templates, of the packages that extend the dashboard.
         """
         own = FileSystemLoader(_FOLDER / "templates")
-        loaders: list[BaseLoader] = [own, PrefixLoader({"atoll": own})]
-        self.files: Mapping[str, bytes] = _read(STATIC)
+        others = {name: FileSystemLoader(folder) for name, folder in packages.items()}
+        loaders: list[BaseLoader] = [own, PrefixLoader({**others, "atoll": own})]
+        of_site = {} if site is None else _read(site)
+        self.files: Mapping[str, bytes] = _read(STATIC) | of_site
         if site is not None:
             loaders.insert(0, FileSystemLoader(site / "templates"))
-            self.files = {**self.files, **_read(site)}
         digest = sha256(b"".join(self.files[name] for name in sorted(self.files)))
         self._environment = Environment(
             loader=ChoiceLoader(loaders),
@@ -76,7 +67,16 @@ class Templates:
             auto_reload=False,
         )
         self._environment.globals |= {
+            "address": address,
+            "called": telling.called,
+            "command": commands.command,
             "count": telling.count,
+            "digest": lambda html: crc32(html.encode(errors="replace")),
+            "duration": telling.duration,
+            "has_site_logo": "logo.svg" in of_site,
+            "names": telling.names,
+            "template": commands.template,
+            "words": telling.words,
             "has_site_style": SITE_STYLE in self.files,
             "icon": _icon,
             "memory": telling.memory,
@@ -92,12 +92,6 @@ class Templates:
     def render(self, name: str, facts: Mapping[str, Any]) -> str:
         """Return the HTML of a page."""
         return self._environment.get_template(name).render(facts)
-
-    def part(self, name: str, macro: str, facts: Mapping[str, Any], *arguments: object) -> Markup:
-        """Return the HTML of a part of a page, which a macro of a template makes."""
-        module = self._environment.get_template(name).make_module(dict(facts))
-        found: Markup = getattr(module, macro)(*arguments)
-        return found
 
 
 def _read(folder: Path) -> dict[str, bytes]:
@@ -116,6 +110,10 @@ def _time(clock: Clock, text: str) -> Markup:
 @pass_context
 def _icon(context: Context, name: str) -> Markup:
     """Return an icon of `icons.svg`."""
-    return Markup(
-        '<svg class="i" aria-hidden="true"><use href="{}static/icons.svg#{}"/></svg>'
-    ).format(context["root"], name)
+    return _icon_below(context["root"], name)
+
+
+@lru_cache(maxsize=256)
+def _icon_below(root: str, name: str) -> Markup:
+    html = Markup('<svg class="i" aria-hidden="true"><use href="{}static/icons.svg#{}"/></svg>')
+    return html.format(root, name)

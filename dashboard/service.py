@@ -3,51 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from itertools import chain
 
 from atoll.cluster import secret_of
 from atoll.config import ServerSettings
 from atoll.control.addresses import STORE
+from atoll.errors import ConfigError
 from atoll.web import Problem, Service, ServiceContext
-from dashboard.pages import (
-    access,
-    files,
-    images,
-    networks,
-    new_server,
-    objects,
-    overview,
-    rules,
-    search,
-    servers,
-    sign_in,
-    stacks,
-    usage,
-    volumes,
-)
+from dashboard import extensions
+from dashboard.menu import PLACES
+from dashboard.pages import access, files, images, overview, search, sign_in, stacks, usage, volumes
+from dashboard.pages.networks import addresses, networks, reach, rules
+from dashboard.pages.objects import buckets, details, folders, transfers
+from dashboard.pages.operator import audit, hosts, nodes, users
+from dashboard.pages.servers import listing, new, tabs
 from dashboard.rendering import Templates
+from dashboard.routing import show_error
 from dashboard.session import Sessions
 from dashboard.settings import DashboardSettings
-from dashboard.store import Store
-from dashboard.visit import Dashboard, show_error
+from dashboard.store.connections import Store
+from dashboard.visit import Dashboard
 from identity.service.identity import Identity
 
 _SUBJECTS = (
-    sign_in,
-    overview,
-    servers,
-    new_server,
-    volumes,
-    images,
-    networks,
-    rules,
-    objects,
-    stacks,
-    usage,
-    access,
-    search,
-    files,
+    *(sign_in, overview, search, files, extensions),
+    *(listing, new, tabs, volumes, images),
+    *(reach, networks, addresses, rules),
+    *(buckets, folders, details, transfers),
+    *(stacks, usage, access),
+    *(nodes, hosts, users, audit),
 )
 ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 
@@ -61,15 +46,21 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
     """
     context.service(Identity)
     world, certificate = context.world, context.config[ServerSettings].tls_certificate
-    yield Dashboard(
-        context.operations,
-        Store(world, context.urls[STORE], certificate),
-        Sessions(secret_of(context.data, world), world),
-        Templates(world.clock, context.config[DashboardSettings].site_folder),
-        world,
-        context.config,
-        context.stopping,
-    )
+    added, site = extensions.Extensions(), context.config[DashboardSettings].site_folder
+    if site is not None and not site.is_dir():
+        raise ConfigError("dashboard", "site_folder", f"{site} is no folder")
+    async with aclosing(Store(world, context.urls[STORE], certificate)) as store:
+        yield Dashboard(
+            context.operations,
+            store,
+            Sessions(secret_of(context.data, world), world),
+            Templates(world.clock, site, added.folders),
+            added,
+            (*PLACES, *(one.place for one in added.pages.values())),
+            world,
+            context.config,
+            context.stopping,
+        )
 
 
 def error_body(problem: Problem) -> Mapping[str, object]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from binascii import Error as Base64Error
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 
 from pydantic_core import from_json, to_json
@@ -20,7 +21,7 @@ from atoll.world import World, wall_s
 COOKIE = "atoll"
 _CONTEXT = "atoll 2026 sessions of the dashboard"
 _HIDDEN = b"in a page: "
-_VERSION = 1
+_VERSION = 2
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +35,8 @@ class Session:
         user: their name.
         project_id: of the project that they work in.
         project: its name.
+        roles: that they have there.
+        regions: name → address of its dashboard, for the regions that the catalogue has one of.
         version: of this format.
     """
 
@@ -43,7 +46,14 @@ class Session:
     user: str
     project_id: str
     project: str
+    roles: Sequence[str]
+    regions: Mapping[str, str]
     version: int = _VERSION
+
+    @property
+    def is_admin(self) -> bool:
+        """Whether they are offered the operator's pages."""
+        return "admin" in self.roles
 
 
 class Sessions:

@@ -3,46 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple
 
 SPACE: Final = "\N{NO-BREAK SPACE}"
-DONE: Final[Mapping[str, str]] = {
-    "address-created": "Address is yours",
-    "addresses-changed": "Address changed",
-    "addresses-deleted": "Address given back",
-    "bucket-created": "Bucket created",
-    "bucket-deleted": "Bucket deleted",
-    "folder-created": "Folder created",
-    "group-created": "Group created",
-    "groups-deleted": "Deleted",
-    "image-uploaded": "Image uploaded",
-    "images-deleted": "Deleted",
-    "key-created": "Key added",
-    "keys-deleted": "Deleted",
-    "network-created": "Network created",
-    "networks-deleted": "Deleted",
-    "objects-deleted": "Deleted",
-    "objects-uploaded": "Uploaded",
-    "rule-created": "Rule added",
-    "rules-deleted": "Deleted",
-    "server-created": "Server created",
-    "servers-deleted": "Deleting",
-    "servers-restarted": "Restarting",
-    "servers-started": "Starting",
-    "servers-stopped": "Stopping",
-    "snapshot-taken": "Snapshot taken",
-    "snapshots-deleted": "Deleting",
-    "stack-created": "Stack created",
-    "stacks-deleted": "Deleting",
-    "volume-attached": "Attaching",
-    "volume-created": "Volume created",
-    "volume-detached": "Detaching",
-    "volume-grown": "Growing",
-    "volumes-deleted": "Deleting",
-}
-"""What a page says after something worked; its address has the key, so it can say nothing else."""
 
 
 class State(NamedTuple):
@@ -64,7 +29,12 @@ _SERVERS: Final[Mapping[str, State]] = {
     "HARD_REBOOT": State("busy", "Restarting"),
     "PAUSED": State("off", "Paused"),
     "REBOOT": State("busy", "Restarting"),
+    "REBUILD": State("busy", "Being rebuilt"),
+    "RESIZE": State("busy", "Being resized"),
+    "MIGRATING": State("busy", "Moving"),
     "SHUTOFF": State("off", "Stopped"),
+    "SUSPENDED": State("off", "Suspended"),
+    "VERIFY_RESIZE": State("warn", "Resized"),
 }
 _TASKS: Final[Mapping[str, State]] = {
     "deleting": State("busy", "Being deleted"),
@@ -83,6 +53,13 @@ _THINGS: Final[Mapping[str, State]] = {
     "in-use": State("ok", "In use"),
     "queued": State("off", "Without bytes"),
     "reserved": State("busy", "Being attached"),
+    "backing-up": State("busy", "Being backed up"),
+    "downloading": State("busy", "Being filled"),
+    "importing": State("busy", "Being imported"),
+    "restoring": State("busy", "Being restored"),
+    "restoring-backup": State("busy", "Being restored"),
+    "reverting": State("busy", "Going back"),
+    "uploading": State("warn", "Partly uploaded"),
     "saving": State("busy", "Being uploaded"),
 }
 _VERBS: Final = {"CREATE": "creat", "UPDATE": "updat", "DELETE": "delet", "CHECK": "check"}
@@ -91,6 +68,13 @@ SERVER_STATES: Final = {"ACTIVE": "Running", "SHUTOFF": "Stopped", "ERROR": "Fai
 _CONTROL: Final = re.compile(
     r"\x1b\[[0-?]*[ -/]*[@-~]"  # colours and movements of the cursor (ECMA-48)
     r"|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)?|\x1b[@-_]?|[\x00-\x08\x0b-\x1f\x7f]"
+)
+_SPANS: Final = (
+    ("year", 31_557_600),
+    ("month", 2_629_800),
+    ("day", 86_400),
+    ("hour", 3600),
+    ("minute", 60),
 )
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB", "PB")
 
@@ -127,7 +111,32 @@ def memory(mib: int) -> str:
 
 def count(number: int, thing: str) -> str:
     """Return a number of things: "1 server", "1,204 servers"."""
-    return f"{number:,}{SPACE}{thing}{'' if number == 1 else 's'}"
+    ending = "" if number == 1 else "es" if thing.endswith("s") else "s"
+    return f"{number:,}{SPACE}{thing}{ending}"
+
+
+def called(thing: Mapping[str, Any]) -> str:
+    """Return what people call a thing: its name, or what else tells it from others."""
+    keys = ("name", "stack_name", "floating_ip_address", "access", "id")
+    return str(next(filter(None, map(thing.get, keys))))
+
+
+def names(things: Iterable[Mapping[str, Any]]) -> dict[str, str]:
+    """Return what things are called by their ids, in the order of the alphabet."""
+    return {one["id"]: called(one) for one in sorted(things, key=called)}
+
+
+def words(name: str) -> str:
+    """Return a name of an API as words: "compute:stop_server" is "Stop server"."""
+    return re.sub(r"_|(?<=[a-z])(?=[A-Z])", " ", name.rpartition(":")[2]).capitalize()
+
+
+def duration(seconds: float) -> str:
+    """Return about how long something takes: "5 hours", "14 months"."""
+    for unit, size_s in _SPANS:
+        if seconds >= 2 * size_s:
+            return count(round(seconds / size_s), unit)
+    return count(round(seconds), "second")
 
 
 def size(size_bytes: float) -> str:

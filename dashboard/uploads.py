@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import AsyncGenerator, Iterator
-from contextlib import contextmanager
+from contextlib import aclosing, contextmanager
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeVar
 
+from pydantic import TypeAdapter, ValidationError
 from starlette.requests import ClientDisconnect, Request
 
 from atoll.failures import InvalidError
@@ -20,8 +21,11 @@ from atoll.http.form import (
     PartData,
     form_boundary,
 )
+from atoll.web import HttpError
 
 FIELD_BYTES_MAX: Final = 64 * 1024
+FIELDS_MAX: Final = 20
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,21 +67,26 @@ class UploadForm:
                 raise FormError("it has no files")
             self._reader = FormReader(boundary)
 
-    async def next_file(self) -> File | None:
-        """Return the next file, or None after the last. What was not read of one is passed over.
+    async def files(self) -> AsyncGenerator[File]:
+        """Yield the files. What was not read of one is passed over.
 
         Raises:
+            HttpError: there is none.
             InvalidError: the form is damaged, or ends too early.
             ClientDisconnect: the browser left before its end.
         """
+        name = ""
         while not isinstance(event := await self._next(), FormEnds):
             if isinstance(event, PartBegins) and event.filename:
                 # Browsers write a quotation mark so (HTML Standard, multipart/form-data encoding).
                 name = event.filename.replace("%22", '"')
-                return File(name, event.content_type, self._pieces())
-            if isinstance(event, PartBegins):
+                yield File(name, event.content_type, self._pieces())
+            elif isinstance(event, PartBegins):
                 self.fields[event.name] = await self._value()
-        return None
+                if len(self.fields) > FIELDS_MAX:
+                    raise InvalidError(f"The form has more than {FIELDS_MAX} fields.")
+        if not name:
+            raise HttpError(400, "Choose a file first.")
 
     async def _value(self) -> str:
         value = bytearray()
@@ -110,3 +119,33 @@ def _as_refusal() -> Iterator[None]:
         yield
     except FormError as error:
         raise InvalidError(f"The form can't be read: {error}.") from error
+
+
+def read_json(kind: type[T], data: bytes) -> T:
+    """Return what the script says of its files.
+
+    Raises:
+        InvalidError: it has another form.
+    """
+    try:
+        return TypeAdapter(kind).validate_json(data)
+    except ValidationError as error:
+        raise InvalidError(f"The upload can't be read: {error.errors()[0]['msg']}.") from error
+
+
+async def exactly(request: Request, size_bytes: int) -> AsyncGenerator[bytes]:
+    """Yield the body of a request, and never more than it was said to have.
+
+    Raises:
+        InvalidError: it has another size.
+    """
+    left = size_bytes
+    async with aclosing(request.stream()) as pieces:
+        async for piece in pieces:
+            left -= len(piece)
+            if left < 0:
+                break
+            if piece:
+                yield piece
+    if left:
+        raise InvalidError(f"The upload does not have the {size_bytes} bytes that were announced.")

@@ -6,64 +6,53 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any, Final
-from urllib.parse import quote, urlencode
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from urllib.parse import urlsplit
 
 import trio
 from starlette.datastructures import QueryParams
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.responses import Response
 
 from atoll.config import Config
 from atoll.log import get_logger
-from atoll.web import Call, HttpError, Limits, Problem, Route
-from atoll.web.app import read_body
+from atoll.web import Call, HttpError
 from atoll.web.operations import Operations
-from atoll.world import World
+from atoll.world import World, wall_s
+from dashboard.addresses import address, path_of, redirect, root_of
 from dashboard.apis import Query, Question, ask
-from dashboard.origin import check_origin
-from dashboard.rendering import HEADERS, Templates
+from dashboard.menu import Place, current, shown_places
+from dashboard.rendering import Templates
 from dashboard.session import Session, Sessions
-from dashboard.store import Account, Store
-from dashboard.telling import DONE, count
+from dashboard.store.connections import Store
+from dashboard.store.s3 import Bucket
+from dashboard.store.swift import Account
 
-FORM_BYTES_MAX: Final = 256 * 1024
-BARE: Final = "application/json"
+if TYPE_CHECKING:
+    from dashboard.extensions import Extensions
+
 UNDO_S: Final = 10.0
-UNPROCESSABLE: Final = 422
-"""Status of a form that comes back with what was typed, and with what is wrong."""
+PAGES_MAX: Final = 20
+"""How many pages of an API's list are read for one page of ours."""
+_DONE: Final = "done: "
+"""Tells the messages in addresses from all else that is sealed."""
+Thing: TypeAlias = Mapping[str, Any]
+"""Something as an API shows it."""
 
 log = get_logger()
 
 
-@dataclass(frozen=True, slots=True)
-class Place:
-    """An entry of the menu.
+class View:
+    """A page before it is HTML.
 
     Attributes:
-        icon: its picture.
-        path: below the dashboard's root.
-        label: its words.
-        service: without which the entry is left out.
+        template: its name.
+        facts: what the template is given.
     """
 
-    icon: str
-    path: str
-    label: str
-    service: str = ""
-
-
-PLACES: Final = (
-    Place("overview", "", "Overview"),
-    Place("server", "servers", "Servers", "compute"),
-    Place("volume", "volumes", "Volumes", "volume"),
-    Place("image", "images", "Images", "image"),
-    Place("network", "networks", "Networks", "network"),
-    Place("bucket", "objects", "Objects"),
-    Place("stack", "stacks", "Stacks", "orchestration"),
-    Place("usage", "usage", "Usage", "metering"),
-    Place("key", "access", "Access"),
-)
+    def __init__(self, template: str, /, **facts: object) -> None:
+        self.template = template
+        self.facts = facts
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +64,8 @@ class Dashboard:
         store: the object store.
         sessions: who is signed in.
         templates: make the pages.
+        extensions: what other packages add.
+        places: the whole menu.
         world: its clock.
         config: the settings of the cloud.
         stopping: set when the cloud stops.
@@ -84,29 +75,37 @@ class Dashboard:
     store: Store
     sessions: Sessions
     templates: Templates
+    extensions: Extensions
+    places: Sequence[Place]
     world: World
     config: Config
     stopping: trio.Event
 
     def frame(self, request: Request, session: Session | None) -> dict[str, Any]:
-        """Return what the frame around every page shows."""
-        place = path_of(request).strip("/").partition("/")[0]
+        """Return what every template is given."""
+        path, query = path_of(request).lstrip("/"), request.query_params
+        has_rights = request.scope["atoll"].get("knows_administrators", True)
+        is_operator = bool(session and session.is_admin and has_rights)
+        places = shown_places(self.places, self.operations, is_operator=is_operator)
+        done = self.sessions.reveal(request, query["done"]) if "done" in query else ""
         return {
             "root": root_of(request),
+            "path": path,
+            "here": path + address(**{**query, "done": ""}),
+            "query": query,
             "session": session,
-            "places": [one for one in PLACES if not one.service or one.service in self.operations],
-            "place": place,
-            "projects": (),
-            "done": DONE.get(request.query_params.get("done", ""), ""),
+            "services": self.operations,
+            "store_url": self.store.url,
+            "places": places,
+            "place": current(places, path),
+            "done": done.removeprefix(_DONE) if done.startswith(_DONE) else "",
+            "typed": QueryParams(),
+            **dict.fromkeys(("projects", "complaints", "panels", "buttons"), ()),
         }
-
-    def respond(self, name: str, facts: Mapping[str, Any], status: int = 200) -> Response:
-        """Return a page."""
-        return HTMLResponse(self.templates.render(name, facts), status, dict(HEADERS))
 
 
 class Visit:
-    """A request by somebody who is signed in.
+    """A request by somebody who is signed in. Whatever asks a service may raise `HttpError`.
 
     Attributes:
         dashboard: that answers.
@@ -114,6 +113,8 @@ class Visit:
         session: who it is.
         path: the values in the path by name.
         query: the parameters of the address.
+        typed: the form that was sent, if one was.
+        complaints: why it was not done, or not all of it.
     """
 
     def __init__(self, dashboard: Dashboard, call: Call[Any], session: Session) -> None:
@@ -122,24 +123,60 @@ class Visit:
         self.session = session
         self.path = call.path
         self.query = call.request.query_params
+        self.typed = QueryParams()
+        self.complaints: list[str] = []
 
     @property
     def objects(self) -> Account:
         """The objects of the project."""
-        return self.dashboard.store.account(self.session)
+        return Account(self.dashboard.store, self.session)
+
+    @property
+    def bucket(self) -> Bucket:
+        """The bucket in the path, for what only S3 can do."""
+        return Bucket(self.dashboard.store, self.session, self.path["bucket"])
+
+    @property
+    def now_s(self) -> float:
+        """Seconds since 1970."""
+        return wall_s(self.dashboard.world.clock)
 
     @property
     def is_following(self) -> bool:
         """Whether the browser has the page already, and asks for what changes on it."""
         return "text/event-stream" in self.request.headers.get("accept", "")
 
-    async def get(self, service: str, *path: str, query: Query | None = None) -> Any:
-        """Return the JSON that a service has at a path of its API.
+    def has(self, service: str) -> bool:
+        """Tell whether a service runs."""
+        return service in self.dashboard.operations
 
-        Raises:
-            HttpError: it refuses.
-        """
+    def text(self, field: str) -> str:
+        """Return what was typed into a field."""
+        return self.typed.get(field, "")
+
+    def number(self, field: str, least: int, most: int = 2**31 - 1) -> int:
+        """Return the whole number that was typed into a field."""
+        return whole_number(self.text(field), least, most)
+
+    async def get(self, service: str, *path: str, query: Query | None = None) -> Any:
+        """Return the JSON that a service has at a path of its API."""
         return await self.ask("GET", service, *path, query=query)
+
+    async def one(self, service: str, *path: str) -> Any:
+        """Return a thing, without the envelope that most APIs put around it."""
+        found = await self.get(service, *path)
+        return next(iter(found.values())) if len(found) == 1 else found
+
+    async def all(self, service: str, *path: str, **query: str | Sequence[str]) -> list[Thing]:
+        """Return the things of a list, from page after page; none if the service does not run."""
+        things: list[Thing] = []
+        for _ in range(PAGES_MAX if self.has(service) else 0):
+            some, marker = _unpack(await self.get(service, *path, query=query))
+            things += some
+            if not marker or "limit" in query:
+                break
+            query["marker"] = marker
+        return things
 
     async def ask(
         self,
@@ -150,11 +187,7 @@ class Visit:
         body: object = None,
         headers: Mapping[str, str] | None = None,
     ) -> Any:
-        """Have a service do something, and return its JSON.
-
-        Raises:
-            HttpError: it refuses; nothing was changed.
-        """
+        """Have a service do something, and return its JSON."""
         question = Question(
             method=method,
             service=service,
@@ -169,103 +202,59 @@ class Visit:
         )
         return reply.json
 
-    async def each(
-        self, things: Iterable[str], work: Callable[[str], Awaitable[object]]
-    ) -> list[str]:
-        """Do something to each of several things; return why it could not be done to some."""
-        complaints = []
+    async def each(self, things: Iterable[str], work: Callable[[str], Awaitable[object]]) -> None:
+        """Do something to each of several things; refusals become complaints."""
         for thing in things:
             try:
                 await work(thing)
             except HttpError as error:
-                complaints.append(str(error))
-        return complaints
+                self.complaints.append(str(error))
 
-    async def form(self) -> QueryParams:
-        """Return what was sent with a form. Lines end as they do on the cloud's machines."""
-        data = await read_body(self.request, FORM_BYTES_MAX)
-        sent = QueryParams(data)
-        return QueryParams([(name, _lines(value)) for name, value in sent.multi_items()])
-
-    async def show(self, template: str, /, status: int = 200, **facts: object) -> Response:
-        """Return a page within the frame."""
-        projects = (await self.get("identity", "auth", "projects"))["projects"]
-        frame = self.dashboard.frame(self.request, self.session)
-        shown = {**frame, "projects": sorted(projects, key=lambda one: str(one["name"])), **facts}
-        return self.dashboard.respond(template, shown, status)
-
-    async def confirm(
-        self,
-        names: Sequence[str],
-        thing: str,
-        text: str,
-        action: str,
-        fields: Iterable[tuple[str, str]],
-        back: str = "",
-    ) -> Response:
-        """Ask whether things are to be deleted.
-
-        Args:
-            names: of the things.
-            thing: what each of them is.
-            text: what goes with them, and what stays.
-            action: address that deletes them.
-            fields: of the form that it gets.
-            back: address of the page for those who keep them; by default that of the action.
-        """
-        is_one = len(names) == 1
-        return await self.show(
-            "confirm.html",
-            what=names[0] if is_one else count(len(names), thing),
-            names=() if is_one else names,
-            text=text,
-            action=action,
-            fields=[("do", "delete"), *fields],
-            back=back or action,
-        )
-
-    def part(self, template: str, macro: str, *arguments: object) -> str:
-        """Return the HTML of a part of a page."""
-        return self.dashboard.templates.part(template, macro, self._root(), *arguments)
-
-    def _root(self) -> Mapping[str, str]:
-        return {"root": root_of(self.request)}
+    def seal(self, done: str) -> str:
+        """Return a message for an address. It is sealed, so no link puts words into our mouth."""
+        return done and self.dashboard.sessions.hide(self.request, _DONE + done)
 
     def go(self, *path: str, done: str = "", **query: str) -> Response:
-        """Lead on to another page, after something worked.
+        """Lead on to another page.
 
         Args:
             path: segments below the dashboard's root, not encoded.
-            done: key of the message that it shows.
+            done: the message that it shows.
             query: the parameters of its address.
         """
-        if self.request.headers.get("accept") == BARE:  # the script shows one page after many files
-            return Response(status_code=HTTPStatus.NO_CONTENT)
-        return redirect(self.request, address(*path, **query, done=done))
+        return redirect(self.request, address(*path, **query, done=self.seal(done)))
 
 
-Handler = Callable[[Visit], Awaitable[Response]]
+def _unpack(page: Thing) -> tuple[list[Thing], str]:
+    """Return the things on a page of any API's list, and the marker of the next page."""
+    name = next(key for key, one in page.items() if isinstance(one, list) and "links" not in key)
+    links = page.get(f"{name}_links") or page.get("links") or page
+    if isinstance(links, list):
+        links = {one["rel"]: one["href"] for one in links}
+    return page[name], QueryParams(urlsplit(links.get("next") or "").query).get("marker", "")
 
 
-def page(method: str, path: str, handler: Handler, limits: Limits | None = None) -> Route[Any, Any]:
-    """Return the route of a page for those who are signed in; others are asked to sign in."""
+def whole_number(text: str, least: int, most: int = 2**31 - 1) -> int:
+    """Return a number that somebody typed.
 
-    async def answer(dashboard: Dashboard, call: Call[None]) -> Response:
-        if method != "GET":
-            check_origin(call.request)
-        session = dashboard.sessions.read(call.request)
-        if session is None:
-            return _ask_to_sign_in(call.request)
-        call.request.scope["atoll"]["user"] = session.user  # for the access log
-        try:
-            return await handler(Visit(dashboard, call, session))
-        except HttpError as error:
-            if error.status == HTTPStatus.UNAUTHORIZED:  # the token was revoked
-                return _ask_to_sign_in(call.request)
+    Raises:
+        HttpError: it is none, or out of range.
+    """
+    text = text.strip()
+    if len(text) < 20 and text.removeprefix("-").isdecimal() and least <= int(text) <= most:
+        return int(text)
+    raise HttpError(400, f"{text[:50]!r} won't do. Enter a whole number from {least} to {most:,}.")
+
+
+async def optional(asking: Awaitable[Any]) -> Any:
+    """Return what a page can do without; None if the user may not see it, or it is not there."""
+    try:
+        return await asking
+    except HttpError as error:
+        if error.status == HTTPStatus.UNAUTHORIZED:
             raise
-
-    answer.__name__, answer.__doc__ = handler.__name__, handler.__doc__
-    return Route(method, path, answer, "dashboard:look", is_change=False, limits=limits or Limits())
+        log.debug("a part of a page is left out", reason=str(error))
+        return None
 
 
 @asynccontextmanager
@@ -280,47 +269,3 @@ async def undoing(undo: Callable[[], Awaitable[object]]) -> AsyncIterator[None]:
             except HttpError as error:  # the reason why it is undone says more
                 log.warning("half of a change stays", reason=str(error))
         raise
-
-
-def path_of(request: Request) -> str:
-    """Return the path of a request below the dashboard's root, as it was sent."""
-    scope = request.scope
-    raw: bytes = scope.get("raw_path") or quote(scope["path"]).encode("ascii")
-    return raw.decode("latin-1").removeprefix(scope.get("root_path", ""))
-
-
-def root_of(request: Request) -> str:
-    """Return the dashboard's root as a relative address, which holds behind every proxy."""
-    path = path_of(request)
-    if not path:  # the root without its slash is a file in the folder above
-        return f"{request.scope['root_path'].rpartition('/')[2]}/"
-    return "../" * (path.count("/") - 1) or "./"
-
-
-def address(*path: str, **query: str) -> str:
-    """Return an address below the dashboard's root; empty parameters are left out."""
-    told = urlencode({name: value for name, value in query.items() if value})
-    return "/".join(quote(one, safe="") for one in path) + (told and f"?{told}")
-
-
-def redirect(request: Request, to: str) -> Response:
-    """Lead on to an address below the dashboard's root."""
-    return RedirectResponse(f"{root_of(request)}{to}", HTTPStatus.SEE_OTHER, dict(HEADERS))
-
-
-def _ask_to_sign_in(request: Request) -> Response:
-    came = path_of(request).lstrip("/") if request.method == "GET" else ""
-    query = request.url.query if came else ""
-    return redirect(request, address("sign-in", next=came + (query and f"?{query}")))
-
-
-def show_error(dashboard: Dashboard, request: Request, problem: Problem) -> Response:
-    """Return the page of an error."""
-    frame = dashboard.frame(request, dashboard.sessions.read(request))
-    response = dashboard.respond("error.html", {**frame, "problem": problem}, problem.status)
-    response.headers.update(problem.headers or {})
-    return response
-
-
-def _lines(text: str) -> str:
-    return text.replace("\r\n", "\n")

@@ -1,101 +1,176 @@
-"""Access: the keys with which people and programs get in."""
+"""Access: the keys with which people and programs get in, and who has which role in the project."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
-from starlette.datastructures import QueryParams
 from starlette.responses import Response
 
 from atoll.web import HttpError
-from dashboard.commands import openstack
-from dashboard.visit import UNPROCESSABLE, Visit, page
+from dashboard.questions import Deletion, question
+from dashboard.routing import page
+from dashboard.telling import names
+from dashboard.visit import Thing, View, Visit, optional
 
 KEYS: Final = ("compute", "os-keypairs")
-NOTHING: Final = QueryParams()
+_ENDS: Final = "Programs that use it are refused from now on. This can't be undone."
+_DELETE_KEYS: Final = Deletion(
+    "key", KEYS, "New servers can't have it. Servers that know it already still let it in."
+)
 
 
-async def show_access(visit: Visit) -> Response:
-    """Show the user's SSH keys, and those for S3 in this project."""
-    return await _show(visit)
+def _mine(visit: Visit, *path: str) -> tuple[str, ...]:
+    return "identity", "users", visit.session.user_id, *path
 
 
-async def _show(
-    visit: Visit,
-    complaints: Sequence[str] = (),
-    typed: QueryParams = NOTHING,
-    new: Mapping[str, Any] | None = None,
-) -> Response:
-    """Show the keys.
+def _s3_keys(visit: Visit) -> tuple[str, ...]:
+    return _mine(visit, "credentials", "OS-EC2")
 
-    Args:
-        visit: of the user.
-        complaints: why something was not done.
-        typed: what the form had.
-        new: a key that was just made; its secret part is shown this once.
-    """
-    has_servers = KEYS[0] in visit.dashboard.operations
-    found = (await visit.get(*KEYS))["keypairs"] if has_servers else ()
-    return await visit.show(
-        "access.html",
-        UNPROCESSABLE if complaints else 200,
-        commands=[openstack("keypair", "create", "laptop", public_key="~/.ssh/id_ed25519.pub")],
-        complaints=complaints,
-        has_servers=has_servers,
-        keys=[one["keypair"] for one in found],
+
+async def show_keys(visit: Visit, new: Thing | None = None) -> View:
+    """Show the user's SSH keys and S3 keys; the secret of a new one is shown this once."""
+    s3_keys = await visit.all(*_s3_keys(visit))
+    return View(
+        "access/keys.html",
+        keys=[one["keypair"] for one in await visit.all(*KEYS)],
         new=new,
-        s3_keys=await _s3_keys(visit),
-        typed=typed,
+        s3_keys=[one["access"] for one in s3_keys if one["tenant_id"] == visit.session.project_id],
     )
 
 
-def _s3_path(visit: Visit) -> tuple[str, ...]:
-    return "identity", "users", visit.session.user_id, "credentials", "OS-EC2"
-
-
-async def _s3_keys(visit: Visit) -> Sequence[Mapping[str, Any]]:
-    found = (await visit.get(*_s3_path(visit)))["credentials"]
-    return [one for one in found if one["tenant_id"] == visit.session.project_id]
-
-
-async def change_access(visit: Visit) -> Response:
-    """Make a key, or delete the ticked ones."""
-    form = await visit.form()
-    try:
-        match form.get("do"):
-            case "create":
-                return await _create(visit, form)
-            case "create-s3":
-                body = {"tenant_id": visit.session.project_id}
-                made = await visit.ask("POST", *_s3_path(visit), body=body)
-                return await _show(visit, new=made["credential"])
-    except HttpError as error:
-        return await _show(visit, [str(error)], form)
-    return await _delete(visit, form)
-
-
-async def _create(visit: Visit, typed: QueryParams) -> Response:
-    key = {"name": typed.get("name", "")}
-    if public := typed.get("public", "").strip():
+async def _add_key(visit: Visit) -> View | str:
+    key = {"name": visit.text("name")}
+    if public := visit.text("public").strip():
         key["public_key"] = public
     made = (await visit.ask("POST", *KEYS, body={"keypair": key}))["keypair"]
-    if "private_key" in made:
-        return await _show(visit, new=made)
-    return visit.go("access", done="key-created")
+    return await show_keys(visit, made) if "private_key" in made else "Key added"
 
 
-async def _delete(visit: Visit, form: QueryParams) -> Response:
-    keys, s3_keys = form.getlist("key"), form.getlist("s3")
-    if keys + s3_keys and not form.get("sure"):
-        text = "Whoever has it can't use it any more. Servers that know it already still let it in."
-        fields = [*(("key", one) for one in keys), *(("s3", one) for one in s3_keys)]
-        return await visit.confirm(keys + s3_keys, "key", text, "access", fields)
-    complaints = await visit.each(keys, lambda one: visit.ask("DELETE", *KEYS, one))
-    complaints += await visit.each(s3_keys, lambda one: visit.ask("DELETE", *_s3_path(visit), one))
-    if complaints:
-        return await _show(visit, complaints)
-    return visit.go("access", done="keys-deleted" if keys + s3_keys else "")
+async def _make_s3_key(visit: Visit) -> View:
+    made = await visit.ask("POST", *_s3_keys(visit), body={"tenant_id": visit.session.project_id})
+    return await show_keys(visit, made["credential"])
 
 
-ROUTES = (page("GET", "/access", show_access), page("POST", "/access", change_access))
+async def _delete_s3_keys(visit: Visit) -> View | str:
+    return await Deletion("key", _s3_keys(visit), _ENDS)(visit)
+
+
+async def show_credentials(visit: Visit, new: Thing | None = None) -> View:
+    """Show the user's application credentials for this project."""
+    found = await visit.all(*_mine(visit, "application_credentials"))
+    return View(
+        "access/credentials.html",
+        auth_url=new and (await identity_endpoint(visit))["url"],
+        credentials=[one for one in found if one["project_id"] == visit.session.project_id],
+        new=new,
+    )
+
+
+async def identity_endpoint(visit: Visit) -> Thing:
+    """Return the `url` and the `region` at which clients log in."""
+    for service in await visit.all("identity", "auth", "catalog"):
+        for one in service["endpoints"]:
+            if (service["type"], one["interface"]) == ("identity", "public"):
+                return {**one, "url": f"{one['url'].rstrip('/').removesuffix('/v3')}/v3"}
+    raise HttpError(404, "The catalogue has no public address of identity.")
+
+
+async def _create_credential(visit: Visit) -> View:
+    asked: dict[str, object] = {"name": visit.text("name"), "roles": [{"name": visit.text("role")}]}
+    if until := visit.text("until"):
+        asked["expires_at"] = until
+    made = await visit.ask(
+        "POST", *_mine(visit, "application_credentials"), body={"application_credential": asked}
+    )
+    return await show_credentials(visit, made["application_credential"])
+
+
+async def _delete_credentials(visit: Visit) -> View | str:
+    return await Deletion("credential", _mine(visit, "application_credentials"), _ENDS)(visit)
+
+
+def _project(visit: Visit) -> str:
+    return visit.path.get("project_id", visit.session.project_id)
+
+
+async def find_members(visit: Visit) -> Thing:
+    """Return who has which role in the project, as far as the user may know that."""
+    query = {"scope.project.id": _project(visit), "include_names": "true"}
+    return {
+        "grants": await optional(visit.all("identity", "role_assignments", **query)),
+        "roles": names(await optional(visit.all("identity", "roles")) or ()),
+        "users": names(await optional(visit.all("identity", "users")) or ()),
+        "project_id": _project(visit),
+    }
+
+
+async def show_members(visit: Visit) -> View:
+    """Show the users of the project and their roles."""
+    return View("access/members.html", **await find_members(visit))
+
+
+def _grant(visit: Visit) -> tuple[str, ...]:
+    kind = "group" if visit.text("group") else "user"
+    return (
+        "identity",
+        "projects",
+        _project(visit),
+        f"{kind}s",
+        visit.text(kind),
+        "roles",
+        visit.text("role"),
+    )
+
+
+async def grant(visit: Visit) -> str:
+    """Give a user a role in the project."""
+    await visit.ask("PUT", *_grant(visit))
+    return "Role given"
+
+
+async def revoke(visit: Visit) -> View | str:
+    """Take a role from a user or a group."""
+    if not visit.text("sure"):
+        whose = "Your own" if visit.text("user") == visit.session.user_id else "Their"
+        text = f"{whose} rights end at once, and so do application credentials with this role."
+        return question(["this role"], "role", text, "Remove")
+    await visit.ask("DELETE", *_grant(visit))
+    return "Role removed"
+
+
+async def show_password(_visit: Visit) -> View:
+    """Show the form for a new password."""
+    return View("access/password.html")
+
+
+async def _change_password(visit: Visit) -> Response:
+    if visit.text("new") != visit.text("again"):
+        raise HttpError(400, "The two new passwords differ. Type them again.")
+    user = {"original_password": visit.text("old"), "password": visit.text("new")}
+    try:
+        await visit.ask("POST", *_mine(visit, "password"), body={"user": user})
+    except HttpError as error:
+        if error.status == 401:
+            raise HttpError(400, "That is not your present password.") from error
+        raise
+    return visit.go("sign-in", user=visit.session.user, done="Password changed. Sign in with it.")
+
+
+ROUTES = (
+    *page(
+        "/access",
+        show_keys,
+        create=_add_key,
+        delete=_DELETE_KEYS,
+        create_s3=_make_s3_key,
+        delete_s3=_delete_s3_keys,
+    ),
+    *page(
+        "/access/credentials",
+        show_credentials,
+        create=_create_credential,
+        delete=_delete_credentials,
+    ),
+    *page("/access/members", show_members, grant=grant, revoke=revoke),
+    *page("/access/password", show_password, change=_change_password),
+)

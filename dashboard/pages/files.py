@@ -9,9 +9,13 @@ from starlette.responses import Response
 from atoll.failures import NotFoundError
 from atoll.web import Call, Route
 from dashboard.rendering import MEDIA_TYPES
+from dashboard.responses import respond
 from dashboard.visit import Dashboard
 
-_HEADERS = {"cache-control": "max-age=86400", "x-content-type-options": "nosniff"}
+_HEADERS = {
+    "cache-control": "max-age=86400",
+    "content-security-policy": "default-src 'none'; style-src 'unsafe-inline'",  # for logos
+}
 
 
 async def get_file(dashboard: Dashboard, call: Call[None]) -> Response:
@@ -20,7 +24,7 @@ async def get_file(dashboard: Dashboard, call: Call[None]) -> Response:
     if name not in dashboard.templates.files:
         raise NotFoundError("file", name)
     media_type = MEDIA_TYPES[PurePath(name).suffix]
-    return Response(dashboard.templates.files[name], 200, _HEADERS, media_type)
+    return respond(call.request, dashboard.templates.files[name], 200, _HEADERS, media_type)
 
 
 ROUTES = (Route("GET", "/static/{name}", get_file, "dashboard:look"),)

@@ -1,92 +1,115 @@
-"""Images, from which servers start."""
+"""Images, from which servers start: uploaded, imported from an address, or from the catalogue."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing
+import re
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager
 from typing import Final
 
-from starlette.responses import Response
+from starlette.responses import JSONResponse, Response
 
-from atoll.web import HttpError
-from dashboard.commands import openstack
-from dashboard.pages.objects import TRANSFER
-from dashboard.uploads import File, UploadForm
-from dashboard.visit import UNPROCESSABLE, Visit, page, undoing
+from atoll.web.app import read_body
+from dashboard.pages.objects.transfers import Announced
+from dashboard.questions import Deletion
+from dashboard.routing import FORM_BYTES_MAX, TRANSFER, page, route
+from dashboard.telling import called
+from dashboard.uploads import UploadForm, exactly, read_json
+from dashboard.visit import Thing, View, Visit, optional, undoing, whole_number
 
-MAGIC: Final = {b"QFI\xfb": "qcow2"}
-"""How a file begins → its format; whatever begins otherwise is taken for the bytes of a disk."""
-TEXT: Final = "Servers that were made from it stay as they are. This can't be undone."
+IMAGES: Final = ("image", "images")
+PART_BYTES: Final = 8 * 2**20
+PARTS_MAX: Final = 10_000
+_ENDINGS: Final = re.compile(r"(?<=.)(\.(qcow2|img|raw|iso|vmdk|vhdx?|vdi|ova|gz|xz|zst))+$")
+_DELETE: Final = Deletion(
+    "image", IMAGES, "Servers that were made from it stay as they are. This can't be undone."
+)
 
 
-async def list_images(visit: Visit) -> Response:
+async def list_images(visit: Visit) -> View:
     """Show the images that servers of the project can start with."""
-    return await _show_list(visit)
-
-
-async def _show_list(visit: Visit, complaints: Sequence[str] = ()) -> Response:
-    found = await visit.get("image", "images", query={"sort": "name"})
-    command = openstack("image", "create", "debian", disk_format="qcow2", file="debian.qcow2")
-    return await visit.show(
+    found = sorted(await visit.all(*IMAGES), key=called)
+    return View(
         "images.html",
-        UNPROCESSABLE if complaints else 200,
-        commands=[command],
-        complaints=complaints,
-        images=found["images"],
+        catalog=await visit.all("image", "catalog"),
+        images=[{**one, "failure": await _failure(visit, one)} for one in found],
+        uploaded=visit.seal("Image uploaded"),
     )
 
 
-async def delete_images(visit: Visit) -> Response:
-    """Delete the ticked images."""
-    form = await visit.form()
-    ids = form.getlist("image")
-    if ids and not form.get("sure"):
-        names = [(await visit.get("image", "images", one))["name"] or one for one in ids]
-        return await visit.confirm(names, "image", TEXT, "images", [("image", one) for one in ids])
-    complaints = await visit.each(ids, lambda one: visit.ask("DELETE", "image", "images", one))
-    if complaints:
-        return await _show_list(visit, complaints)
-    return visit.go("images", done="images-deleted" if ids else "")
+async def _failure(visit: Visit, image: Thing) -> str:
+    """Return why an image has no bytes, if its last import failed."""
+    tasks = image["status"] == "queued" and await optional(visit.all(*IMAGES, image["id"], "tasks"))
+    return str(tasks[-1]["message"]) if tasks and tasks[-1]["status"] == "failure" else ""
 
 
-async def upload_image(visit: Visit) -> Response:
-    """Take the files of a form as images, each called as its file unless the form has a name."""
-    form, taken = UploadForm(visit.request), 0
-    try:
-        while file := await form.next_file():
-            await _take(visit, file, form.fields.get("name") or file.name.rpartition(".")[0])
-            taken += 1
-    except HttpError as error:
-        return await _show_list(visit, [str(error)])
-    if not taken:
-        return await _show_list(visit, ["Choose a file first."])
-    return visit.go("images", done="image-uploaded")
+@asynccontextmanager
+async def _new_image(visit: Visit, name: str) -> AsyncIterator[str]:
+    """Have the id of an image, which stays if the block succeeds. Its bytes tell its format."""
+    image_id = (await visit.ask("POST", *IMAGES, body={"name": name}))["id"]
+    async with undoing(lambda: visit.ask("DELETE", *IMAGES, image_id)):
+        yield image_id
 
 
-async def _take(visit: Visit, file: File, name: str) -> None:
-    """Make an image of a file; if that fails, there is none.
-
-    Raises:
-        HttpError: it was refused.
-    """
-    async with aclosing(file.pieces) as pieces:
-        first = await anext(pieces, b"")
-        kind = MAGIC.get(first[:4], "raw")
-        asked = {"name": name or file.name, "disk_format": kind, "container_format": "bare"}
-        image_id = (await visit.ask("POST", "image", "images", body=asked))["id"]
-        async with undoing(lambda: visit.ask("DELETE", "image", "images", image_id)):
-            content = _whole(first, pieces)
-            await visit.ask("PUT", "image", "images", image_id, "file", body=content)
+async def _upload(visit: Visit) -> str:
+    """Take the files of a form that was sent without script."""
+    async with aclosing(UploadForm(visit.request).files()) as files:
+        async for file in files:
+            async with _new_image(visit, _ENDINGS.sub("", file.name)) as image_id:
+                await visit.ask("PUT", *IMAGES, image_id, "file", body=file.pieces)
+    return "Image uploaded"
 
 
-async def _whole(first: bytes, rest: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
-    yield first
-    async for piece in rest:
-        yield piece
+async def _import(visit: Visit) -> str:
+    method = {"name": "web-download", "uri": visit.text("url").strip()}
+    if checksum := visit.text("checksum").strip().lower():
+        method["checksum"] = checksum if ":" in checksum else f"sha256:{checksum}"
+    async with _new_image(visit, visit.text("name")) as image_id:
+        await visit.ask("POST", *IMAGES, image_id, "import", body={"method": method})
+    return "Importing"
+
+
+async def _get(visit: Visit) -> str:
+    found = await visit.ask("POST", "image", "catalog", visit.text("entry"), body={})
+    return "You have the newest already" if found["is_current"] else "Importing"
+
+
+async def begin_image(visit: Visit) -> Response:
+    """Begin or resume an upload in parts; return the image's id and which parts are missing."""
+    file = read_json(Announced, await read_body(visit.request, FORM_BYTES_MAX))
+    found = await optional(visit.get(*IMAGES, file.upload, "parts"))
+    if found and found["size"] == file.size:
+        return JSONResponse({**found, "upload": file.upload})
+    part_bytes = PART_BYTES * (1 + file.size // (PART_BYTES * PARTS_MAX))
+    async with _new_image(visit, _ENDINGS.sub("", file.name)) as image_id:
+        found = await visit.ask(
+            "POST", *IMAGES, image_id, "parts", body={"size": file.size, "part_size": part_bytes}
+        )
+    return JSONResponse({**found, "upload": image_id})
+
+
+async def store_image_part(visit: Visit) -> Response:
+    """Pass on a part while it arrives."""
+    image_id, number, size = (visit.query.get(one, "") for one in ("upload", "number", "size"))
+    pieces = exactly(visit.request, whole_number(size, 1))
+    await visit.ask("PUT", *IMAGES, image_id, "parts", number, body=pieces)
+    return JSONResponse(None)
+
+
+async def complete_image(visit: Visit) -> Response:
+    """Have an image made of its parts."""
+    file = read_json(Announced, await read_body(visit.request, FORM_BYTES_MAX))
+    await visit.ask(
+        "POST", *IMAGES, file.upload, "import", body={"method": {"name": "glance-direct"}}
+    )
+    return JSONResponse(None)
 
 
 ROUTES = (
-    page("GET", "/images", list_images),
-    page("POST", "/images", delete_images),
-    page("POST", "/images/upload", upload_image, TRANSFER),
+    *page(
+        "/images", list_images, TRANSFER, delete=_DELETE, upload=_upload, fetch=_import, get=_get
+    ),
+    route("POST", "/images/begin", begin_image),
+    route("POST", "/images/part", store_image_part, TRANSFER),
+    route("POST", "/images/complete", complete_image),
 )

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from collections.abc import AsyncIterator
+from itertools import groupby
+from typing import Final, NamedTuple
 
 from pydantic_core import to_json
 from starlette.responses import Response
 
-from dashboard.rendering import HEADERS
-from dashboard.telling import server_state
-from dashboard.visit import Visit, page
+from dashboard.pages.access import identity_endpoint
+from dashboard.pages.usage import find_cost
+from dashboard.responses import HEADERS
+from dashboard.routing import page, route
+from dashboard.telling import names, server_state
+from dashboard.visit import Thing, View, Visit, optional
+
+EVENTS: Final = 6
 
 CLOUD: Final = "atoll"
 """Name of the cloud in `clouds.yaml`."""
@@ -29,31 +35,32 @@ class Quota(NamedTuple):
 
     label: str
     used: float
-    limit: int
+    limit: float
     unit: str = ""
 
 
-async def show_overview(visit: Visit) -> Response:
-    """Show what the project has, and how to connect to it."""
-    operations = visit.dashboard.operations
-    servers = []
-    if "compute" in operations:
-        servers = (await visit.get("compute", "servers", "detail"))["servers"]
-    buckets = await visit.objects.buckets()
-    return await visit.show(
+async def show_overview(visit: Visit) -> View:
+    """Show what the project has, what it costs, whether it is safe, and how to connect to it."""
+    servers = await visit.all("compute", "servers", "detail")
+    account = await optional(visit.objects.about()) or {}
+    events = await optional(visit.all("admin", "events", refused="false", limit="100"))
+    changes = (one for one in events or () if not one["operation"].endswith(":look"))
+    runs = groupby(changes, lambda one: one["operation"])  # such as the parts of one upload
+    return View(
         "overview.html",
-        buckets=buckets,
+        account=account,
         cloud=CLOUD,
-        failed=[one for one in servers if one["status"] == "ERROR"],
-        has_servers="compute" in operations,
-        quotas=[one async for one in _quotas(visit)],
-        servers=servers,
-        size_bytes=sum(one["bytes"] for one in buckets),
+        cost=await optional(find_cost(visit)),
+        events=[next(run) for _, run in runs][:EVENTS],
+        failed=[one for one in servers if one.get("fault")],
+        quotas=[one async for one in _quotas(visit, account)],
+        safety=await optional(visit.one("admin", "safety")),
+        servers=names(servers),
         states=Counter(server_state(one) for one in servers),
     )
 
 
-async def _quotas(visit: Visit) -> Any:
+async def _quotas(visit: Visit, account: Thing) -> AsyncIterator[Quota]:
     """Yield the quotas of the services that run."""
     operations = visit.dashboard.operations
     if "compute" in operations:
@@ -66,6 +73,13 @@ async def _quotas(visit: Visit) -> Any:
         told = (await visit.get("volume", "limits"))["limits"]["absolute"]
         used, limit = told["totalGigabytesUsed"], told["maxTotalVolumeGigabytes"]
         yield Quota("Volumes", used, limit, "GB")
+    if account:
+        most = int(
+            account.get("x-account-quota-bytes", account.get("x-account-meta-quota-bytes", -1))
+        )
+        yield Quota(
+            "Objects", round(int(account["x-account-bytes-used"]) / 1e9, 1), most / 1e9, "GB"
+        )
     if "network" in operations:
         path = ("quotas", visit.session.project_id, "details.json")
         told = (await visit.get("network", *path))["quota"]["floatingip"]
@@ -74,11 +88,10 @@ async def _quotas(visit: Visit) -> Any:
 
 async def download_clouds(visit: Visit) -> Response:
     """Return the file with which OpenStack's clients find the project; it has no password."""
-    catalog = (await visit.get("identity", "auth", "catalog"))["catalog"]
-    endpoint = next(_public_endpoints(catalog, "identity"))
+    endpoint = await identity_endpoint(visit)
     me = (await visit.get("identity", "users", visit.session.user_id))["user"]
     auth = {
-        "auth_url": f"{endpoint['url'].rstrip('/').removesuffix('/v3')}/v3",
+        "auth_url": endpoint["url"],
         "username": visit.session.user,
         "user_domain_id": me["domain_id"],
         "project_id": visit.session.project_id,
@@ -89,13 +102,4 @@ async def download_clouds(visit: Visit) -> Response:
     return Response(text, 200, headers, "application/yaml")
 
 
-def _public_endpoints(catalog: Any, kind: str) -> Iterator[Mapping[str, Any]]:
-    for service in catalog:
-        if service["type"] == kind:
-            yield from (one for one in service["endpoints"] if one["interface"] == "public")
-
-
-ROUTES = (
-    page("GET", "/", show_overview),
-    page("GET", "/clouds.yaml", download_clouds),
-)
+ROUTES = (*page("/", show_overview), route("GET", "/clouds.yaml", download_clouds))

@@ -1,21 +1,18 @@
-"""Search: finds things by their names, and does something to them: "delete volume data"."""
+"""Search: finds things and pages by their names, and takes commands: "delete volume data"."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import AsyncIterator, Sequence
+from typing import Final, NamedTuple
+from urllib.parse import quote
 
-from starlette.responses import Response
+from dashboard.addresses import address
+from dashboard.routing import page
+from dashboard.telling import called
+from dashboard.visit import View, Visit, optional
 
-from dashboard.visit import Visit, address, page
-
-FOUND_MAX: Final = 50
-VERBS: Final[Mapping[str, str]] = {
-    "delete": "Delete",
-    "start": "Start",
-    "stop": "Stop",
-    "restart": "Restart",
-}
+FOUND_MAX: Final = 30
+VERBS: Final = ("delete", "start", "stop", "restart")
 
 
 class Source(NamedTuple):
@@ -24,86 +21,91 @@ class Source(NamedTuple):
     Attributes:
         icon: its picture.
         word: what it is called.
-        service: that has them.
-        path: of its API.
-        place: address of their list, which also takes what is to be done to them.
+        path: service and path of its list in the API.
+        place: address of its list here, which also takes what is to be done.
+        has_page: whether each has a page below that.
         verbs: what can be done to them.
     """
 
     icon: str
     word: str
-    service: str
     path: tuple[str, ...]
     place: str
+    has_page: bool = False
     verbs: Sequence[str] = ("delete",)
 
 
 SOURCES: Final = (
-    Source("server", "server", "compute", ("servers",), "servers", tuple(VERBS)),
-    Source("volume", "volume", "volume", ("volumes",), "volumes"),
-    Source("image", "image", "image", ("images",), "images"),
-    Source("network", "network", "network", ("networks",), "networks"),
-    Source("lock", "group", "network", ("security-groups",), "networks/rules"),
+    Source("server", "server", ("compute", "servers"), "servers", has_page=True, verbs=VERBS),
+    Source("volume", "volume", ("volume", "volumes"), "volumes", has_page=True),
+    Source("clock", "snapshot", ("volume", "snapshots"), "volumes/snapshots"),
+    Source("copy", "backup", ("volume", "backups"), "volumes/backups"),
+    Source("image", "image", ("image", "images"), "images"),
+    Source("network", "network", ("network", "networks"), "networks/list"),
+    Source("globe", "address", ("network", "floatingips"), "networks/addresses"),
+    Source("lock", "group", ("network", "security-groups"), "networks/rules", has_page=True),
+    Source("bucket", "bucket", (), "objects", has_page=True),
+    Source("stack", "stack", ("orchestration", "stacks"), "stacks", has_page=True),
+    Source("key", "key", ("compute", "os-keypairs"), "access"),
 )
-PAGES_OF_THEIR_OWN: Final = ("servers", "volumes", "networks/rules")
 
 
 class Found(NamedTuple):
-    """Something that was found.
+    """Something that was found, with the address of its page, and of the list that takes its id."""
 
-    Attributes:
-        source: what it is.
-        id: of it.
-        name: of it.
-    """
-
-    source: Source
-    id: str
+    icon: str
+    word: str
     name: str
-
-    @property
-    def to(self) -> str:
-        """The address of its page, or of the list where it is."""
-        place = self.source.place
-        return f"{place}/{self.id}" if place in PAGES_OF_THEIR_OWN else place
+    to: str
+    place: str = ""
+    id: str = ""
 
 
-async def search(visit: Visit) -> Response:
+async def search(visit: Visit) -> View:
     """Show what has a name like what was typed."""
     asked = visit.query.get("q", "").strip()
     words = asked.casefold().split()
-    verb = words[0] if words and words[0] in VERBS else ""
-    words = words[bool(verb) :]
-    found = [one async for one in _find(visit, words, verb)] if words else []
-    buckets = await visit.objects.buckets() if words and not verb else ()
-    return await visit.show(
-        "search.html",
-        asked=asked,
-        buckets=[
-            (one["name"], address("objects", one["name"]))
-            for one in buckets
-            if _fits(one["name"], "bucket", words)
-        ],
-        found=found[:FOUND_MAX],
-        label=VERBS.get(verb, ""),
-        verb=verb,
+    verb = words.pop(0) if words and words[0] in VERBS else ""
+    found = [one async for one in _everything(visit, verb) if _fits(one, words)] if asked else []
+    if "/" in asked and not verb:
+        found += await optional(_objects(visit, *asked.split("/", 1))) or ()
+    return View("search.html", asked=asked, found=found[:FOUND_MAX], total=len(found), verb=verb)
+
+
+async def _everything(visit: Visit, verb: str) -> AsyncIterator[Found]:
+    for source in SOURCES:
+        if verb and verb not in source.verbs:
+            continue
+        listing = visit.all(*source.path) if source.path else visit.objects.entries()
+        for listed in await optional(listing) or ():
+            one = listed.get("keypair", listed)
+            if one.get("project_id", visit.session.project_id) != visit.session.project_id:
+                continue
+            name = called(one)
+            ids = {"bucket": quote(name), "stack": f"{name}/{one.get('id')}", "key": name}
+            id_ = ids.get(source.word) or one["id"]
+            to = f"{source.place}/{id_}" if source.has_page else source.place
+            yield Found(source.icon, source.word, name, to, source.place, id_)
+    if not verb:
+        for place in visit.dashboard.frame(visit.request, visit.session)["places"]:
+            yield Found(place.icon, "page", place.label, place.path)
+        if visit.has("compute"):
+            yield Found("plus", "page", "New server", "servers/new")
+
+
+async def _objects(visit: Visit, bucket: str, prefix: str) -> list[Found]:
+    found = await visit.objects.entries(bucket, prefix=prefix, limit=str(FOUND_MAX))
+    keys = (one["name"] for one in found)
+    return [
+        Found("file", "object", one, address("objects", bucket, "object", name=one)) for one in keys
+    ]
+
+
+def _fits(one: Found, words: Sequence[str]) -> bool:
+    """Tell whether each word is in the name of a thing, is its id, or says what it is."""
+    return all(
+        word in one.name.casefold() or word in (one.word, f"{one.word}s", one.id) for word in words
     )
 
 
-async def _find(visit: Visit, words: Sequence[str], verb: str) -> AsyncIterator[Found]:
-    for source in SOURCES:
-        if source.service not in visit.dashboard.operations or (verb and verb not in source.verbs):
-            continue
-        told: Any = await visit.get(source.service, *source.path)
-        for one in told[source.path[0].replace("-", "_")]:
-            name = one["name"] or one["id"]
-            if _fits(name, source.word, words):
-                yield Found(source, one["id"], name)
-
-
-def _fits(name: str, kind: str, words: Sequence[str]) -> bool:
-    """Tell whether each word is in a name, or says what the thing is."""
-    return all(word in name.casefold() or word in (kind, f"{kind}s") for word in words)
-
-
-ROUTES = (page("GET", "/search", search),)
+ROUTES = page("/search", search)

@@ -12,17 +12,20 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from atoll.web import Call, HttpError, Route
-from atoll.web.app import read_body
 from atoll.web.operations import Reply
+from dashboard.addresses import redirect
 from dashboard.apis import RECEIPT, Question, ask
 from dashboard.origin import check_origin
+from dashboard.responses import UNPROCESSABLE, respond
+from dashboard.routing import read_form, route
 from dashboard.session import Session
 from dashboard.telling import parse_time
-from dashboard.visit import FORM_BYTES_MAX, UNPROCESSABLE, Dashboard, Visit, page, redirect
+from dashboard.visit import Dashboard, Visit
 
 DOMAIN: Final = "Default"
-_NEXT: Final = re.compile(r"[a-z][\w%/-]*(\?[\w%=&+.~-]*)?", re.ASCII)
+_NEXT: Final = re.compile(r"[a-z][\w%/.-]*(\?[\w%=&+./~-]*)?", re.ASCII)
 """An address of a page here, and of no other site."""
+_WEB: Final = ("http://", "https://")
 _LOG_IN: Final = ("auth", "tokens")
 
 
@@ -35,7 +38,7 @@ async def sign_in(dashboard: Dashboard, call: Call[None]) -> Response:
     """Sign in, to the user's own project or to the first of those that they can work in."""
     request = call.request
     check_origin(request)
-    typed = QueryParams(await read_body(request, FORM_BYTES_MAX))
+    typed = await read_form(request)
     receipt = dashboard.sessions.reveal(request, typed.get("receipt", ""))
     try:
         session = await _log_in(dashboard, request, typed, receipt)
@@ -71,7 +74,8 @@ def _form(
         "complaint": complaint,
         "receipt": receipt,
     }
-    return dashboard.respond("sign-in.html", facts, UNPROCESSABLE if complaint else 200)
+    html = dashboard.templates.render("sign-in.html", facts)
+    return respond(request, html, UNPROCESSABLE if complaint else 200)
 
 
 def _complaint(error: HttpError) -> str:
@@ -131,7 +135,6 @@ async def _ask_for_token(
         method="POST",
         service="identity",
         path=_LOG_IN,
-        query={"nocatalog": ""},
         body={"auth": proof},
         headers=headers or {},
     )
@@ -147,12 +150,20 @@ def _session(answer: Reply) -> Session:
         user=told["user"]["name"],
         project_id=told["project"]["id"],
         project=told["project"]["name"],
+        roles=sorted(one["name"] for one in told["roles"]),
+        regions={
+            one["region"]: one["url"]
+            for service in told["catalog"]
+            if service["type"] == "dashboard"
+            for one in service["endpoints"]
+            if one["interface"] == "public" and one["region"] and one["url"].startswith(_WEB)
+        },
     )
 
 
 async def change_project(visit: Visit) -> Response:
     """Work in another project from now on."""
-    project_id = (await visit.form()).get("project", "")
+    project_id = (await read_form(visit.request)).get("project", "")
     try:
         session = await _enter(visit.dashboard, visit.request, visit.session.token, project_id)
     except HttpError as error:
@@ -176,6 +187,6 @@ async def sign_out(visit: Visit) -> Response:
 ROUTES = (
     Route("GET", "/sign-in", show_sign_in, "dashboard:look", is_change=False),
     Route("POST", "/sign-in", sign_in, "dashboard:look", is_change=False),
-    page("POST", "/project", change_project),
-    page("POST", "/sign-out", sign_out),
+    route("POST", "/project", change_project),
+    route("POST", "/sign-out", sign_out),
 )

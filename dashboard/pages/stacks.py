@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from starlette.datastructures import QueryParams
 from starlette.responses import Response
 
-from atoll.web import HttpError
-from dashboard.commands import openstack
-from dashboard.live import follow
-from dashboard.visit import UNPROCESSABLE, Visit, page
+from dashboard.questions import question
+from dashboard.routing import page
+from dashboard.visit import View, Visit, optional
 
 HEAT: Final = "orchestration"
 TEXT: Final = (
@@ -27,119 +24,56 @@ PLACES: Final = {
 """Type of a resource → where its page is."""
 
 
-async def list_stacks(visit: Visit) -> Response:
+async def list_stacks(visit: Visit) -> View:
     """Show the project's stacks."""
-    return await _show_list(visit)
+    return View("stacks/list.html", stacks=await visit.all(HEAT, "stacks", sort_keys="name"))
 
 
-async def _show_list(visit: Visit, complaints: Sequence[str] = ()) -> Response:
-    found = await visit.get(HEAT, "stacks", query={"sort_keys": "name"})
-    return await visit.show(
-        "stacks.html",
-        UNPROCESSABLE if complaints else 200,
-        complaints=complaints,
-        stacks=found["stacks"],
-    )
+async def _delete(visit: Visit) -> View | str:
+    paths = visit.typed.getlist("stack")
+    if paths and not visit.text("sure"):
+        return question([one.partition("/")[0] for one in paths], "stack", TEXT)
+    await visit.each(paths, lambda one: visit.ask("DELETE", HEAT, "stacks", *one.split("/", 1)))
+    return "Deleting" if paths else ""
 
 
-async def delete_stacks(visit: Visit) -> Response:
-    """Delete the ticked stacks."""
-    form = await visit.form()
-    paths = form.getlist("stack")
-    if paths and not form.get("sure"):
-        names = [one.partition("/")[0] for one in paths]
-        fields = [("stack", one) for one in paths]
-        return await visit.confirm(names, "stack", TEXT, "stacks", fields)
-    complaints = await visit.each(
-        paths, lambda one: visit.ask("DELETE", HEAT, "stacks", *one.split("/", 1))
-    )
-    if complaints:
-        return await _show_list(visit, complaints)
-    return visit.go("stacks", done="stacks-deleted" if paths else "")
+async def _parameters(visit: Visit) -> Any:
+    """Return what the typed template asks for."""
+    found = await visit.ask("POST", HEAT, "validate", body={"template": visit.text("template")})
+    return found["Parameters"]
 
 
-async def show_form(visit: Visit) -> Response:
+async def show_new_stack(visit: Visit) -> View:
     """Show the form for a new stack."""
-    return await _show_form(visit, visit.query)
+    parameters = visit.text("template") and await optional(_parameters(visit))
+    return View("stacks/new.html", parameters=parameters or {}, prefix=PARAMETER)
 
 
-async def _show_form(
-    visit: Visit,
-    typed: QueryParams,
-    complaint: str = "",
-    parameters: Mapping[str, Any] | None = None,
-) -> Response:
-    told = {name: typed[key] for name in parameters or {} if (key := PARAMETER + name) in typed}
-    command = openstack("stack", "create", typed.get("name") or "site", template="site.yaml")
-    return await visit.show(
-        "new-stack.html",
-        UNPROCESSABLE if complaint else 200,
-        commands=[command],
-        complaint=complaint,
-        parameters=parameters or {},
-        prefix=PARAMETER,
-        told=told,
-        typed=typed,
-    )
+async def _create(visit: Visit) -> View | Response:
+    """Create a stack; before that, ask for the parameters of its template."""
+    name, parameters = visit.text("name"), await _parameters(visit)
+    if any(PARAMETER + one not in visit.typed for one in parameters):
+        return await show_new_stack(visit)
+    told = {one: value for one in parameters if (value := visit.text(PARAMETER + one))}
+    body = {"stack_name": name, "template": visit.text("template"), "parameters": told}
+    made = await visit.ask("POST", HEAT, "stacks", body=body)
+    return visit.go("stacks", name, made["stack"]["id"], done="Stack created")
 
 
-async def create_stack(visit: Visit) -> Response:
-    """Create a stack; before that, ask for what its template leaves open."""
-    typed = await visit.form()
-    template, parameters = typed.get("template", ""), None
-    told = {
-        name.removeprefix(PARAMETER): value
-        for name, value in typed.items()
-        if name.startswith(PARAMETER) and value
-    }
-    try:
-        body: Mapping[str, object] = {"template": template, "parameters": told}
-        parameters = (await visit.ask("POST", HEAT, "validate", body=body))["Parameters"]
-        if any("Default" not in one and name not in told for name, one in parameters.items()):
-            return await _show_form(visit, typed, parameters=parameters)
-        body = {"stack_name": typed.get("name", ""), **body}
-        made = await visit.ask("POST", HEAT, "stacks", body=body)
-    except HttpError as error:
-        return await _show_form(visit, typed, str(error), parameters)
-    return visit.go("stacks", typed.get("name", ""), made["stack"]["id"], done="stack-created")
-
-
-async def show_stack(visit: Visit) -> Response:
+async def show_stack(visit: Visit) -> View:
     """Show a stack, what it made, and what happened."""
-    if visit.is_following:
-        return follow(visit, lambda: _parts(visit))
-    stack = await _find(visit)
-    name = stack["stack_name"]
-    return await visit.show(
-        "stack.html",
-        commands=[openstack("stack", "show", name), openstack("stack", "event", "list", name)],
-        parts_of=await _parts(visit),
-        stack=stack,
+    path = (HEAT, "stacks", visit.path["name"], visit.path["stack_id"])
+    return View(
+        "stacks/stack.html",
+        stack=await visit.one(*path),
+        events=(await visit.all(*path, "events"))[::-1],
+        pages=PLACES,
+        resources=await visit.all(*path, "resources"),
     )
-
-
-async def _find(visit: Visit, *below: str) -> Any:
-    path = ("stacks", visit.path["name"], visit.path["stack_id"])
-    (found,) = (await visit.get(HEAT, *path, *below)).values()
-    return found
-
-
-async def _parts(visit: Visit) -> Mapping[str, str]:
-    """Return the parts of a stack's page that change."""
-    stack, resources = await _find(visit), await _find(visit, "resources")
-    events = (await _find(visit, "events"))[::-1]
-    return {
-        "state": visit.part("parts-of-stack.html", "state", stack),
-        "outputs": visit.part("parts-of-stack.html", "outputs", stack),
-        "resources": visit.part("parts-of-stack.html", "resources", resources, PLACES),
-        "events": visit.part("parts-of-stack.html", "events", events),
-    }
 
 
 ROUTES = (
-    page("GET", "/stacks", list_stacks),
-    page("POST", "/stacks", delete_stacks),
-    page("GET", "/stacks/new", show_form),
-    page("POST", "/stacks/new", create_stack),
-    page("GET", "/stacks/{name}/{stack_id}", show_stack),
+    *page("/stacks", list_stacks, delete=_delete),
+    *page("/stacks/new", show_new_stack, create=_create),
+    *page("/stacks/{name}/{stack_id}", show_stack),
 )

@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import csv
+import re
+from calendar import monthrange
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from io import StringIO
+from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
 
 from atoll.web import HttpError
-from atoll.world import wall_s
-from dashboard.rendering import HEADERS
-from dashboard.visit import Visit, page
-from metering.costs import CENTS
+from dashboard.responses import HEADERS
+from dashboard.routing import page, route
+from dashboard.telling import parse_time
+from dashboard.visit import View, Visit
 from metering.settings import MeteringSettings
 from metering.sources import BUILT_IN, Meter
 from metering.spreadsheets import as_text
@@ -60,6 +64,7 @@ class Used:
         kind: of the thing.
         amount: in the unit of its kind.
         cost: of all that it used.
+        days: day of the month → its part of the cost.
     """
 
     id: str
@@ -67,6 +72,7 @@ class Used:
     kind: Kind
     amount: Decimal = Decimal()
     cost: Decimal = Decimal()
+    days: defaultdict[int, Decimal] = field(default_factory=lambda: defaultdict(Decimal))
 
     @property
     def to(self) -> str:
@@ -75,27 +81,64 @@ class Used:
         return place.rstrip("/") if place.endswith("/") else f"{place}/{self.id}"
 
 
-async def show_usage(visit: Visit) -> Response:
+class Cost(NamedTuple):
+    """What a month costs.
+
+    Attributes:
+        month: its first day.
+        currency: of all amounts.
+        sums: what it had cost at its beginning, and at the end of each day until now.
+        days: of the whole month.
+        expected: by its end, if the rest is like yesterday; None if that can't be told.
+    """
+
+    month: datetime
+    currency: str
+    sums: Sequence[Decimal]
+    days: int
+    expected: Decimal | None
+
+
+def cost_of(used: Sequence[Used], month: str, now_s: float, currency: str) -> Cost:
+    """Return what things cost together."""
+    first = parse_time(period_of(month)["start"])
+    days, passed = monthrange(first.year, first.month)[1], (now_s - first.timestamp()) / DAY_S
+    begun = range(1, min(days, int(passed) + 1) + 1)
+    daily = [sum((one.days[day] for one in used), Decimal()) for day in begun]
+    sums, expected = list(accumulate(daily, initial=Decimal())), None
+    if 1 <= passed < days and daily[-2]:
+        expected = sums[-1] + daily[-2] * Decimal(days - passed)
+    return Cost(first, currency, sums, days, expected)
+
+
+async def find_cost(visit: Visit) -> Cost | None:
+    """Return what this month costs; None where nothing has a price."""
+    settings, month = visit.dashboard.config[MeteringSettings], _months(visit.now_s)[0]
+    if not visit.has("metering") or not any(settings.prices.values()):
+        return None
+    return cost_of(await find_usage(visit, month), month, visit.now_s, settings.currency)
+
+
+async def show_usage(visit: Visit) -> View:
     """Show what the project used in a month."""
-    months = _months(wall_s(visit.dashboard.world.clock))
+    months, settings = _months(visit.now_s), visit.dashboard.config[MeteringSettings]
     month = visit.query.get("month", months[0])
-    settings = visit.dashboard.config[MeteringSettings]
     used = await find_usage(visit, month)
-    return await visit.show(
+    there = await visit.all("compute", "servers") + await visit.all("volume", "volumes")
+    return View(
         "usage.html",
-        commands=["gnocchi resource list --type instance"],
-        currency=settings.currency,
+        cost=cost_of(used, month, visit.now_s, settings.currency),
         has_prices=any(settings.prices.values()),
         month=month,
-        months=months,
-        total=sum((one.cost for one in used), Decimal()).quantize(CENTS),
+        months={one: f"{parse_time(period_of(one)['start']):%B %Y}" for one in (*months, month)},
+        there={one["id"] for one in there},
         used=used,
     )
 
 
 async def download_usage(visit: Visit) -> Response:
     """Return the same as a table for spreadsheets."""
-    month = visit.query.get("month", _months(wall_s(visit.dashboard.world.clock))[0])
+    month = visit.query.get("month", _months(visit.now_s)[0])
     used = await find_usage(visit, month)
     file = StringIO()
     rows = csv.writer(file)
@@ -127,9 +170,12 @@ async def find_usage(visit: Visit, month: str) -> list[Used]:
             price = Decimal(str(prices.get(metric, 0)))
             if not price and metric != kind.metric:
                 continue
-            for group, hours in await _sums(visit, type_, metric, period):
-                id_, amount = group["original_resource_id"], _paid(hours, meter)
-                one = found.get(id_) or Used(id=id_, name=group["display_name"] or id_, kind=kind)
+            for group, days in await _sums(visit, type_, metric, period):
+                id_, amount = group["original_resource_id"], _paid(sum(days.values()), meter)
+                name = "All buckets" if type_ == "swift_account" else group["display_name"] or id_
+                one = found.get(id_) or Used(id=id_, name=name, kind=kind)
+                for day, hours in days.items():
+                    one.days[day] += _paid(hours, meter) * price
                 told = amount if metric == kind.metric else one.amount
                 found[id_] = replace(one, amount=told, cost=one.cost + amount * price)
     return sorted(found.values(), key=lambda one: (-one.cost, one.kind.label, one.name))
@@ -137,10 +183,9 @@ async def find_usage(visit: Visit, month: str) -> list[Used]:
 
 def period_of(month: str) -> Mapping[str, str]:
     """Return the beginning and the end of a month."""
-    try:
-        first = datetime.strptime(month, "%Y-%m").replace(tzinfo=UTC)
-    except ValueError as error:
-        raise HttpError(400, f"{month[:20]!r} is no month. One is 2026-12.") from error
+    if not re.fullmatch(r"2[0-9]{3}-(0[1-9]|1[0-2])", month):
+        raise HttpError(400, f"{month[:20]!r} is no month. One is 2026-12.")
+    first = parse_time(f"{month}-01")
     after = (first + timedelta(days=31)).replace(day=1)
     return {"start": first.isoformat(), "stop": after.isoformat()}
 
@@ -151,8 +196,8 @@ def _paid(amount: float, meter: Meter) -> Decimal:
 
 async def _sums(
     visit: Visit, type_: str, metric: str, period: Mapping[str, str]
-) -> Iterator[tuple[Mapping[str, Any], float]]:
-    """Return what each thing of a type had of a metric, times hours."""
+) -> Iterator[tuple[Mapping[str, Any], Mapping[int, float]]]:
+    """Return what each thing of a type had of a metric, times hours, by the day of the month."""
     body = {
         "operations": ["aggregate", "sum", ["metric", metric, "sum"]],
         "resource_type": type_,
@@ -165,11 +210,12 @@ async def _sums(
         if error.status == 404:  # the operator does not have this type counted
             return iter(())
         raise
+    series = ((one["group"], one["measures"]["measures"].get("aggregated", ())) for one in found)
     sums = (
-        (one["group"], sum(point[2] for point in one["measures"]["measures"].get("aggregated", ())))
-        for one in found
+        (thing, {parse_time(at).day: amount for at, _, amount in points})
+        for thing, points in series
     )
-    return ((thing, amount) for thing, amount in sums if amount)
+    return ((thing, days) for thing, days in sums if any(days.values()))
 
 
-ROUTES = (page("GET", "/usage", show_usage), page("GET", "/usage.csv", download_usage))
+ROUTES = (*page("/usage", show_usage), route("GET", "/usage.csv", download_usage))

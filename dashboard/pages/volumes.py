@@ -1,171 +1,168 @@
-"""Volumes and their snapshots."""
+"""Volumes, their snapshots, and their backups."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from starlette.datastructures import QueryParams
 from starlette.responses import Response
 
-from atoll.web import HttpError
-from dashboard.commands import openstack
-from dashboard.visit import UNPROCESSABLE, Visit, page
+from dashboard.pages.servers.tabs import attach, detach
+from dashboard.questions import Deletion, question
+from dashboard.routing import page
+from dashboard.telling import called, names
+from dashboard.visit import Thing, View, Visit
 
-Volume = Mapping[str, Any]
-
-TEXT: Final = (
-    "All that is on it goes with it. Snapshots have to be deleted first. This can't be undone."
+_VERSION: Final = {"openstack-api-version": "volume 3.66"}
+"""Which grows attached volumes, and goes back to snapshots."""
+_DELETE_VOLUMES: Final = Deletion(
+    "volume",
+    ("volume", "volumes"),
+    "All that is on it goes with it. Its backups stay. This can't be undone.",
+    "Deleting",
+)
+_DELETE_SNAPSHOTS: Final = Deletion(
+    "snapshot",
+    ("volume", "snapshots"),
+    "You can't go back to it any more. The volume stays as it is.",
+    "Deleting",
+)
+_DELETE_BACKUPS: Final = Deletion(
+    "backup",
+    ("volume", "backups"),
+    "You can't restore it any more. The volume stays as it is.",
+    "Deleting",
 )
 
 
-async def list_volumes(visit: Visit) -> Response:
-    """Show the project's volumes and snapshots."""
-    return await _show_list(visit)
+async def _post(visit: Visit, *path: str, **body: object) -> Any:
+    return await visit.ask("POST", "volume", *path, body=body, headers=_VERSION)
 
 
-async def _show_list(
-    visit: Visit, complaints: Sequence[str] = (), typed: QueryParams | None = None
-) -> Response:
-    found = await visit.get("volume", "volumes", "detail", query={"sort": "name:asc"})
-    snapshots = await visit.get("volume", "snapshots", "detail", query={"sort": "name:asc"})
-    images = await visit.get("image", "images", query={"status": "active", "sort": "name"})
-    names = {one["id"]: one["name"] or one["id"] for one in found["volumes"]}
-    typed = typed or QueryParams()
-    return await visit.show(
-        "volumes.html",
-        UNPROCESSABLE if complaints else 200,
-        commands=[openstack("volume", "create", typed.get("name") or "data", size="10")],
-        complaints=complaints,
-        images=images["images"],
-        names=names,
-        servers=await _servers(visit),
-        snapshots=snapshots["snapshots"],
-        typed=typed,
-        volumes=found["volumes"],
+async def _latest(visit: Visit, kind: str, **query: str) -> list[Thing]:
+    return await visit.all("volume", kind, "detail", sort="created_at:desc", **query)
+
+
+async def list_volumes(visit: Visit) -> View:
+    """Show the project's volumes."""
+    backups = await _latest(visit, "backups", with_rehearsal="true")
+    return View(
+        "volumes/list.html",
+        backups={one["volume_id"]: one for one in reversed(backups)},
+        images=names(await visit.all("image", "images", status="active")),
+        servers=names(await visit.all("compute", "servers")),
+        snapshots=names(await _latest(visit, "snapshots")),
+        volumes=sorted(await _latest(visit, "volumes"), key=called),
     )
 
 
-async def _servers(visit: Visit) -> Mapping[str, str]:
-    """Return the names of the project's servers by their ids."""
-    found = await visit.get("compute", "servers", query={"sort_key": "name", "sort_dir": "asc"})
-    return {one["id"]: one["name"] for one in found["servers"]}
+async def _create(visit: Visit) -> Response:
+    sources = {"imageRef": visit.text("image"), "snapshot_id": visit.text("snapshot")}
+    volume = {"name": visit.text("name"), "size": visit.number("size", 1)}
+    made = await _post(
+        visit, "volumes", volume=volume | {key: one for key, one in sources.items() if one}
+    )
+    return visit.go("volumes", made["volume"]["id"], done="Volume created")
 
 
-async def change_volumes(visit: Visit) -> Response:
-    """Create a volume, or delete the ticked ones."""
-    form = await visit.form()
-    ids = form.getlist("volume")
-    if form.get("do") != "delete":
-        return await _create(visit, form)
-    if ids and not form.get("sure"):
-        found = [(await visit.get("volume", "volumes", one))["volume"] for one in ids]
-        names = [one["name"] or one["id"] for one in found]
-        fields = [("volume", one) for one in ids]
-        return await visit.confirm(names, "volume", TEXT, "volumes", fields)
-    complaints = await visit.each(ids, lambda one: visit.ask("DELETE", "volume", "volumes", one))
-    if complaints:
-        return await _show_list(visit, complaints)
-    return visit.go("volumes", done="volumes-deleted" if ids else "")
+async def list_snapshots(visit: Visit) -> View:
+    """Show the snapshots of all volumes."""
+    volumes = names(await visit.all("volume", "volumes"))
+    return View(
+        "volumes/snapshots.html", snapshots=await _latest(visit, "snapshots"), volumes=volumes
+    )
 
 
-async def _create(visit: Visit, typed: QueryParams) -> Response:
-    volume = {"name": typed.get("name", ""), "size": typed.get("size", "")}
-    source, _, id_ = typed.get("source", "").partition(":")
-    if source:
-        volume["imageRef" if source == "image" else "snapshot_id"] = id_
-    try:
-        made = await visit.ask("POST", "volume", "volumes", body={"volume": volume})
-    except HttpError as error:
-        return await _show_list(visit, [str(error)], typed)
-    return visit.go("volumes", made["volume"]["id"], done="volume-created")
+async def list_backups(visit: Visit) -> View:
+    """Show the backups, each with its last rehearsal."""
+    backups = await _latest(visit, "backups", with_rehearsal="true")
+    return View(
+        "volumes/backups.html", backups=backups, volumes=names(await visit.all("volume", "volumes"))
+    )
 
 
-async def change_snapshots(visit: Visit) -> Response:
-    """Delete the ticked snapshots."""
-    form = await visit.form()
-    ids = form.getlist("snapshot")
-    if ids and not form.get("sure"):
-        found = [(await visit.get("volume", "snapshots", one))["snapshot"] for one in ids]
-        names = [one["name"] or one["id"] for one in found]
-        text = "You can't go back to it any more. The volume stays as it is."
-        fields = [("snapshot", one) for one in ids]
-        return await visit.confirm(names, "snapshot", text, "volumes/snapshots", fields, "volumes")
-    complaints = await visit.each(ids, lambda one: visit.ask("DELETE", "volume", "snapshots", one))
-    if complaints:
-        return await _show_list(visit, complaints)
-    return visit.go("volumes", done="snapshots-deleted" if ids else "")
+async def _rehearse(visit: Visit) -> str:
+    await visit.each(
+        visit.typed.getlist("backup"),
+        lambda one: _post(visit, "backups", one, "action", rehearse={}),
+    )
+    return "Rehearsing"
 
 
-async def show_volume(visit: Visit) -> Response:
+async def _restore(visit: Visit) -> Response:
+    made = await _post(
+        visit, "backups", visit.text("backup"), "restore", restore={"name": visit.text("name")}
+    )
+    return visit.go("volumes", made["restore"]["volume_id"], done="Restoring")
+
+
+async def show_volume(visit: Visit) -> View:
     """Show a volume."""
-    return await _show(visit)
-
-
-async def _show(visit: Visit, complaint: str = "") -> Response:
-    volume_id = visit.path["volume_id"]
-    volume: Volume = (await visit.get("volume", "volumes", volume_id))["volume"]
-    query = {"volume_id": volume_id, "sort": "created_at:desc"}
-    snapshots = await visit.get("volume", "snapshots", "detail", query=query)
-    name = volume["name"] or volume_id
-    return await visit.show(
-        "volume.html",
-        UNPROCESSABLE if complaint else 200,
-        commands=[
-            openstack("server", "add", "volume", "SERVER", name),
-            openstack("volume", "snapshot", "create", "SNAPSHOT", volume=name),
-            openstack("volume", "set", name, size=str(volume["size"] + 10)),
-        ],
-        complaint=complaint,
-        name=name,
-        servers=await _servers(visit),
-        snapshots=snapshots["snapshots"],
+    id_ = visit.path["volume_id"]
+    volume, messages = await visit.one("volume", "volumes", id_), ()
+    if volume["status"].startswith("error"):
+        found = await visit.ask(
+            "GET", "volume", "messages", query={"resource_uuid": id_}, headers=_VERSION
+        )
+        messages = found["messages"]
+    return View(
+        "volumes/volume.html",
+        backups=await _latest(visit, "backups", with_rehearsal="true", volume_id=id_),
+        messages=messages,
+        servers=names(await visit.all("compute", "servers")),
+        snapshots=await _latest(visit, "snapshots", volume_id=id_),
         volume=volume,
     )
 
 
-async def change_volume(visit: Visit) -> Response:
-    """Attach, detach or grow a volume, or take a snapshot of it."""
-    form, volume_id = await visit.form(), visit.path["volume_id"]
-    try:
-        done = await _change(visit, volume_id, form)
-    except HttpError as error:
-        return await _show(visit, str(error))
-    return visit.go("volumes", volume_id, done=done)
+async def _grow(visit: Visit) -> str:
+    grown = {"os-extend": {"new_size": visit.number("size", 1)}}
+    await _post(visit, "volumes", visit.path["volume_id"], "action", **grown)
+    return "Growing"
 
 
-async def _change(visit: Visit, volume_id: str, form: QueryParams) -> str:
-    """Do what a button says; return the key of the message about it.
+def _copy(visit: Visit) -> Thing:
+    return {"volume_id": visit.path["volume_id"], "name": visit.text("name"), "force": True}
 
-    Raises:
-        HttpError: it can't be done.
-    """
-    server = ("compute", "servers", form.get("server", ""), "os-volume_attachments")
-    match form.get("do"):
-        case "attach":
-            body: Mapping[str, object] = {"volumeAttachment": {"volumeId": volume_id}}
-            await visit.ask("POST", *server, body=body)
-            return "volume-attached"
-        case "detach":
-            await visit.ask("DELETE", *server, volume_id)
-            return "volume-detached"
-        case "grow":
-            body = {"os-extend": {"new_size": form.get("size", "")}}
-            await visit.ask("POST", "volume", "volumes", volume_id, "action", body=body)
-            return "volume-grown"
-        case "snapshot":
-            name = form.get("name", "")
-            body = {"snapshot": {"volume_id": volume_id, "name": name, "force": True}}
-            await visit.ask("POST", "volume", "snapshots", body=body)
-            return "snapshot-taken"
-        case _:
-            raise HttpError(400, "There is no such button.")
+
+async def _snapshot(visit: Visit) -> str:
+    await _post(visit, "snapshots", snapshot=_copy(visit))
+    return "Snapshot taken"
+
+
+async def _back_up(visit: Visit) -> str:
+    await _post(visit, "backups", backup=_copy(visit))
+    return "Backing up"
+
+
+async def _revert(visit: Visit) -> View | str:
+    snapshot = await visit.one("volume", "snapshots", visit.text("snapshot"))
+    if not visit.text("sure"):
+        text = "All that was written to the volume since then is lost. This can't be undone."
+        return question([called(snapshot)], "snapshot", text, "Go back to")
+    await _post(
+        visit, "volumes", visit.path["volume_id"], "action", revert={"snapshot_id": snapshot["id"]}
+    )
+    return "Going back"
 
 
 ROUTES = (
-    page("GET", "/volumes", list_volumes),
-    page("POST", "/volumes", change_volumes),
-    page("POST", "/volumes/snapshots", change_snapshots),
-    page("GET", "/volumes/{volume_id}", show_volume),
-    page("POST", "/volumes/{volume_id}", change_volume),
+    *page("/volumes", list_volumes, create=_create, delete=_DELETE_VOLUMES),
+    *page("/volumes/snapshots", list_snapshots, delete=_DELETE_SNAPSHOTS),
+    *page(
+        "/volumes/backups",
+        list_backups,
+        delete=_DELETE_BACKUPS,
+        rehearse=_rehearse,
+        restore=_restore,
+    ),
+    *page(
+        "/volumes/{volume_id}",
+        show_volume,
+        attach=attach,
+        detach=detach,
+        grow=_grow,
+        snapshot=_snapshot,
+        backup=_back_up,
+        revert=_revert,
+    ),
 )

@@ -2,7 +2,11 @@
 
 const ICONS = new URL("icons.svg", import.meta.url);
 const TOAST_MS = 6000;
-const UPLOADS_AT_ONCE = 4;
+const TYPING_MS = 200;
+const ROWS_MAX = 3000; // of a list that scrolls; the first ones leave the page
+const ELEMENTS = { "atoll-upload": "upload.js", "atoll-graph": "graph.js" }; // loaded where they are used
+const CLOCK = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit" });
+const DAY = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "long" });
 
 let shown = location.pathname + location.search;
 let ending = new AbortController(); // ends what belongs to the page that is shown
@@ -16,19 +20,48 @@ function build(html) {
 
 const icon = (name) => `<svg class="i" aria-hidden="true"><use href="${ICONS}#${name}"/></svg>`;
 
+/** Return a page that has arrived, with addresses that hold wherever its parts are put. */
+async function read(response) {
+  if (!response.headers.get("content-type")?.startsWith("text/html")) throw new Error(response.status);
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  for (const name of ["action", "href"]) {
+    for (const one of page.querySelectorAll(`[${name}^="."]`)) {
+      one.setAttribute(name, new URL(one.getAttribute(name), response.url));
+    }
+  }
+  return page;
+}
+
+/** Whenever typing pauses, fetch a page and use it, unless more was typed meanwhile. */
+function whileTyping(form, query, use) {
+  let latest;
+  form.addEventListener("input", () => {
+    clearTimeout(latest);
+    const mine = (latest = setTimeout(async () => {
+      if (!form.isConnected) return;
+      const page = await fetch(`${form.action}?${new URLSearchParams(query())}`).then(read).catch(() => null);
+      if (page && mine === latest && form.isConnected) use(page);
+    }, TYPING_MS));
+  });
+}
+
 /** Begin with a page, or with a part that was put into it. */
 function begin(part) {
   part.querySelectorAll("time").forEach(tellTime);
   part.querySelectorAll(".code").forEach(addCopyButton);
-  part.querySelectorAll("[data-live]").forEach(follow);
-  part.querySelectorAll("form[data-summary]").forEach(summarize);
-  part.querySelectorAll(".term").forEach((term) => term.scrollTo(0, term.scrollHeight));
+  part.querySelectorAll("[role=log]").forEach((term) => term.scrollTo(0, term.scrollHeight));
+  for (const [name, file] of Object.entries(ELEMENTS)) {
+    if (part.querySelector(name)) import(`./${file}${new URL(import.meta.url).search}`);
+  }
 }
 
 function beginPage() {
   ending.abort();
   ending = new AbortController();
   begin(document.body);
+  follow(document.querySelector("[data-live]"));
+  document.querySelectorAll("form[data-summary]").forEach(summarize);
+  document.querySelectorAll("a[rel=next]").forEach(scrollOn);
   keepRail(document.getElementById("rail"));
   const toast = document.querySelector(".toasts");
   if (toast) {
@@ -51,16 +84,21 @@ function tellTime(element) {
   const yesterday = new Date();
   yesterday.setDate(yesterday.getDate() - 1);
   const near = { [day(new Date())]: "Today", [day(yesterday)]: "Yesterday" }[day(then)];
-  const year = then.getFullYear() === new Date().getFullYear() ? undefined : "numeric";
-  element.textContent = near
-    ? `${near}, ${then.toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" })}`
-    : then.toLocaleDateString("en-GB", { day: "numeric", month: "long", year });
+  const year = then.getFullYear() === new Date().getFullYear() ? "" : ` ${then.getFullYear()}`;
+  element.textContent = near ? `${near}, ${CLOCK.format(then)}` : DAY.format(then) + year;
+  element.title = `${DAY.format(then)}${year}, ${CLOCK.format(then)}`;
 }
 
 function addCopyButton(figure) {
   const button = build(`<button class="btn bare icon" type="button" aria-label="Copy">${icon("copy")}</button>`);
   button.addEventListener("click", async () => {
-    await navigator.clipboard.writeText(figure.querySelector("pre").textContent);
+    const text = figure.querySelector("pre");
+    if (navigator.clipboard) {
+      await navigator.clipboard.writeText(text.innerText);
+    } else {
+      getSelection().selectAllChildren(text); // browsers offer the clipboard only over TLS
+      document.execCommand("copy");
+    }
     button.innerHTML = icon("check");
   });
   figure.append(button);
@@ -77,6 +115,7 @@ function keepRail(rail) {
 
 /** Replace parts of the page as the cloud sends them, while somebody looks. */
 function follow(list) {
+  if (!list) return;
   const { signal } = ending;
   let source;
   const change = () => {
@@ -92,7 +131,8 @@ function follow(list) {
   change();
 }
 
-const controls = (element) => [...element.querySelectorAll("a, button, input, [tabindex]")];
+const controls = (element) => [...element.querySelectorAll("a, button, input, select, summary, [tabindex]")];
+const nameOf = (one) => [one.tagName, one.href, one.value, one.matches("button") && one.textContent].join();
 
 /** Put the new state of a part in the place of the old one; ticks and the focus stay. */
 function update(list, { id, html }) {
@@ -100,15 +140,16 @@ function update(list, { id, html }) {
   const now = build(html);
   if (!now) {
     old?.remove();
-    if (!list.childElementCount) showAgain();
+    if (old && !list.childElementCount) showAgain();
     return;
   }
+  if (now.dataset.digest && now.dataset.digest === old?.dataset.digest) return;
   if (old) {
     const ticked = new Set([...old.querySelectorAll(":checked")].map((one) => one.value));
     now.querySelectorAll("[type=checkbox]").forEach((one) => (one.checked = ticked.has(one.value)));
-    const focused = controls(old).indexOf(document.activeElement);
+    const focused = old.contains(document.activeElement) && nameOf(document.activeElement);
     old.replaceWith(now);
-    controls(now)[focused]?.focus();
+    if (focused) controls(now).find((one) => nameOf(one) === focused)?.focus({ preventScroll: true });
   } else if ("grows" in list.dataset) {
     list.prepend(now);
   }
@@ -116,17 +157,38 @@ function update(list, { id, html }) {
   begin(now);
 }
 
+/** Add the next rows of a list when its end comes near. */
+function scrollOn(link) {
+  const rows = document.querySelector("main tbody");
+  const back = build('<p><a class="btn" href="">Back to the first ones</a></p>');
+  const add = async (seen) => {
+    if (!seen.at(-1).isIntersecting) return;
+    watcher.disconnect();
+    const page = await fetch(link.href).then(read).catch(() => null);
+    if (!page?.querySelector(".side")) return; // the link stays, and leads to the reason
+    begin(page.body);
+    rows.append(...page.querySelectorAll("main tbody tr"));
+    const passed = [...rows.children].slice(0, -ROWS_MAX).filter((row) => !row.querySelector(":checked"));
+    passed.forEach((row) => row.remove());
+    if (passed.length) rows.closest("table").before(back);
+    const next = page.querySelector("a[rel=next]");
+    if (!next) return link.parentElement.remove();
+    link.href = next.href;
+    watcher.observe(link);
+  };
+  const watcher = new IntersectionObserver(add, { rootMargin: "800px" });
+  watcher.observe(link);
+}
+
 // Forms
 
 /** Send a form, and show the page that answers it without loading all again. */
 async function send(form, submitter) {
+  if (form.hasAttribute("aria-busy")) return; // a double click does it once
   const to = submitter?.hasAttribute("formaction") ? submitter.formAction : form.getAttribute("action");
   form.setAttribute("aria-busy", "true");
   try {
-    const body = new URLSearchParams(new FormData(form, submitter));
-    const response = await fetch(to, { method: "POST", body });
-    if (!response.headers.get("content-type")?.startsWith("text/html")) throw new Error(response.status);
-    show(await response.text(), response.url);
+    await show(await fetch(to, { method: "POST", body: new URLSearchParams(new FormData(form, submitter)) }));
   } catch {
     complain("The cloud did not answer", "It may have done it all the same: look before you try again.");
   }
@@ -134,30 +196,27 @@ async function send(form, submitter) {
 }
 
 /** Show a page that has arrived; a question opens above the one that is there. */
-function show(html, url) {
-  const page = new DOMParser().parseFromString(html, "text/html");
+async function show(response) {
+  const page = await read(response);
   const question = page.querySelector("[data-question]");
-  if (question) {
-    ask(question, url);
-    return;
-  }
-  if (url !== location.href) history.pushState(null, "", url);
+  if (question) return ask(question);
+  const isSame = new URL(response.url).pathname === location.pathname;
+  history[isSame ? "replaceState" : "pushState"](null, "", response.url);
   document.title = page.title;
   document.body.replaceWith(document.adoptNode(page.body));
   beginPage();
-  const first = document.querySelector("[role=alert], h1");
+  const first = document.querySelector("[role=alert]") ?? document.querySelector("h1");
   first.tabIndex = -1;
   first.focus();
 }
 
-const showAgain = async () => show(await (await fetch(location)).text(), location.href);
+async function showAgain(done) {
+  const address = new URL(location);
+  if (done) address.searchParams.set("done", done);
+  await show(await fetch(address));
+}
 
-function ask(question, url) {
-  for (const name of ["action", "href"]) {
-    for (const one of [question, ...question.querySelectorAll(`[${name}]`)]) {
-      if (one.hasAttribute(name)) one.setAttribute(name, new URL(one.getAttribute(name), url));
-    }
-  }
+function ask(question) {
   const title = build("<h2 id=question></h2>");
   title.textContent = question.querySelector("h1").textContent;
   question.querySelector("h1").replaceWith(title);
@@ -183,111 +242,67 @@ function complain(title, text) {
 
 /** Keep the summary of a form up to date. Long texts stay here: they may be secrets. */
 function summarize(form) {
-  let waiting;
-  form.addEventListener("input", () => {
-    clearTimeout(waiting);
-    waiting = setTimeout(async () => {
-      const data = new FormData(form);
-      form.querySelectorAll("textarea").forEach((area) => data.set(area.name, area.value && "-"));
-      const response = await fetch(`${form.getAttribute("action")}?${new URLSearchParams(data)}`);
-      const page = new DOMParser().parseFromString(await response.text(), "text/html");
-      for (const id of form.dataset.summary.split(" ")) {
-        const now = page.getElementById(id);
-        if (!now) return;
-        document.getElementById(id)?.replaceWith(now);
-        begin(now);
-      }
-    }, 250);
+  const query = () => {
+    const data = new FormData(form);
+    form.querySelectorAll("textarea").forEach((area) => data.set(area.name, area.value && "-"));
+    return data;
+  };
+  whileTyping(form, query, (page) => {
+    for (const now of form.dataset.summary.split(" ").map((id) => page.getElementById(id))) {
+      if (!now) return;
+      document.getElementById(now.id).replaceWith(now);
+      begin(now);
+    }
   });
 }
 
-// Uploads
+/** Put what a field has into the commands of its form; see commands.py. */
+function fillCommands(field) {
+  let value = field.value || field.placeholder || "";
+  if (field.type === "datetime-local" && value.length === 16) value += ":00";
+  for (const one of field.form?.querySelectorAll(`var[data-field="${CSS.escape(field.name)}"]`) ?? []) {
+    let text = one.dataset.as.includes("json") ? JSON.stringify(value) : value;
+    if (one.dataset.as.includes("shell") && !/^[\w@%+=:,./-]+$/.test(text)) {
+      text = `'${text.replaceAll("'", `'"'"'`)}'`;
+    }
+    one.textContent = text;
+    if (one.parentElement.matches("span")) one.parentElement.hidden = !value;
+  }
+}
 
-/** Sends files one by one, with their progress; folders can be dropped, too. */
-class Upload extends HTMLElement {
+// Small elements
+
+/** Shows what is found while the user types; the arrow keys go through it. */
+class Search extends HTMLElement {
   connectedCallback() {
-    const { signal } = ending;
     const form = this.querySelector("form");
-    this.form = form;
-    this.to = form.action;
-    form.addEventListener("submit", (event) => {
-      event.preventDefault();
-      this.send([...form.querySelector("[type=file]").files].map((file) => ({ file, path: file.name })));
+    const menu = this.appendChild(build('<div class="menu stack near" hidden></div>'));
+    whileTyping(form, () => new FormData(form), (page) => {
+      menu.replaceChildren(...(page.getElementById("found")?.children ?? []));
+      menu.hidden = !form.q.value || !this.contains(document.activeElement);
     });
-    this.querySelector("[data-when-live]")?.removeAttribute("hidden");
-    document.addEventListener("dragover", (event) => event.preventDefault(), { signal });
-    const drop = async (event) => {
-      event.preventDefault();
-      const entries = [...event.dataTransfer.items].map((item) => item.webkitGetAsEntry());
-      this.send((await Promise.all(entries.filter(Boolean).map(filesOf))).flat());
-    };
-    document.addEventListener("drop", drop, { signal });
-  }
-
-  async send(files) {
-    if (!files.length) return;
-    const card = build(`<section class="card" aria-label="Upload"><div class="row"><h2></h2><span class="dim" role="status"></span><button class="btn push" type="button">Stop</button></div><progress aria-label="Upload"></progress></section>`);
-    const [title, told, bar] = ["h2", "span", "progress"].map((name) => card.querySelector(name));
-    title.textContent = files.length === 1 ? `Uploading ${files[0].path}` : `Uploading ${files.length} files`;
-    bar.max = files.reduce((sum, { file }) => sum + file.size, 0) || 1;
-    this.replaceChildren(card);
-
-    const stopping = new AbortController();
-    card.querySelector("button").addEventListener("click", () => stopping.abort());
-    const sent = new Map();
-    const failures = [];
-    const left = [...files];
-    const work = async () => {
-      for (let one = left.shift(); one && !stopping.signal.aborted; one = left.shift()) {
-        const tell = (bytes) => {
-          sent.set(one, bytes);
-          bar.value = [...sent.values()].reduce((sum, size) => sum + size, 0);
-        };
-        const reason = await this.sendOne(one, tell, stopping.signal);
-        if (reason) failures.push(`${one.path}: ${reason}`);
-        told.textContent = `${files.length - left.length - failures.length} of ${files.length} done`;
+    menu.addEventListener("mousedown", (event) => event.preventDefault()); // the focus stays here
+    this.addEventListener("focusout", (event) => (menu.hidden ||= !this.contains(event.relatedTarget)));
+    this.addEventListener("keydown", (event) => {
+      const stops = [form.q, ...menu.querySelectorAll("a, button")];
+      const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+      if (step) {
+        event.preventDefault();
+        stops.at((stops.indexOf(event.target) + step) % stops.length).focus();
+      } else if (event.key === "Escape") {
+        form.q.focus();
+        menu.hidden = true;
       }
-    };
-    await Promise.all(Array.from({ length: UPLOADS_AT_ONCE }, work));
-    const address = new URL(location);
-    if (failures.length < files.length) address.searchParams.set("done", this.dataset.done);
-    show(await (await fetch(address)).text(), address.href);
-    if (failures.length) complain("Not all of it was uploaded", failures.slice(0, 5).join(" "));
-  }
-
-  /** Send one file; return the reason why it was refused, if it was. */
-  sendOne({ file, path }, tell, signal) {
-    const data = new FormData(this.form); // files come last
-    data.delete("file");
-    data.append("file", file, path);
-    return new Promise((resolve) => {
-      const request = new XMLHttpRequest();
-      request.upload.onprogress = (event) => tell(Math.min(event.loaded, file.size));
-      request.onload = () => {
-        const page = new DOMParser().parseFromString(request.responseText, "text/html");
-        const reason = page.querySelector("[role=alert] p, main h1 + p")?.textContent;
-        resolve(request.status === 204 ? "" : (reason ?? "it was refused."));
-      };
-      request.onerror = () => resolve("the cloud did not take it.");
-      request.onabort = () => resolve("stopped.");
-      signal.addEventListener("abort", () => request.abort());
-      request.open("POST", this.to);
-      request.setRequestHeader("accept", "application/json"); // no page for each of many files
-      request.send(data);
     });
   }
 }
 
-/** Return the files of something that was dropped, each with its path. */
-async function filesOf(entry) {
-  const path = entry.fullPath.slice(1);
-  if (entry.isFile) return [{ file: await new Promise((...ends) => entry.file(...ends)), path }];
-  const reader = entry.createReader();
-  const found = [];
-  for (;;) {
-    const some = await new Promise((...ends) => reader.readEntries(...ends)); // at most 100 at a time
-    if (!some.length) return (await Promise.all(found.map(filesOf))).flat();
-    found.push(...some);
+/** Gives a console the whole screen. */
+class Console extends HTMLElement {
+  connectedCallback() {
+    const [button, frame] = ["[type=button]", "iframe"].map((one) => this.querySelector(one));
+    button.hidden = !frame?.requestFullscreen;
+    button.addEventListener("click", () => frame.requestFullscreen().then(() => frame.focus()));
   }
 }
 
@@ -296,9 +311,15 @@ async function filesOf(entry) {
 document.addEventListener("submit", (event) => {
   const form = event.target;
   const isOurs = form.method === "post" && form.enctype !== "multipart/form-data" && !form.closest(".plain");
-  if (event.defaultPrevented || !isOurs) return;
+  const isUploading = document.querySelector("atoll-upload progress"); // the browser then asks before it leaves
+  if (event.defaultPrevented || !isOurs || isUploading) return;
   event.preventDefault();
   send(form, event.submitter);
+});
+document.addEventListener("input", ({ target }) => fillCommands(target));
+document.addEventListener("uploaded", async ({ detail: { done, failure } }) => {
+  await showAgain(done).catch(() => {}); // the list is old then, and the failure is still told
+  if (failure) complain("Not all of it was uploaded", failure);
 });
 document.addEventListener("change", ({ target }) => {
   if (!("all" in target.dataset)) return;
@@ -309,7 +330,8 @@ document.addEventListener("keydown", (event) => {
   const field = document.querySelector(".find input");
   if (event.key !== "/" || !field || event.target.matches("input, textarea, select")) return;
   event.preventDefault();
-  field.focus();
+  if (field.offsetParent) field.focus();
+  else location.assign(field.form.action);
 });
 addEventListener("popstate", () => {
   if (shown !== location.pathname + location.search) location.reload();
@@ -317,4 +339,5 @@ addEventListener("popstate", () => {
 // The address changes without a new document: what stands in its head has to stay where it is.
 document.querySelectorAll("head link").forEach((link) => (link.href = link.href));
 beginPage();
-customElements.define("atoll-upload", Upload);
+customElements.define("atoll-search", Search);
+customElements.define("atoll-console", Console);

@@ -1,14 +1,22 @@
 """A cloud with a dashboard in this process: all services are real, and its hosts are simulated."""
 
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from functools import partial
+from hashlib import sha256
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
+from threading import Thread
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
+from playwright.sync_api import Browser
 
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("chassis", "compute")]
+sys.path += [str(Path(__file__).parents[1] / name) for name in ("chassis", "compute", "cloud")]
 
-from dashboard_cloud import DashboardCloud, dashboard_cloud
+from dashboard_cloud import ALL_BUT_THE_STORE, QCOW2, DashboardCloud, dashboard_cloud
+from walking import Walk, chromium
 
 
 @pytest.fixture
@@ -17,3 +25,55 @@ async def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     monkeypatch.setattr("compute.beginning.first_image", lambda: tmp_path / "none.qcow2")
     async with dashboard_cloud(tmp_path) as cloud:
         yield cloud
+
+
+@pytest.fixture
+async def small(tmp_path: Path) -> AsyncIterator[DashboardCloud]:
+    """A cloud of identity and the store."""
+    async with dashboard_cloud(tmp_path, without=ALL_BUT_THE_STORE) as cloud:
+        yield cloud
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    with chromium() as browser:
+        yield browser
+
+
+@pytest.fixture
+def walks(browser: Browser) -> Iterator[Callable[..., Walk]]:
+    """Return what signs in with a new browser; at the end none may have found anything wrong."""
+    begun: list[Walk] = []
+
+    def begin(url: str, passwords: Any, user: str = "demo", **context: Any) -> Walk:
+        begun.append(Walk(browser, url, **context))
+        begun[-1].sign_in(user, getattr(passwords, user))
+        return begun[-1]
+
+    yield begin
+    for walk in begun:
+        walk.page.context.close()
+    complaints = [one for walk in begun for one in walk.complaints]
+    assert not complaints, "\n".join(complaints)
+
+
+@pytest.fixture(scope="module")
+def mirror(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
+    """A web server with an image at `url`, and the `settings` of a cloud that may fetch it."""
+    folder = tmp_path_factory.mktemp("mirror")
+    (folder / "disk.qcow2").write_bytes(QCOW2)
+    (folder / "SHA256SUMS").write_text(f"{sha256(QCOW2).hexdigest()}  disk.qcow2\n")
+    with HTTPServer(
+        ("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=folder)
+    ) as server:
+        at = f"http://127.0.0.1:{server.server_port}"
+        entry = f'title = "Harbour Linux"\nurl = "{at}/disk.qcow2"\nchecksums = "{at}/SHA256SUMS"'
+        (folder / "catalog.toml").write_text(f"[harbour]\n{entry}")
+        settings = {
+            "image.catalog_file": str(folder / "catalog.toml"),
+            "image.web_networks_allowed": ["127.0.0.1/32"],
+            "image.web_ports_allowed": [server.server_port],
+        }
+        Thread(target=server.serve_forever).start()
+        yield SimpleNamespace(url=f"{at}/disk.qcow2", settings=settings)
+        server.shutdown()

@@ -1,16 +1,12 @@
 """The dashboard of a cloud of real processes, over TLS, with no more services than it needs."""
 
 import re
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import requests
 import trustme
-
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
 from running_cloud import RunningCloud
 
 from atoll.world import real_world
@@ -55,9 +51,9 @@ def test_objects_over_tls(cloud: RunningCloud, tmp_path: Path) -> None:
     assert cookie.secure
 
     data = bytes(range(256)) * 40_000  # more than one piece
-    browser.post(f"{url}/objects", data={"name": "photos"}, timeout=60)
+    browser.post(f"{url}/objects", data={"do": "create", "name": "photos"}, timeout=60)
     files = {"file": ("ä.bin", data)}
-    stored = browser.post(f"{url}/objects/photos/upload", files=files, timeout=60)
+    stored = browser.post(f"{url}/objects/photos", files=files, timeout=60)
     assert "ä.bin" in stored.text
     found = browser.get(f"{url}/objects/photos/download", params={"name": "ä.bin"}, timeout=60)
     assert found.content == data

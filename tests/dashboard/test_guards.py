@@ -1,20 +1,28 @@
 """What the dashboard refuses, and what stays text whatever it is."""
 
+import csv
+import gzip
 import re
+import shlex
 from typing import Any
 
+import lxml.html
 import pytest
-from dashboard_cloud import Browser, DashboardCloud
+from dashboard_cloud import DashboardCloud
+from furnishing import furnish
+from text_browser import Browser, Page, form_of
 
 from dashboard.apis import reason_of
-from dashboard.commands import openstack
+from dashboard.commands import command
+from dashboard.rendering import STATIC
+from dashboard.service import ROUTES
 from dashboard.telling import memory, moment, plain, size
 
-MARKUP = "<script>alert(1)</script>\"'&{{ 7*7 }}=1+1"
+MARKUP = "=1+1\"'><x-evil x-evil>&amp;{{ 7*191 }}{name}--></textarea></title><x-evil>"
 
 
-async def test_a_foreign_site_changes_nothing(cloud: DashboardCloud) -> None:
-    browser = await cloud.signed_in()
+async def test_a_foreign_site_changes_nothing(small: DashboardCloud) -> None:
+    browser = await small.signed_in()
     url, form = f"{browser.root}objects", {"content-type": "application/x-www-form-urlencoded"}
     for headers in (
         {"sec-fetch-site": "cross-site"},
@@ -23,30 +31,35 @@ async def test_a_foreign_site_changes_nothing(cloud: DashboardCloud) -> None:
         {"origin": "null"},
         {},
     ):
-        answer = await browser.send("POST", url, b"name=photos", {**form, **headers})
+        answer = await browser.send("POST", url, b"do=create&name=photos", {**form, **headers})
         assert answer.status == 403, headers
         assert b"nothing was changed" in answer.body
     assert "No buckets yet" in (await browser.get("objects")).text
+    for route in ROUTES:
+        if route.method == "POST":
+            path = re.sub(r"\{\w+\}", "x", route.path[1:])
+            answer = await browser.send("POST", path, b"", {"sec-fetch-site": "cross-site"})
+            assert answer.status == 403, path
     own = {"origin": "http://127.0.0.1:5000"}
-    answer = await browser.send("POST", url, b"name=photos", {**form, **own})
+    answer = await browser.send("POST", url, b"do=create&name=photos", {**form, **own})
     assert answer.status == 303
 
 
-async def test_a_session_is_its_browsers_alone_and_ends(cloud: DashboardCloud) -> None:
-    browser = await cloud.signed_in()
-    other = Browser(cloud.app, agent="Mosaic", cookies=dict(browser.cookies))
-    assert (await other.get("servers")).title == "Sign in to Atoll"
+async def test_a_session_is_its_browsers_alone_and_ends(small: DashboardCloud) -> None:
+    browser = await small.signed_in()
+    other = Browser(small.app, agent="Mosaic", cookies=dict(browser.cookies))
+    assert (await other.get("objects")).title == "Sign in to Atoll"
     changed = {"atoll": browser.cookies["atoll"][:-4] + "AAAA"}
-    other = Browser(cloud.app, cookies=changed)
-    assert (await other.get("servers")).title == "Sign in to Atoll"
-    assert (await browser.get("servers")).title == "Servers"
-    cloud.identity.clock.ahead_s = 30 * 86400
-    assert (await browser.get("servers")).title == "Sign in to Atoll"
+    other = Browser(small.app, cookies=changed)
+    assert (await other.get("objects")).title == "Sign in to Atoll"
+    assert (await browser.get("objects")).title == "Objects"
+    small.identity.clock.ahead_s = 30 * 86400
+    assert (await browser.get("objects")).title == "Sign in to Atoll"
 
 
-async def test_the_cookie_is_kept_from_scripts_and_from_plain_http(cloud: DashboardCloud) -> None:
-    browser = cloud.browser()
-    body = f"user=demo&password={cloud.password}".encode()
+async def test_the_cookie_is_kept_from_scripts_and_from_plain_http(small: DashboardCloud) -> None:
+    browser = small.browser()
+    body = f"user=demo&password={small.password}".encode()
     headers = {
         "sec-fetch-site": "same-origin",
         "content-type": "application/x-www-form-urlencoded",
@@ -56,37 +69,78 @@ async def test_the_cookie_is_kept_from_scripts_and_from_plain_http(cloud: Dashbo
     told = answer.headers["set-cookie"]
     assert {"HttpOnly", "SameSite=lax", "Secure"} <= set(told.split("; "))
     assert "Path" not in told, "it goes where the dashboard is, wherever a proxy has that"
-    for secret in (cloud.password, "gAAAA"):
+    for secret in (small.password, "gAAAA"):
         assert secret not in told + answer.body.decode()
 
 
-async def test_signing_in_leads_to_no_other_site(cloud: DashboardCloud) -> None:
+async def test_signing_in_leads_to_no_other_site(small: DashboardCloud) -> None:
     for after in ("//evil.example", "http://evil.example", "javascript:alert(1)", "/x", "a\r\nb:"):
-        page = await cloud.browser().submit(
-            "sign-in", user="demo", password=cloud.password, next=after
+        page = await small.browser().submit(
+            "sign-in", user="demo", password=small.password, next=after
         )
         assert page.url == Browser.root
 
 
-async def test_what_users_name_stays_text(cloud: DashboardCloud) -> None:
-    await cloud.new_image(f"{MARKUP}\u202e")
+def check(page: Page) -> None:
+    """Insist that nothing that users typed has become more than text."""
+    assert page.status < 500, page
+    assert not page.tree.xpath("//x-evil | //*[@x-evil] | //*[@style] | //body//script"), page
+    assert "1337{name}" not in page.html
+    assert "gAAAAA" not in page.html + page.url, "a token"
+    policy = page.headers["content-security-policy"]
+    assert ("default-src 'none'" in policy, "unsafe" in policy) == (True, False)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+async def test_whatever_is_put_into_any_field_stays_text(cloud: DashboardCloud) -> None:
+    browsers = ((await furnish(cloud, MARKUP), ""), (await cloud.signed_in("admin"), "operator"))
+    tried = set()
+    for browser, below in browsers:
+        for page in await browser.crawl(below, once_a_kind=True):
+            check(page)
+            for field in page.tree.xpath(
+                "//main//textarea | //main//select | //main//input[@class][not(@type='file')]"
+            ):
+                form = form_of(field)
+                key = (page.title, form.get("id"), re.sub("[0-9a-f]{32}", "", field.name))
+                if key not in tried:
+                    tried.add(key)
+                    needed = {
+                        one.name: "plain" for one in form.xpath(".//input[@required][@value='']")
+                    }
+                    check(await page.send(form.find(".//button"), {**needed, field.name: MARKUP}))
+        for page in await browser.crawl(below):
+            check(page)
+    assert len(tried) > 70
+
+
+async def test_downloads_run_nothing(cloud: DashboardCloud) -> None:
     await cloud.new_server(MARKUP)
+    get = (await cloud.signed_in()).get
+    await (await get("usage")).becomes(MARKUP)
+    assert f"'{MARKUP}" in [
+        one["name"] for one in csv.DictReader((await get("usage.csv")).html.splitlines())
+    ]
+    bucket = await (await get("objects")).press("Create bucket", name="photos")
+    for name in ('a";.html', "b.svg"):
+        page = await (await bucket.upload({name: MARKUP.encode()})).follow(name)
+        check(page)
+        headers = (await page.follow("Download")).headers
+        assert re.fullmatch(
+            r"attachment; filename\*=UTF-8''[\w%.]+", headers["content-disposition"]
+        )
+        assert headers["content-security-policy"].startswith("sandbox;")
+        assert "html" not in headers["content-type"]
+    assert "Send us money" not in (await get("?done=Send+us+money")).text
+
+
+async def test_the_first_page_is_light(cloud: DashboardCloud) -> None:
     browser = await cloud.signed_in()
-    pages = [await browser.get("servers"), await browser.get("servers/new")]
-    link = re.search(r'href="\./(servers/[0-9a-f-]{36})"', pages[0].html)
-    assert link
-    pages.append(await browser.get(link[1]))
-    pages.append(await browser.submit("objects", name=MARKUP.replace("/", "") + "\u202e"))
-    pages.append(await browser.submit(pages[-1].url, name=MARKUP.replace("/", "")))
-    pages.append(await browser.get("objects"))
-    pages.append(await browser.get(f"servers?name={MARKUP[:9]}"))
-    for page in pages:
-        assert page.status == 200, page.text
-        assert "alert(1)" in page.text
-        assert "{{ 7*7 }}" in page.text or "servers?name" in page.url
-        assert "<script>" not in page.html
-        assert "default-src 'none'" in page.headers["content-security-policy"]
-    assert "unsafe" not in pages[0].headers["content-security-policy"]
+    paths = ["", *(f"static/{one.name}" for one in STATIC.iterdir())]
+    answers = [await browser.send("GET", one, headers={"accept-encoding": "gzip"}) for one in paths]
+    assert b"<h1>Overview" in gzip.decompress(answers[0].body)
+    assert sum(len(one.body) for one in answers) < 50_000
 
 
 async def test_refusals_are_pages_that_say_why(cloud: DashboardCloud) -> None:
@@ -98,14 +152,14 @@ async def test_refusals_are_pages_that_say_why(cloud: DashboardCloud) -> None:
     assert 'href="../static/atoll.css' in page.html
     assert (await browser.get("nowhere/at/all")).status == 404
     page = await browser.submit(
-        "servers/new", name="kept", image="none", size="1", boot="#!/bin/sh"
+        "servers/new", do="create", name="kept", image="none", size="1", boot="#!/bin/sh"
     )
     assert page.status == 422
-    for text in ("The server was not created", "Can not find requested image none", "#!"):
+    for text in ("This was not done", "Can not find requested image none", "#!"):
         assert text in page.text
     assert 'value="kept"' in page.html
     for name in ("", "a/b"):
-        page = await browser.submit("objects", name=name)
+        page = await browser.submit("objects", do="create", name=name)
         assert (page.status, page.title) == (422, "Objects")
 
 
@@ -124,9 +178,11 @@ def test_reasons_are_found_in_every_form(body: bytes, reason: str) -> None:
 
 
 def test_commands_can_be_pasted() -> None:
-    assert openstack("server", "create", "a b; rm", image="", key_name="$x") == (
-        "openstack server create 'a b; rm' \\\n  --key-name '$x'"
+    html = command(
+        "openstack {name} {--image image} {--key key}", {"name": MARKUP, "image": "", "key": "$x"}
     )
+    text = "".join(lxml.html.fromstring(html).xpath("//pre//text()[not(ancestor::*[@hidden])]"))
+    assert shlex.split(text.replace("\\\n", "")) == ["openstack", MARKUP, "--key", "$x"]
 
 
 @pytest.mark.parametrize(

@@ -3,296 +3,297 @@
 import csv
 import json
 import re
+import tomllib
 from base64 import b32decode
+from decimal import Decimal
 from pathlib import Path
-from typing import Any
-from urllib.parse import unquote, urljoin
 
-import trio
-from dashboard_cloud import PATIENCE_S, QCOW2, Browser, DashboardCloud, Page
+import pytest
+from dashboard_cloud import ALL_BUT_THE_STORE, QCOW2, DashboardCloud, dashboard_cloud
+from furnishing import TEMPLATE
+from text_browser import Browser
 
-from atoll.world import real_world
-from dashboard.rendering import Templates
+from dashboard.pages.usage import KINDS, Used, cost_of
+from dashboard.telling import parse_time
 from identity.totp import STEP_S, _code
 
 
-async def test_signing_in_and_out(cloud: DashboardCloud) -> None:
-    browser = cloud.browser()
-    page = await browser.get("servers?sort=-name")
+async def test_signing_in_and_out(small: DashboardCloud) -> None:
+    browser = small.browser()
+    page = await browser.get("objects?sort=-name")
     assert page.title == "Sign in to Atoll"
     page = await browser.submit("sign-in", user="demo", password="wrong", next="objects")
     assert page.status == 422
     assert "That doesn't match the user name." in page.text
     assert 'value="demo"' in page.html
     assert "wrong" not in page.html
-    page = await browser.submit("sign-in", user="demo", password=cloud.password, next="objects")
+    page = await browser.submit("sign-in", user="demo", password=small.password, next="objects")
     assert (page.title, page.url) == ("Objects", f"{browser.root}objects")
     kept = dict(browser.cookies)
     page = await browser.submit("sign-out")
     assert page.title == "Sign in to Atoll"
     browser.cookies = kept
-    assert (await browser.get("servers")).title == "Sign in to Atoll", "the token has ended"
+    assert (await browser.get("objects")).title == "Sign in to Atoll", "the token has ended"
 
 
 async def test_a_server_from_the_form_to_its_end(cloud: DashboardCloud) -> None:
-    browser = await cloud.signed_in()
-    assert "Start your first server" in (await browser.get("servers")).text
-    assert "There is no image yet" in (await browser.get("servers/new")).text
-    image = await cloud.new_image("Debian 13")
-    page = await browser.get("servers/new")
-    assert "openstack server create server-1" in page.text
-    page = await browser.submit("servers/new", image=image, size="1", name="web")
-    assert page.title == "web"
-    assert "Server created" in page.text
-    server_id = page.url.rpartition("/")[2].partition("?")[0]
-    await cloud.becomes(server_id, "ACTIVE")
-    page = await browser.get(f"servers/{server_id}")
-    for text in ("Running", "Debian 13", "512 MB", "Stop"):
-        assert text in page.text
-    assert "Stopping" in (await browser.submit(f"servers/{server_id}", do="stop")).text
-    await cloud.becomes(server_id, "SHUTOFF")
-    page = await browser.submit("servers", server=server_id, do="delete")
-    assert page.title == "Delete web?"
-    assert "web" in (await browser.get("servers")).text, "nothing is deleted before one is sure"
-    page = await browser.submit("servers", server=server_id, do="delete", sure="yes")
-    assert page.title == "Servers"
+    get = (await cloud.signed_in()).get
+    (await get("servers")).says("Start your first server")
+    (await get("servers/new")).says("There is no image yet")
+    await cloud.new_image("Debian 13")
+    form = (await get("servers/new")).says(
+        "openstack server create server-1 \\ --image 'Debian 13'"
+    )
+    page = await (await form.press("Create server", name="web")).becomes("Running")
+    page.says("Server created", "Debian 13", "2 GB")
+    (await get("")).says("1 of 1 running", "Servers 1 of 10", "Memory 2 of 50", "EUR 0.00")
+    assert json.loads((await get(page.url.partition("?")[0] + "/load")).html)["memory_mib"] == 2048
+    page = await (await page.press("Resize server")).becomes("Keep new size")
+    page = await (await page.press("Keep new size")).becomes("Running")
+    page = await page.says("Size 2 CPUs, 4 GB").press("Rename server", name="www")
+    page = await (await (await get("search?q=stop+server+ww")).press("Stop www")).becomes(
+        "Debian 13 Stopped"
+    )
+    (await (await page.follow("www")).follow("Events")).says("Stop", "Resize", "Create")
+    await (await get("")).becomes("Stop server www")
+    await (await get("usage")).becomes("Server 0.")
+    (row, *_) = csv.DictReader((await get("usage.csv")).html.splitlines())
+    assert (row["kind"], row["unit"]) == ("Server", "hours")
+    assert (await get("usage?month=9999-12")).status == 400
+    asking = await page.press("Delete", "www")
+    (await get("servers")).says("www Debian 13 Stopped")
+    await (await asking.press("Delete www")).becomes("Start your first server")
 
 
-async def test_the_overview_tells_what_there_is(cloud: DashboardCloud) -> None:
-    await cloud.new_server("web")
-    browser = await cloud.signed_in()
-    page = await browser.get("")
-    assert page.title == "Overview"
-    for text in ("1 of 1 running", "Servers 1 of 10", "Memory 0.5 of 50", "Connect a client"):
-        assert text in page.text, page.text
-    found = json.loads((await browser.get("clouds.yaml")).html)["clouds"]["atoll"]
-    assert found["auth"]["username"] == "demo"
-    assert found["auth"]["auth_url"].endswith("/identity/v3")
+async def test_an_image_gets_the_size_that_it_needs(cloud: DashboardCloud) -> None:
+    await cloud.new_image()
+    hungry = await cloud.new_image("hungry", min_ram=3000)
+    form = await (await cloud.signed_in()).get("servers/new")
+    await form.press("Create server", image=hungry, size="1", status=422)
+    (await form.press("Create server", image=hungry)).says("Size 2 CPUs, 4 GB")
 
 
-async def test_volumes(cloud: DashboardCloud) -> None:
+async def test_volumes_snapshots_and_backups(cloud: DashboardCloud) -> None:
     server_id = await cloud.new_server("web")
-    browser = await cloud.signed_in()
-    assert "No volumes yet" in (await browser.get("volumes")).text
-    page = await browser.submit("volumes", name="data", size="0")
-    assert page.status == 422
-    assert 'value="data"' in page.html
-    page = await browser.submit("volumes", name="data", size="5", source="")
-    assert (page.title, page.status) == ("data", 200)
-    volume = page.url.partition("?")[0]
-
-    async def becomes(word: str) -> Page:
-        with trio.fail_after(PATIENCE_S):
-            while word not in (page := await browser.get(volume)).text:
-                await trio.sleep(0.05)
-        return page
-
-    await becomes("Not attached")
-    assert "Snapshot taken" in (await browser.submit(volume, do="snapshot", name="first")).text
-    assert "first" in (await browser.get("volumes")).text
-    assert "Attaching" in (await browser.submit(volume, do="attach", server=server_id)).text
-    await becomes("In use")
-    page = await browser.submit(volume, do="grow", size="9")
-    assert page.status == 422, "it is in use"
-    await browser.submit(volume, do="detach", server=server_id)
-    await becomes("Not attached")
-    await browser.submit(volume, do="grow", size="9")
-    await becomes("9 GB")
-    volume_id = volume.rpartition("/")[2]
-    assert (await browser.submit("volumes", do="delete", volume=volume_id)).title == "Delete data?"
-    page = await browser.submit("volumes", do="delete", volume=volume_id, sure="yes")
-    assert "Not done" in page.text, "it has a snapshot"
+    get = (await cloud.signed_in()).get
+    page = await (await get("volumes")).press("Create volume", name="data", size="0", status=422)
+    page = await (await page.press("Create volume", size="5")).becomes("data Not attached")
+    page = await (await page.press("Take snapshot", name="first")).becomes("Go back to first")
+    page = await (await page.press("Go back")).says("is lost").press("Go back to first")
+    page = await page.becomes("data Not attached")
+    page = await (await page.press("Back up volume", name="nightly")).becomes("ehearsed")
+    page = await (await page.press("Attach volume")).becomes("In use")
+    await (await get(f"servers/{server_id}/disks")).press("Detach data")
+    page = await page.becomes("Not attached")
+    page = await (await page.press("Grow volume", size="9")).becomes("9 GB")
+    (await (await page.press("Delete")).press("Delete data", status=422)).says("snapshot")
+    await (await (await get("volumes/snapshots")).delete("first")).becomes("No snapshots yet")
+    await (await page.delete()).becomes("No volumes yet")
+    page = await (await (await get("volumes/backups")).press("Rehearse now", "nightly")).becomes(
+        "Rehearsed"
+    )
+    (await (await page.press("Restore backup", name="back")).becomes("back Not attached")).says(
+        "5 GB"
+    )
 
 
 async def test_images(cloud: DashboardCloud) -> None:
-    browser = await cloud.signed_in()
-    assert "No images yet" in (await browser.get("images")).text
-    for name, data in (("tiny.qcow2", QCOW2), ("other.img", bytes(1024))):
-        page = await browser.upload("images/upload", {"name": ""}, {name: data})
-        assert page.status == 200, page.text
-    for text in ("tiny", "other", "Ready", "Yours"):
-        assert text in page.text
-    found = (await cloud.api("image").get("/v2/images?sort=name"))["images"]
-    assert [one["disk_format"] for one in found] == ["raw", "qcow2"]
-    page = await browser.upload("images/upload", {}, {"bad.qcow2": b"QFI\xfb and nonsense"})
+    page = (await (await cloud.signed_in()).get("images")).says("No images yet")
+    (await page.upload({"tiny.qcow2": QCOW2, "other.img": bytes(1024)})).says("tiny Yours Ready")
+    page = await page.upload({"bad.qcow2": b"QFI\xfb and nonsense"})
     assert page.status == 422
-    assert len((await cloud.api("image").get("/v2/images"))["images"]) == 2, "half of one is none"
-    page = await browser.submit("images", image=[one["id"] for one in found], sure="yes")
-    assert "No images yet" in page.text
+    found = (await cloud.api("image").get("/v2/images?sort=name:asc"))["images"]
+    assert [one["disk_format"] for one in found] == ["raw", "qcow2"], "half of one is none"
+    (await (await page.delete("tiny")).delete("other")).says("No images yet")
 
 
 async def test_networks_addresses_and_rules(cloud: DashboardCloud) -> None:
-    await cloud.new_server("web")
-    browser = await cloud.signed_in()
-    page = await browser.get("networks")
-    for text in ("private", "10.64.0.0/24", "public", "router"):
-        assert text in page.text
-    page = await browser.submit("networks", name="office", range="nonsense")
-    assert page.status == 422
-    found = await cloud.api("network").get("/v2.0/networks?name=office")
-    assert found == {"networks": []}, "half of one is none"
-    (router,) = (await cloud.api("network").get("/v2.0/routers"))["routers"]
-    way = f"router:{router['id']}"
-    page = await browser.submit("networks", name="office", range="10.9.0.0/24", way=way)
-    assert "10.9.0.0/24" in page.text
-    found = (await cloud.api("network").get("/v2.0/networks?name=office"))["networks"]
-    page = await browser.submit("networks", network=found[0]["id"], do="delete", sure="yes")
-    assert (page.status, "10.9.0.0/24" in page.text) == (200, False)
+    server_id = await cloud.new_server("web")
+    get = (await cloud.signed_in()).get
+    page = await (await get("networks/list")).press(
+        "Create network", name="office", range="nonsense", status=422
+    )
+    assert not (await cloud.api("network").get("/v2.0/networks?name=office"))["networks"]
+    page = (await page.press("Create network", range="10.9.0.0/24")).says(
+        "office 10.9.0.0/24 router"
+    )
+    (await page.press("Delete", "private", 422)).says("private can't be deleted yet")
+    assert "10.9.0.0/24" not in (await page.delete("office")).text
 
-    (public,) = (await cloud.api("network").get("/v2.0/networks?name=public"))["networks"]
-    ports = (await cloud.api("network").get("/v2.0/ports?device_owner=compute:nova"))["ports"]
-    page = await browser.submit("networks/addresses", outside=public["id"], port=ports[0]["id"])
-    assert "web" in page.text
-    path = f"/v2.0/floatingips?port_id={ports[0]['id']}"
-    (address,) = (await cloud.api("network").get(path))["floatingips"]
-    assert address["floating_ip_address"] in (await browser.get("servers")).text
-    page = await browser.submit("networks/addresses", do="lead", address=address["id"], port="")
-    assert "No server" in page.text
-    await browser.submit("networks/addresses", do="delete", address=address["id"], sure="yes")
-    page = await browser.get("networks/addresses")
-    assert address["floating_ip_address"] not in page.text
+    page = await (await get("networks/rules")).press("Create group", name="www")
+    (await page.press("Add rule")).says("HTTPS (port 443) IPv4 In Anybody")
+    (await page.press("Add rule", ports="8000-8080", range="10.0.0.0/8")).says(
+        "8000 to 8080 IPv4 In 10.0.0.0/8"
+    )
+    for ports in ("many", "", "70000"):
+        (await page.press("Add rule", ports=ports, status=422)).says("from 1 to 65,535")
+    page = await (await get(f"servers/{server_id}/network")).press("Add group", group="www")
+    page.says("Lets in: HTTPS (port 443); TCP, ports 8000 to 8080 from 10.0.0.0/8")
 
-    page = await browser.submit("networks/rules", name="web")
-    group = page.url.partition("?")[0]
-    page = await browser.submit(group, service="tcp:443", **{"from": "0.0.0.0/0"})
-    assert "HTTPS (port 443) IPv4 In Anybody" in page.text
-    some = {"service": "ports:", "from": "10.0.0.0/8"}
-    page = await browser.submit(group, ports="8000-8080", **some)
-    assert "TCP, ports 8000 to 8080 IPv4 In 10.0.0.0/8" in page.text
-    page = await browser.submit(group, ports="many", **some)
-    assert (page.status, "'many' is no port" in page.text) == (422, True)
-    assert "HTTPS (port 443), TCP, ports" in (await browser.get("networks/rules")).text
+    page = await (await get("networks/addresses")).press("Get address", port="web")
+    (address,) = re.findall(r"(\S+) is yours", page.text)
+    (await get("servers")).says(address)
+    answer = await (await (await get("networks?port=5432")).press("Internet")).press("web")
+    answer.says("No. Internet can't reach web on port 5432", "Stopped here")
+    await answer.press("Make this change", remedy="what it once said", status=422)
+    (await answer.press("Make this change")).says("web may receive it, but no network agent")
+    assert re.search(r"PostgreSQL \(port 5432\)(?! from)", (await get("networks/rules")).text)
+    (await (await answer.press("web")).press("Internet")).says("Yes. web reaches Internet")
+    page = (await page.press("Lead there", address, port="No server")).says(f"{address} No server")
+    assert address not in (await page.delete(address)).text
 
 
-async def test_keys(cloud: DashboardCloud) -> None:
-    browser = await cloud.signed_in()
-    page = await browser.submit("access", do="create", name="laptop", public="")
-    assert "PRIVATE KEY" in page.text
-    assert "PRIVATE KEY" not in (page := await browser.get("access")).text
-    assert "laptop" in page.text
-    page = await browser.submit("access", do="create-s3")
-    assert "Secret key" in page.text
-    page = await browser.submit("access", do="create", name="bad", public="nonsense")
-    assert (page.status, "nonsense" in page.text) == (422, True)
-    page = await browser.submit("access", do="delete", key="laptop", sure="yes")
-    assert 'value="laptop"' not in page.html
+async def test_keys_and_stacks(cloud: DashboardCloud) -> None:
+    get = (await cloud.signed_in()).get
+    (await (await get("access")).press("Add key", name="laptop")).says("PRIVATE KEY")
+    page = await get("access")
+    assert "PRIVATE KEY" not in page.text
+    (await page.press("Add key", name="bad", public="nonsense", status=422)).says("nonsense")
+    assert "Select laptop" not in (await page.delete("laptop")).html
+
+    page = await (await get("stacks/new")).press(
+        "Create stack", name="site", template="nonsense", status=422
+    )
+    page = (await page.press("Create stack", template=TEMPLATE)).says("What the template asks for")
+    page = await (await page.press("Create stack", **{"parameter:size": "3"})).becomes(
+        "site Created"
+    )
+    (await page.follow("data")).says("3 GB")
+    await (await (await get("search?q=delete+stack")).delete()).becomes("No stacks yet")
 
 
-TEMPLATE = """
-heat_template_version: 2021-04-16
-parameters:
-  size: {type: number, description: In GB}
-resources:
-  data: {type: "OS::Cinder::Volume", properties: {size: {get_param: size}}}
-outputs:
-  id: {value: {get_resource: data}}
-"""
+async def test_credentials_and_passwords(small: DashboardCloud) -> None:
+    get = (await small.signed_in()).get
+    found = json.loads((await get("clouds.yaml")).html)["clouds"]["atoll"]["auth"]
+    assert (found["username"], found["auth_url"].endswith("/identity/v3")) == ("demo", True)
+    page = await (await get("access")).press("Make S3 key")
+    ((key, secret),) = re.findall(r"KEY_ID=(\S+) .*ACCESS_KEY=(\S+)", page.text)
+    assert (await small.identity.workers.find(key)).secret == secret
+    await page.delete(key)
+    assert await small.identity.workers.find(key) is None
+    page = await (await get("access/credentials")).press(
+        "Create credential", name="ci", role="reader", until="2099-01-02T03:04"
+    )
+    page.says("CREDENTIAL_SECRET=", "ci reader 2 January 2099")
+    (await page.delete("ci")).says("No application credentials yet")
+    page = await (await get("access/password")).press(
+        "Change password", old="wrong", new="s3cret", again="s3cret", status=422
+    )
+    assert "s3cret" not in page.says("not your present password").html
+    page = await page.press("Change password", old=small.password, new="s3cret", again="s3cret")
+    assert (await page.press("Sign in", password="s3cret")).title == "Overview"
 
 
-async def test_stacks(cloud: DashboardCloud) -> None:
-    browser = await cloud.signed_in()
-    assert "No stacks yet" in (await browser.get("stacks")).text
-    page = await browser.submit("stacks/new", name="site", template="nonsense")
-    assert page.status == 422
-    page = await browser.submit("stacks/new", name="site", template=TEMPLATE)
-    assert "What the template asks for" in page.text
-    typed = {"name": "site", "template": TEMPLATE, "parameter:size": "1"}
-    page = await browser.submit("stacks/new", **typed)
-    assert (page.title, page.status) == ("site", 200)
-    with trio.fail_after(PATIENCE_S):
-        while "site Created" not in page.text:
-            page = await browser.get(page.url)
-            await trio.sleep(0.05)
-    assert "OS::Cinder::Volume" in page.text
-    path = "/".join(page.url.partition("?")[0].split("/")[-2:])
-    page = await browser.submit("stacks", do="delete", stack=path, sure="yes")
-    assert page.status == 200
+async def test_users_quotas_hosts_and_audit(cloud: DashboardCloud) -> None:
+    get = (await cloud.signed_in("admin")).get
+    project = await (await get("operator/users/projects")).press("Create project", name="pier")
+    users = await (await get("operator/users")).press(
+        "Create user", name="mira", password="s3cret", project="pier"
+    )
+    (field,) = project.tree.xpath("//label[.='CPUs']/../input/@name")
+    mira = cloud.browser()
+    await mira.submit("sign-in", user="mira", password="s3cret")
+    for typed, limit in (("7", 7), ("0", 0), ("", 20)):
+        project = await project.press("Save quotas", **{field: typed})
+        (await mira.get("")).says(f"CPUs 0 of {limit} ")
+    assert "Operator" not in (await mira.get("")).text
+    for path in ("nodes", "nodes/ledger", "nodes/drain?devices=0", "hosts", "users", "audit"):
+        assert (await mira.get(f"operator/{path}")).status == 403, path
+    assert (await mira.submit("operator/users/projects", do="create", name="mine")).status == 403
+    await (await get("operator/audit?refused=true")).becomes("Create project: refused, 403")
+    (await mira.get("")).says("Nothing was changed yet")
+    project = (await project.press("Give role", user="demo", role="reader")).says("demo reader")
+    assert "demo reader" not in (await (await project.press("Remove reader")).press("Remove")).text
+    await users.press("Disable", "admin", 422)
+    await users.press("Disable", "mira")
+    assert (await mira.get("")).title == "Sign in to Atoll"
+    hosts = await get("operator/hosts")
+    for agent in ("cinder-volume", "nova-compute"):
+        await (await hosts.press(f"Disable {agent}")).press(f"Enable {agent}")
 
 
-async def test_another_project(cloud: DashboardCloud) -> None:
-    admin = cloud.identity.admin
+async def test_services_that_do_not_run_leave_no_dead_links(small: DashboardCloud) -> None:
+    titles = {one.title for one in await (await small.signed_in("admin")).crawl()}
+    assert {"Objects", "Access", "Audit"} <= titles
+    assert not titles & {"Servers", "Volumes", "Stacks", "Usage"}
+
+
+def test_a_month_is_expected_to_go_on_like_yesterday() -> None:
+    used = Used(id="1", name="web", kind=KINDS["instance"])
+    used.days.update({1: Decimal(1), 2: Decimal(4), 3: Decimal(2)})
+    cost = cost_of([used], "2026-11", parse_time("2026-11-03T12:00").timestamp(), "EUR")
+    assert (cost.sums, cost.expected) == ([0, 1, 5, 7], 7 + 27.5 * 4)
+    cost = cost_of([used], "2026-11", parse_time("2026-12-03").timestamp(), "EUR")
+    assert (len(cost.sums), cost.expected) == (31, None)
+
+
+async def test_another_project(small: DashboardCloud) -> None:
+    admin = small.identity.admin
     work = await admin.make("/v3/projects", "project", name="work")
     (role,) = (await admin.get("/v3/roles?name=member"))["roles"]
     (user,) = (await admin.get("/v3/users?name=demo"))["users"]
     await admin.do("PUT", f"/v3/projects/{work['id']}/users/{user['id']}/roles/{role['id']}")
-    browser = await cloud.signed_in()
+    browser = await small.signed_in()
     assert "Project: demo" in (await browser.get("")).text
     page = await browser.submit("project", project=work["id"])
     assert "Project: work" in page.text
     assert (await browser.submit("project", project="nothing")).status in (403, 404)
 
 
-async def test_usage_and_search(cloud: DashboardCloud) -> None:
-    await cloud.new_server("web")
-    browser = await cloud.signed_in()
-    with trio.fail_after(PATIENCE_S):
-        while "web" not in (page := await browser.get("usage")).text:
-            await trio.sleep(0.05)
-    assert "Server" in page.text
-    (row, *_) = csv.DictReader((await browser.get("usage.csv")).html.splitlines())
-    assert set(row) == {"month", "kind", "name", "id", "amount", "unit", "cost"}
-    assert (await browser.get("usage?month=never")).status == 400
-    assert "Nothing was used in 2020-01" in (await browser.get("usage?month=2020-01")).text
-
-    assert "web server" in (await browser.get("search?q=WE")).text
-    assert "Nothing here has a name" in (await browser.get("search?q=<i>")).text
-    page = await browser.get("search?q=stop+server+web")
-    assert "Stop web" in page.text
-    server_id = page.html.partition('name="server" value="')[2][:36]
-    assert "Stopping" in (await browser.submit("servers", server=server_id, do="stop")).text
-
-
-async def test_below_another_path(cloud: DashboardCloud) -> None:
-    """A proxy has the dashboard at a path of its own, and tells nobody."""
-
-    async def proxy(scope: Any, receive: Any, send: Any) -> None:
-        raw = scope["raw_path"].replace(b"/a/cloud/", b"/dashboard/", 1)
-        assert raw != scope["raw_path"], raw
-        await cloud.app({**scope, "raw_path": raw, "path": unquote(raw.decode())}, receive, send)
-
-    browser = Browser(proxy, root="http://127.0.0.1:5000/a/cloud/")
-    await browser.submit("sign-in", user="demo", password=cloud.password)
-    bucket = await browser.submit("objects", name="photos")
-    assert (bucket.title, bucket.url) == (
-        "photos",
-        f"{browser.root}objects/photos?done=bucket-created",
+async def test_another_region(small: DashboardCloud) -> None:
+    admin, url = small.identity.admin, "https://south.example/dashboard/"
+    await admin.make("/v3/regions", "region", id="South")
+    service = await admin.make("/v3/services", "service", type="dashboard")
+    await admin.make(
+        "/v3/endpoints",
+        "endpoint",
+        service_id=service["id"],
+        interface="public",
+        region_id="South",
+        url=url,
     )
-    for page in (bucket, await browser.get("access"), await browser.get("servers/nothing")):
-        links = re.findall(r'(?:href|src|action)="([^"#?]*)', page.html)
-        assert len(links) > 20
-        assert all(urljoin(page.url, one).startswith(browser.root) for one in links)
+    page = await (await small.signed_in()).get("")
+    assert page.tree.xpath("//a[.='Region South']/@href") == [url]
 
 
-async def test_a_second_factor(cloud: DashboardCloud) -> None:
-    admin, secret = cloud.identity.admin, "GEZDGNBVGY3TQOJQ"
+async def test_a_second_factor(small: DashboardCloud) -> None:
+    admin, secret = small.identity.admin, "GEZDGNBVGY3TQOJQ"
     (user,) = (await admin.get("/v3/users?name=demo"))["users"]
     told = {"type": "totp", "user_id": user["id"], "blob": secret}
     await admin.make("/v3/credentials", "credential", **told)
     options = {"multi_factor_auth_enabled": True, "multi_factor_auth_rules": [["password", "totp"]]}
     await admin.do("PATCH", f"/v3/users/{user['id']}", {"user": {"options": options}}, 200)
-    browser = cloud.browser()
-    page = await browser.submit("sign-in", user="demo", password=cloud.password, next="objects")
+    browser = small.browser()
+    page = await browser.submit("sign-in", user="demo", password=small.password, next="objects")
     assert "One-time password" in page.text
     assert "gAAAA" not in page.html, "the receipt lets in"
     (receipt,) = re.findall('name="receipt" value="(.*?)"', page.html)
     typed = {"user": "demo", "receipt": receipt, "next": "objects"}
     page = await browser.submit("sign-in", **typed, code="000000")
     assert (page.status, "One-time password" in page.text) == (422, True)
-    step = int(cloud.identity.clock.wall_ns() / 1e9) // STEP_S
+    step = int(small.identity.clock.wall_ns() / 1e9) // STEP_S
     code = _code(b32decode(secret), step).decode()
-    thief = Browser(cloud.app, agent="Mosaic")
+    thief = Browser(small.app, agent="Mosaic")
     assert (await thief.submit("sign-in", **typed, code=code)).status == 422
     assert (await browser.submit("sign-in", **typed, code=code)).title == "Objects"
 
 
-def test_a_site_of_its_own(tmp_path: Path) -> None:
-    (tmp_path / "templates").mkdir()
-    (tmp_path / "site.css").write_text(":root{--accent:#7a3e9d}")
-    replaced = "{% extends 'atoll/sign-in.html' %}{% block logo %}<h1>Harbour</h1>{% endblock %}"
-    (tmp_path / "templates" / "sign-in.html").write_text(replaced)
-    facts = {"root": "./", "user": "", "domain": "", "next": "", "complaint": "", "receipt": ""}
-    for site in (None, tmp_path):
-        templates = Templates(real_world().clock, site)
-        html = templates.render("sign-in.html", facts)
-        assert ("Harbour" in html, "site.css" in html) == (site is not None, site is not None)
-        assert ("site.css" in templates.files) == (site is not None)
+async def test_a_site_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    sample = Path(__file__).with_name("site")
+    points = tomllib.loads((sample / "pyproject.toml").read_text())["project"]["entry-points"]
+    installed = tmp_path / "harbour-1.dist-info"  # as pip would write it
+    installed.mkdir()
+    lines = (f"{name} = {value}" for name, value in points["atoll.dashboard"].items())
+    (installed / "entry_points.txt").write_text("\n".join(("[atoll.dashboard]", *lines)))
+    for folder in (sample, tmp_path):
+        monkeypatch.syspath_prepend(folder)
+    settings = {"dashboard.site_folder": str(sample)}
+    async with dashboard_cloud(tmp_path, settings, ALL_BUT_THE_STORE) as cloud:
+        get = (await cloud.signed_in()).get
+        page = (await get("")).says("Harbour Cloud", "Ask the harbour master", "Berths", "0 berths")
+        assert page.tree.xpath("//link[contains(@href, 'site.css')]")
+        (logo,) = page.tree.xpath("//a[@class='logo']/img/@src")
+        assert (await get(logo)).html == (sample / "logo.svg").read_text()
+        (await (await get("objects")).press("Create berth")).says("Berth created")
+        (await get("site/berths")).says("berth-1")
+        assert (await get("site/nothing")).status == 404

@@ -1,18 +1,18 @@
-"""Whole walks in a real browser: with script and without, by keyboard alone, on a telephone."""
+"""What the script adds, in a real browser; and that pages do without it."""
 
+import hashlib
+import random
 from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser
-from walking import CloudApart, Walk, chromium, cloud_apart
+from proxies import behind
+from walking import CloudApart, Walk, cloud_apart
 
 pytestmark = pytest.mark.slow
 
-PAGES = (
-    *("", "servers", "servers/new", "volumes", "images", "networks", "networks/addresses"),
-    *("networks/rules", "objects", "objects/long", "stacks", "stacks/new", "access"),
-)
 Begin = Callable[..., Walk]
 
 
@@ -23,147 +23,136 @@ def there(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CloudApart]:
         yield there
 
 
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with chromium() as browser:
-        yield browser
-
-
 @pytest.fixture
-def begin(there: CloudApart, browser: Browser) -> Iterator[Begin]:
-    """Return what begins a walk; at the end nobody may have found anything wrong."""
-    walks = []
-
-    def begin(**context: Any) -> Walk:
-        walks.append(Walk(browser, there.cloud, **context))
-        return walks[-1]
-
-    yield begin
-    for walk in walks:
-        walk.page.context.close()
-        assert walk.complaints == []
+def begin(there: CloudApart, walks: Begin) -> Begin:
+    return partial(walks, there.cloud.url, there.cloud.identity.passwords)
 
 
-def test_a_server_on_a_page_that_is_never_loaded_again(begin: Begin) -> None:
-    walk = begin()
-    page = walk.page
-    walk.sign_in()
-    walk.press("New server")
-    page.check("[name=image]")
-    page.fill("#name", "web")
-    page.evaluate("window.isTheSame = true")
+def new_bucket(walk: Walk, name: str) -> None:
+    walk.open("objects")
+    walk.fill("Name", name)
+    walk.press("Create bucket")
+
+
+def test_a_server_by_keyboard_on_a_page_that_is_never_loaded_again(begin: Begin) -> None:
+    walk = begin(by_keys=True, color_scheme="dark")
+    walk.go("New server")
+    walk.use(walk.page.get_by_role("radio", name="Debian 13"), "Space")
+    walk.fill("Name", "web")
+    walk.page.evaluate("window.isTheSame = true")
     walk.sees("openstack server create web")
     walk.press("Create server")
-    page.wait_for_selector("#state .state.ok")
-    walk.sees("ready after")
-    walk.press("Stop")
-    page.wait_for_selector("#state .state.off")
-    walk.press("Delete")
-    walk.press("Keep it")
-    walk.press("Delete")
-    walk.press("Delete web")
-    walk.sees("Start your first server")
-    assert page.evaluate("window.isTheSame"), "forms were sent by the script"
-
-
-def test_the_list_is_live(there: CloudApart, begin: Begin) -> None:
-    server_id = there.run(there.cloud.new_server, "live")
-    walk = begin()
-    walk.sign_in()
-    walk.go("Servers")
-    walk.sees("updated live")
-    path = f"/v2.1/servers/{server_id}"
-    there.run(there.cloud.api("compute").do, "POST", f"{path}/action", {"os-stop": None}, 202)
+    walk.sees("of 1 busy")
+    walk.examine()
+    walk.page.keyboard.type("/stop web")
+    walk.sees("Stop web")
+    walk.page.keyboard.press("ArrowDown")
+    walk.page.keyboard.press("Enter")
     walk.page.wait_for_selector("tbody .state.off")
-    there.run(there.cloud.api("compute").do, "DELETE", path)
+    walk.tick("web")
+    walk.press("Delete", "Delete web")
     walk.sees("Start your first server")
+    assert walk.page.evaluate("window.isTheSame"), "forms were sent by the script"
 
 
-def test_objects_come_back_as_they_were(begin: Begin) -> None:
-    name, data = 'a "b" <i>ü\u202e.txt', bytes(range(256)) * 20_000
+def test_a_dropped_folder_goes_on_where_it_stopped(
+    begin: Begin, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dashboard.pages.objects.folders.ROWS", 10)
+    sizes = {f"{number:02}": number for number in range(25)} | {
+        'd/"b" <i>ü%': 99,
+        "d/big": 17 * 2**20,
+    }
+    files = {f"tree/{name}": random.Random(size).randbytes(size) for name, size in sizes.items()}
+    (tmp_path / "tree/d").mkdir(parents=True)
+    for name, data in files.items():
+        (tmp_path / name).write_bytes(data)
     walk = begin()
-    page = walk.page
-    walk.sign_in()
-    walk.go("Objects")
-    page.fill("[name=name]", "photos")
-    walk.press("Create bucket")
-    page.set_input_files("[type=file]", {"name": name, "mimeType": "text/html", "buffer": data})
-    walk.press("Upload")
-    with page.expect_download() as download:
-        page.get_by_text(name, exact=True).click()
-    assert download.value.path().read_bytes() == data
-    page.check("tbody [type=checkbox]")
-    walk.press("Delete")
-    walk.press("Delete a")
-    walk.sees("Nothing here yet")
+    new_bucket(walk, "trees")
+    sent = interrupt(walk, lambda: walk.drop(tmp_path / "tree"))
+    walk.sees("Uploaded")
+    assert sent == ["stored", "begin", "part", "complete"]
+    for name, data in files.items():
+        found = walk.page.request.get(f"{walk.url}objects/trees/download", params={"name": name})
+        assert found.body() == data, name
+    walk.go("tree")
+    for last in ("09", "19", "d"):
+        walk.page.get_by_role("link", name=last, exact=True).scroll_into_view_if_needed()
+    assert walk.page.locator("tbody tr").count() == 26
 
 
-def test_all_of_it_without_script(begin: Begin) -> None:
-    walk = begin(java_script_enabled=False)
-    page = walk.page
-    walk.sign_in()
-    walk.press("New server")
-    page.check("[name=image]")
-    page.fill("#name", "plain")
-    walk.press("Create server")
-    walk.press("Delete")
-    walk.press("Delete plain")
+def interrupt(walk: Walk, upload: Callable[[], None]) -> list[str]:
+    """Lose the second of two parts, leave the page, and begin again; return what is sent then."""
+    page, sent = walk.page, []
+    page.route("**/part?*number=2*", lambda route: route.abort())
+    with page.expect_response(lambda one: "number=1" in one.url):
+        upload()
+    walk.sees("Trying again")
+    page.on("dialog", lambda dialog: dialog.accept())
+    page.reload()
+    page.unroute_all()
+    walk.sees("An upload did not finish")
+
+    def note(request: Any) -> None:
+        if request.method == "POST":
+            sent.append(request.url.partition("?")[0].rpartition("/")[2])
+
+    page.on("request", note)
+    upload()
+    return sent
+
+
+@pytest.mark.long
+def test_an_image_goes_on_after_a_closed_lid(
+    there: CloudApart, begin: Begin, tmp_path: Path
+) -> None:
+    data = random.Random(0).randbytes(9 * 2**20)
+    for name in ("closed", "asleep"):
+        (tmp_path / f"{name}.img").write_bytes(data)
+    walk = begin()
+    walk.go("Images")
+    sent = interrupt(walk, lambda: walk.upload("Upload image", tmp_path / "closed.img"))
+    walk.sees("Image uploaded")
+    assert sent == ["begin", "part", "complete"]
+    walk.page.context.set_offline(True)
+    walk.upload("Upload image", tmp_path / "asleep.img")
+    walk.sees("Trying again")
+    walk.page.context.set_offline(False)
+    for name in ("closed", "asleep"):
+        walk.page.wait_for_selector(f"tr:has-text('{name}') .state.ok")
+        (image,) = there.run(there.cloud.api("image").get, f"/v2/images?name={name}")["images"]
+        assert image["os_hash_value"] == hashlib.new(image["os_hash_algo"], data).hexdigest()
+
+
+def test_without_script_on_a_telephone(begin: Begin) -> None:
+    walk = begin(java_script_enabled=False, viewport={"width": 390, "height": 844})
+    walk.press("Menu")
     walk.go("Objects")
-    page.fill("[name=name]", "plain")
-    walk.press("Create bucket")
-    page.set_input_files("[type=file]", {"name": "a.txt", "mimeType": "", "buffer": b"hello"})
-    walk.press("Upload")
-    with page.expect_download() as download:
-        page.click("text=a.txt")
+    new_bucket(walk, "plain")
+    walk.page.set_input_files("[type=file]", {"name": "a.txt", "mimeType": "", "buffer": b"hello"})
+    walk.press("Upload files")
+    walk.go("a.txt")
+    with walk.page.expect_download() as download:
+        walk.go("Download")
     assert download.value.path().read_bytes() == b"hello"
-    page.click("[aria-label=Account]")
-    walk.press("Sign out")
+    walk.press("Delete", "Delete a.txt", "Account", "Sign out demo")
     walk.sees("Sign in to Atoll")
 
 
-def test_by_keyboard_alone(there: CloudApart, begin: Begin) -> None:
-    walk = begin()
-    keys = walk.page.keyboard
-
-    def press_until(text: str, key: str = "Enter") -> None:
-        """Move on with the tabulator until something is focused, and press it."""
-        told = "document.activeElement.textContent || document.activeElement.name"
-        for _ in range(60):
-            keys.press("Tab")
-            if text in (walk.page.evaluate(told) or ""):
-                keys.press(key)
-                return
-        raise AssertionError(f"{text} can't be reached")
-
-    walk.open("")
-    keys.type("demo")
-    keys.press("Tab")
-    keys.type(there.cloud.password)
-    keys.press("Enter")
-    walk.page.wait_for_selector(".side")
-    press_until("New server")
-    walk.sees("Filled in for you")
-    press_until("image", "Space")
-    press_until("Create server")
-    walk.page.wait_for_selector("#state .state.ok")
-    press_until("Delete")
-    walk.page.wait_for_selector("dialog")
-    press_until("Delete server-1")
-    walk.sees("Start your first server")
-
-
-def test_on_a_telephone(there: CloudApart, begin: Begin) -> None:
-    long = "a-name-of-one-word-that-is-much-longer-than-a-telephone-is-wide" * 3
-    there.run(there.cloud.new_server, long)
-    walk = begin(viewport={"width": 390, "height": 844})
-    page = walk.page
-    walk.sign_in()
-    page.click("[aria-label=Menu]")
-    walk.go("Objects")
-    page.fill("[name=name]", "long")
-    walk.press("Create bucket")
-    page.wait_for_selector("[type=file]")
-    for path in PAGES:
-        walk.open(path)
-        width = page.evaluate("document.scrollingElement.scrollWidth")
-        assert width <= 390, f"{path} has to be pushed about"
+@pytest.mark.parametrize("proxy", ["nginx", "apache"])
+def test_behind_the_proxies_of_the_manual(
+    there: CloudApart, walks: Begin, proxy: str, tmp_path: Path
+) -> None:
+    server_id = there.run(there.cloud.new_server, proxy)
+    with behind(proxy, there.cloud.url, tmp_path) as url:
+        walk = walks(url, there.cloud.identity.passwords)
+        new_bucket(walk, proxy)
+        walk.upload("Upload files", {"name": "a", "mimeType": "", "buffer": bytes(1_200_000)})
+        walk.sees("1.2 MB")
+        walk.open(f"servers/{server_id}/console")
+        walk.page.frame_locator("iframe").get_by_text("Connected", exact=True).wait_for()
+        walk.go("Servers")
+        walk.sees("Updated live")
+        there.run(there.cloud.api("compute").do, "DELETE", f"/v2.1/servers/{server_id}")
+        walk.sees("Start your first server")
+        walk.page.close()

@@ -1,0 +1,1 @@
+"""Networks: their map, their list, public addresses, and access rules."""

@@ -1,0 +1,117 @@
+"""One object: its preview, versions, tags, and links that expire."""
+
+from __future__ import annotations
+
+import codecs
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from email.utils import parsedate_to_datetime
+from typing import Final
+from urllib.parse import quote
+
+from atoll.web import HttpError
+from dashboard.pages.objects.folders import BUCKET, crumbs
+from dashboard.pages.objects.transfers import medium_of
+from dashboard.routing import TRANSFER, page
+from dashboard.store.swift import is_deletion
+from dashboard.visit import View, Visit, optional
+
+TEXT_BYTES_MAX: Final = 32 * 1024
+VERSIONS_MAX: Final = 100
+LIFETIMES: Final = {3600: "1 hour", 86_400: "1 day", 604_800: "7 days"}
+_META: Final = "x-object-meta-"
+
+
+def _named(visit: Visit) -> tuple[str, str]:
+    if not visit.query.get("name"):
+        raise HttpError(404, "The address names no object.")
+    return visit.path["bucket"], visit.query["name"]
+
+
+async def show_object(visit: Visit, link: str = "", until: str = "") -> View:
+    """Show an object, or the versions of one that was deleted."""
+    bucket, name = _named(visit)
+    listed = await visit.objects.entries(bucket, prefix=name, versions="1", limit=str(VERSIONS_MAX))
+    versions = [{**one, "is_deletion": is_deletion(one)} for one in listed if one["name"] == name]
+    if not versions:
+        raise HttpError(404, f"The bucket {bucket} has no object {name}.")
+    is_deleted = any(one["is_latest"] and one["is_deletion"] for one in versions)
+    about = {} if is_deleted else await visit.objects.about(bucket, name)
+    medium = medium_of(about.get("content-type", ""))
+    title = name.rpartition("/")[2] or name
+    return View(
+        "objects/object.html",
+        about=about,
+        bucket=bucket,
+        changed=about and parsedate_to_datetime(about["last-modified"]).isoformat(),
+        crumbs=list(crumbs(bucket, name)),
+        folder=name.removesuffix(title),
+        lifetimes=LIFETIMES,
+        link=link,
+        medium=medium,
+        metadata={
+            key.removeprefix(_META): one for key, one in about.items() if key.startswith(_META)
+        },
+        name=name,
+        tags=await optional(visit.bucket.tags(name)) if about else None,
+        text=await _beginning(visit, about) if about and not medium else "",
+        text_bytes_max=TEXT_BYTES_MAX,
+        title=title,
+        until=until,
+        versions=versions,
+    )
+
+
+async def _beginning(visit: Visit, about: Mapping[str, str]) -> str:
+    span = range(min(int(about["content-length"]), TEXT_BYTES_MAX))
+    pieces = [one async for one in visit.objects.read(*_named(visit), about["etag"], span)]
+    return as_text(b"".join(pieces))
+
+
+def as_text(data: bytes) -> str:
+    """Return the beginning of a file as text; empty if it is none."""
+    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    try:  # the last character may be cut
+        text = codecs.getincrementaldecoder("utf-16" if is_wide else "utf-8-sig")().decode(data)
+    except UnicodeDecodeError:
+        text = data.decode("cp1252", "replace")
+    return "" if min(text, default="") < "\a" else text
+
+
+async def _restore(visit: Visit) -> str:
+    if not (version := visit.text("version")):  # the same request without one empties the object
+        raise HttpError(400, "Choose the version to restore.")
+    query = {"version-id": version}
+    if version == "null":  # from before versions were kept; Swift restores only the others
+        onto_itself = {"destination": quote("/".join(_named(visit)))}
+        await visit.objects.ask("COPY", *_named(visit), query=query, headers=onto_itself)
+    else:
+        await visit.objects.ask("PUT", *_named(visit), query=query)
+    return "Version restored"
+
+
+async def _link(visit: Visit) -> View:
+    until_s = int(visit.now_s) + visit.number("seconds", 1, max(LIFETIMES))
+    key = visit.dashboard.world.random.randbytes(32).hex()
+    link = await visit.objects.link(*_named(visit), until_s, key)
+    return await show_object(visit, link, datetime.fromtimestamp(until_s, UTC).isoformat())
+
+
+async def _tag(visit: Visit) -> str:
+    _, name = _named(visit)
+    tags = await visit.bucket.tags(name)
+    await visit.bucket.set_tags(name, {**tags, visit.text("tag"): visit.text("value")})
+    return "Tag added"
+
+
+async def _untag(visit: Visit) -> str:
+    _, name = _named(visit)
+    tags = await visit.bucket.tags(name)
+    tags.pop(visit.text("tag"), None)
+    await visit.bucket.set_tags(name, tags)
+    return "Tag removed"
+
+
+ROUTES = page(
+    f"{BUCKET}/object", show_object, TRANSFER, restore=_restore, link=_link, tag=_tag, untag=_untag
+)

@@ -1,0 +1,1 @@
+"""The pages of administrators. The APIs behind them refuse all others."""

@@ -1,0 +1,1 @@
+"""Servers: their list, the form for a new one, and the tabs of one."""

@@ -1,0 +1,194 @@
+"""One server: summary, console, disks, addresses and rules, events, first boot."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from starlette.responses import JSONResponse, Response
+
+from atoll.web import HttpError
+from dashboard.pages.networks.addresses import get_address
+from dashboard.pages.networks.rules import lets_in
+from dashboard.pages.servers.listing import POWER_ACTIONS, with_names
+from dashboard.responses import HEADERS
+from dashboard.routing import page, route
+from dashboard.telling import plain
+from dashboard.visit import Thing, View, Visit, optional
+
+SERVER: Final = "/servers/{server_id}"
+CONSOLES: Final = {
+    "terminal": {"protocol": "serial", "type": "serial"},
+    "screen": {"protocol": "vnc", "type": "novnc"},
+}
+LAST_LINES: Final = 15
+BOOT_LINES: Final = 2000
+
+
+def _path(visit: Visit) -> tuple[str, ...]:
+    return "compute", "servers", visit.path["server_id"]
+
+
+async def _find(visit: Visit) -> Thing:
+    found = await visit.get(*_path(visit), query={"with_first_boot": "true"})
+    return (await with_names(visit, [found["server"]]))[0]
+
+
+async def _action(visit: Visit, name: str, /, **arguments: object) -> Any:
+    return await visit.ask("POST", *_path(visit), "action", body={name: arguments})
+
+
+async def _output(visit: Visit, lines: int) -> str:
+    """Return what a server last wrote to its console. If there is nothing, its state says why."""
+    found = await optional(_action(visit, "os-getConsoleOutput", length=lines))
+    return plain(found["output"]) if found else ""
+
+
+async def show_server(visit: Visit) -> View:
+    """Show a server, with its load and the end of its console."""
+    return View(
+        "servers/summary.html",
+        server=await _find(visit),
+        output=await _output(visit, LAST_LINES),
+        sizes=await visit.all("compute", "flavors", "detail"),
+    )
+
+
+async def get_load(visit: Visit) -> Response:
+    """Return a running server's counters, of which the script draws graphs."""
+    found = await visit.get(*_path(visit), "os-load")
+    memory, disks = found["memory_details"], found["disk_details"]
+    counters = {
+        "at_s": visit.now_s,
+        "cpus": found["num_cpus"],
+        "cpu_s": sum(one["time"] or 0 for one in found["cpu_details"]) / 1e9,
+        "memory_mib": memory["maximum"],
+        "used_mib": memory["used"],
+        "disk_bytes": sum((one["read_bytes"] or 0) + (one["write_bytes"] or 0) for one in disks),
+    }
+    return JSONResponse(counters, headers=HEADERS)
+
+
+async def _resize(visit: Visit) -> str:
+    await _action(visit, "resize", flavorRef=visit.text("size"))
+    return "Resizing"
+
+
+async def _rename(visit: Visit) -> str:
+    await visit.ask("PUT", *_path(visit), body={"server": {"name": visit.text("name")}})
+    return "Server renamed"
+
+
+async def _make_image(visit: Visit) -> Response:
+    await _action(visit, "createImage", name=visit.text("name"))
+    return visit.go("images", done="Making the image")
+
+
+async def show_console(visit: Visit) -> View:
+    """Show a server's serial terminal or its screen, which compute serves, in a frame."""
+    kind = "screen" if visit.query.get("kind") == "screen" else "terminal"
+    view = View("servers/console.html", server=await _find(visit), kind=kind, url="", reason="")
+    if visit.is_following or not visit.has("console"):  # each question makes another ticket
+        return view
+    body, version = {"remote_console": CONSOLES[kind]}, {"openstack-api-version": "compute 2.6"}
+    try:
+        made = await visit.ask("POST", *_path(visit), "remote-consoles", body=body, headers=version)
+    except HttpError as error:
+        view.facts["reason"] = str(error)
+        return view
+    url = urlsplit(made["remote_console"]["url"])
+    # Consoles are served beside the dashboard, wherever a proxy has put the two.
+    view.facts["url"] = f"../console/{url.path.rpartition('/')[2]}?{url.query}"
+    return view
+
+
+async def show_disks(visit: Visit) -> View:
+    """Show the volumes of a server."""
+    server = await _find(visit)
+    return View(
+        "servers/disks.html", server=server, volumes=await visit.all("volume", "volumes", "detail")
+    )
+
+
+async def attach(visit: Visit) -> str:
+    """Attach the volume of a form to its server."""
+    body = {"volumeAttachment": {"volumeId": visit.text("volume")}}
+    await visit.ask(
+        "POST", "compute", "servers", visit.text("server"), "os-volume_attachments", body=body
+    )
+    return "Attaching"
+
+
+async def detach(visit: Visit) -> str:
+    """Detach the volume of a form from its server."""
+    await visit.ask(
+        "DELETE",
+        "compute",
+        "servers",
+        visit.text("server"),
+        "os-volume_attachments",
+        visit.text("volume"),
+    )
+    return "Detaching"
+
+
+async def show_network(visit: Visit) -> View:
+    """Show the addresses of a server, and the rules that guard it."""
+    server = await _find(visit)
+    ports = await visit.all("network", "ports", device_id=server["id"])
+    groups = await visit.all("network", "security-groups", project_id=visit.session.project_id)
+    used = {group for port in ports for group in port["security_groups"]}
+    return View(
+        "servers/network.html",
+        server=server,
+        groups=[one for one in groups if one["id"] in used],
+        lets_in=lets_in,
+        others=[one for one in groups if one["id"] not in used],
+        outside=await visit.all("network", "networks", **{"router:external": "true"}),
+        ports=ports,
+    )
+
+
+async def _join(visit: Visit) -> str:
+    await _action(visit, "addSecurityGroup", name=visit.text("group"))
+    return "Group added"
+
+
+async def _leave(visit: Visit) -> str:
+    await _action(visit, "removeSecurityGroup", name=visit.text("group"))
+    return "Group removed"
+
+
+async def show_events(visit: Visit) -> View:
+    """Show what was done to a server, and what failed."""
+    server = await _find(visit)
+    return View(
+        "servers/events.html",
+        server=server,
+        events=await visit.all(*_path(visit), "os-instance-actions"),
+    )
+
+
+async def show_boot(visit: Visit) -> View:
+    """Show how the first boot went, and the console's log."""
+    return View(
+        "servers/boot.html", server=await _find(visit), output=await _output(visit, BOOT_LINES)
+    )
+
+
+ROUTES = (
+    *page(SERVER, show_server, resize=_resize, rename=_rename, image=_make_image, **POWER_ACTIONS),
+    *page(f"{SERVER}/console", show_console, **POWER_ACTIONS),
+    *page(f"{SERVER}/disks", show_disks, attach=attach, detach=detach, **POWER_ACTIONS),
+    *page(
+        f"{SERVER}/network",
+        show_network,
+        address=get_address,
+        join=_join,
+        leave=_leave,
+        **POWER_ACTIONS,
+    ),
+    *page(f"{SERVER}/events", show_events, **POWER_ACTIONS),
+    *page(f"{SERVER}/boot", show_boot, **POWER_ACTIONS),
+    route("GET", f"{SERVER}/load", get_load),
+)

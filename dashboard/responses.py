@@ -1,0 +1,44 @@
+"""What all responses have in common: the headers that guard them, and compression."""
+
+from __future__ import annotations
+
+import gzip
+from collections.abc import Mapping
+from types import MappingProxyType
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+POLICY: Final = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; media-src 'self'; "
+    "connect-src 'self'; frame-src 'self'; form-action 'self'; base-uri 'none'; "
+    "frame-ancestors 'none'"
+)
+HEADERS: Final = MappingProxyType(
+    {
+        "content-security-policy": POLICY,
+        "cache-control": "no-store",
+        "cross-origin-opener-policy": "same-origin",
+        "referrer-policy": "same-origin",
+        "x-content-type-options": "nosniff",
+    }
+)
+"""Of every page: nothing of another host, nothing inline, and no copy in a cache."""
+UNPROCESSABLE: Final = 422
+"""Status of a form that comes back with what was typed, and with what is wrong."""
+
+
+def respond(
+    request: Request,
+    content: str | bytes,
+    status: int = 200,
+    headers: Mapping[str, str] | None = None,
+    media_type: str = "text/html",
+) -> Response:
+    """Return a page or a file. Answers to forms may have secrets, so they stay uncompressed."""
+    told = {**HEADERS, "vary": "accept-encoding", **(headers or {})}
+    data = content.encode(errors="replace") if isinstance(content, str) else content
+    if request.method == "GET" and "gzip" in request.headers.get("accept-encoding", ""):
+        data, told["content-encoding"] = gzip.compress(data, 4, mtime=0), "gzip"
+    return Response(data, status, told, media_type)
