@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 from dataclasses import asdict, astuple
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, BinaryIO, TypeVar
 
 import click
 
@@ -21,8 +23,12 @@ if TYPE_CHECKING:
     from storage.node.running import Running
     from storage.volume.client import VolumeClient
     from storage.volume.copying import Archive
+    from storage.volume.images import Images
 
 T = TypeVar("T")
+_format_option = click.option(
+    "--format", "format_", type=click.Choice(["raw", "qcow2"]), help="By default the file tells."
+)
 _source_argument = click.argument("source", metavar="NAME[@SNAPSHOT]")
 _json_option = click.option("--json", "as_json", is_flag=True, help="For programs.")
 
@@ -307,6 +313,52 @@ def forget(data: Path, backup: str, as_json: bool) -> None:
 
     _archive(data, work)
     _print({"forgotten": backup}, [], as_json)
+
+
+@volume_group.command("import")
+@data_option
+@click.argument("name")
+@click.argument("file", type=click.File("rb"))
+@_format_option
+@_json_option
+def import_(data: Path, name: str, file: BinaryIO, format_: str | None, as_json: bool) -> None:
+    """Make a volume NAME of a raw or qcow2 image; the FILE - is standard input."""
+    _do(data, lambda client: _images(data, client).load(name, file, format_))
+    _show(_do(data, lambda client: client.get(name)), as_json)
+
+
+@volume_group.command()
+@data_option
+@_source_argument
+@click.argument("file", type=click.Path(allow_dash=True, path_type=Path))
+@_format_option
+@_json_option
+def export(data: Path, source: str, file: Path, format_: str | None, as_json: bool) -> None:
+    """Write a volume, which may be in use, to a new FILE; - is standard output."""
+    chosen = format_ or ("qcow2" if file.suffix.lower() == ".qcow2" else "raw")
+
+    def save(target: BinaryIO) -> None:
+        _do(data, lambda client: _images(data, client).save(*_split(source), target, chosen))
+
+    if str(file) == "-":
+        save(sys.stdout.buffer)
+        return
+    try:
+        target = file.open("xb")
+    except OSError as error:
+        raise OperatorError(f"{file}: {error.strerror}") from error
+    with target, ExitStack() as undo:
+        undo.callback(file.unlink)
+        save(target)
+        undo.pop_all()
+    _print({"file": str(file), "format": chosen}, [f"{source} is in {file}"], as_json)
+
+
+def _images(data: Path, client: VolumeClient) -> Images:
+    from atoll.world import real_world
+    from storage.volume.images import Images
+
+    return Images(real_world(), client, data)
 
 
 def _split(source: str) -> tuple[str, str | None]:

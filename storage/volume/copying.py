@@ -17,7 +17,7 @@ from storage.proxy.engine import Engine
 from storage.services.account import StoredAccount
 from storage.volume.backups import Backups
 from storage.volume.client import VolumeClient
-from storage.volume.errors import MissingError, VolumeError
+from storage.volume.errors import MissingError, NoRoomError
 from storage.volume.model import SnapshotInfo
 from storage.volume.nbd.client import open_export
 
@@ -47,9 +47,11 @@ async def frozen(
 
 @asynccontextmanager
 async def filling(
-    client: VolumeClient, name: str, size_bytes: int, *, keeps: bool = True
+    client: VolumeClient, name: str, size_bytes: int, data_bytes: int, *, keeps: bool = True
 ) -> AsyncIterator[str]:
     """Make a volume, and yield the URI to fill it by. If that fails, there is none."""
+    if data_bytes > (free_bytes := (await client.room()).free_bytes):
+        raise NoRoomError(f"that needs room for {data_bytes} bytes, and {free_bytes} are free")
     await client.create(name, size_bytes)
     is_whole = False
     try:
@@ -93,7 +95,7 @@ class Archive:
         """Make a volume of a backup."""
         found = await self.backups.get(backup)
         async with (
-            filling(self._client, new, found.size_bytes) as uri,
+            filling(self._client, new, found.size_bytes, found.data_bytes) as uri,
             open_export(self._world.network, uri) as export,
         ):
             await self.backups.restore(found, export)
@@ -102,11 +104,10 @@ class Archive:
         """Restore a backup to a scratch volume, compare its hashes, and date the proof."""
         found = await self.backups.get(backup)
         await self.drop_scratch()
-        if found.data_bytes > (await self._scratch.room()).free_bytes // 2:
-            raise VolumeError(f"there is too little room to rehearse {backup!r}")
+        room_bytes = 2 * found.data_bytes  # guests come first
         name = self._world.random.randbytes(8).hex()
         async with (
-            filling(self._scratch, name, found.size_bytes, keeps=False) as uri,
+            filling(self._scratch, name, found.size_bytes, room_bytes, keeps=False) as uri,
             open_export(self._world.network, uri) as export,
         ):
             await self.backups.rehearse(backup, export)

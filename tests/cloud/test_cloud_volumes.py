@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import json
+import os
+import shlex
+import shutil
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from running_cloud import RunningCloud, wait_for
-from volume_commands import ask, options, run, volume
+from running_cloud import ATOLL, RunningCloud, wait_for
+from volume_commands import ask, is_refused, options, qemu_io, run, volume
+
+from storage.volume.errors import VolumeError
+from storage.volume.images import HEAD_BYTES, judge
+from storage.volume.printing import attach_lines
 
 MIB = 2**20
 
@@ -47,10 +55,9 @@ def test_the_manual_is_true(cloud: RunningCloud, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_fio_finds_what_it_wrote(cloud: RunningCloud) -> None:
-    cloud.start()
-    volume(cloud, "create", "disk", "--size", "64M")
-    uri = volume(cloud, "attach", "disk")["uri"]
+def test_fio_finds_what_it_wrote(running: RunningCloud) -> None:
+    ask(running, lambda it: it.create("disk", 64 * MIB))
+    uri = ask(running, lambda it: it.attach("disk", "fio")).uri
     job = ("--name=x", "--ioengine=nbd", f"--uri={uri}", "--size=32M", "--iodepth=16")
     run(
         "fio",
@@ -91,3 +98,124 @@ def test_guests_outlive_the_process_that_serves_them(cloud: RunningCloud) -> Non
     reads = [f"read -P {1 + i % 250} {i * 64}k 64k" for i in range(1000)]
     commands = [part for command in reads for part in ("-c", command)]
     assert "failed" not in run("qemu-io", "-f", "raw", *commands, uri)
+
+
+@pytest.mark.slow
+def test_other_machines_need_tls_and_the_secret(running: RunningCloud, tmp_path: Path) -> None:
+    ask(running, lambda it: it.create("far", 64 * MIB))
+    made = ask(running, lambda it: it.attach("far", "tcp", is_remote=True))
+    uri, image = made.uri or "", tmp_path / "image"
+    image.write_bytes(b"\7" * 3 * MIB)
+    run("nbdcopy", "--flush", str(image), uri)
+    words = shlex.split(next(one for one in attach_lines("far", made) if "qemu-system" in one))
+    run("qemu-io", "--object", words[3], "--image-opts", words[5], "-c", "read -P 7 0 3M")
+    assert is_refused(uri.replace("nbds:", "nbd:").partition("?")[0])
+    assert is_refused(uri.replace(made.export, "far:" + "0" * 32))
+    assert is_refused(uri, "--list")
+
+
+@pytest.mark.slow
+def test_images_go_in_and_out(running: RunningCloud, tmp_path: Path) -> None:
+    raw, qcow2 = tmp_path / "a, b:c.raw", tmp_path / "image.qcow2"
+    raw.write_bytes(bytes(MIB) + bytes(range(256)) * 4001)
+    volume(running, "import", "first", str(raw))
+    volume(running, "export", "first", str(qcow2))
+    run("qemu-img", "compare", "-F", "qcow2", str(raw), str(qcow2))
+    atoll, data = f"{shlex.join(ATOLL)} volume", f"--data {running.storage.root}"
+    run("sh", "-c", f"{atoll} export first - --format qcow2 {data} | {atoll} import next - {data}")
+    run("sh", "-c", f"{atoll} export next - {data} | cat > {tmp_path}/back")
+    assert (tmp_path / "back").read_bytes().rstrip(b"\0") == raw.read_bytes()
+    before = qcow2.read_bytes()
+    assert running.atoll("volume", "export", "next", str(qcow2)).returncode == 2
+    assert qcow2.read_bytes() == before
+
+
+@pytest.mark.parametrize(
+    ("flags", "reason"),
+    [
+        ("-f qcow2 -u -b other -F raw", "backing file"),
+        ("-f qcow2 -o data_file=other", "data file"),
+        ("-f vmdk -o subformat=monolithicFlat", "VMDK"),
+    ],
+)
+def test_images_that_name_files_are_refused(tmp_path: Path, flags: str, reason: str) -> None:
+    run("sh", "-c", f"cd {tmp_path} && qemu-img create {flags} image 1M")
+    with pytest.raises(VolumeError, match=reason):
+        judge((tmp_path / "image").read_bytes()[:HEAD_BYTES], MIB, None)
+
+
+@pytest.mark.long
+def test_backups_are_rehearsed_and_restored(cloud: RunningCloud) -> None:
+    cloud.start("--set", "storage.volume_rehearsal_interval_s=5")
+    volume(cloud, "create", "disk", "--size", "1G")
+    qemu_io(volume(cloud, "attach", "disk")["uri"], "write -P 3 5M 1M")
+    assert volume(cloud, "backup", "disk", "monday")["new_bytes"] == 4 * MIB
+    wait_for(lambda: volume(cloud, "backups")[0]["rehearsed_s"], 120)
+    volume(cloud, "restore", "monday", "again")
+    volume(cloud, "limit", "again", "--iops", "100", "--bytes", "50M")
+    qemu_io(volume(cloud, "attach", "again")["uri"], "read -P 3 5M 1M")
+    assert volume(cloud, "usage", "disk") == {"disk": {"used_bytes": MIB, "unique_bytes": MIB}}
+    assert volume(cloud, "quota", "2G")["provisioned_bytes"] == 2048 * MIB
+    assert "quota" in cloud.atoll("volume", "restore", "monday", "third").stderr
+
+
+@pytest.mark.long
+def test_qemu_boots_from_a_clone_while_its_server_dies(cloud: RunningCloud, tmp_path: Path) -> None:
+    cloud.start()
+    volume(cloud, "import", "image", str(Path(__file__).parents[2] / "build" / "tiny.qcow2"))
+    volume(cloud, "clone", "image", "disk")
+    made, console = ask(cloud, lambda it: it.attach("disk", "guest")), tmp_path / "console"
+    disk = shlex.split(next(one for one in attach_lines("disk", made) if "qemu-system" in one))[2:]
+    machine = ("-accel", "tcg", "-m", "256", "-display", "none", "-nic", "none")
+    console.touch()
+    command = ["qemu-system-x86_64", *machine, "-serial", f"file:{console}", "-monitor", "stdio"]
+    with subprocess.Popen(
+        [*command, *disk], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL
+    ) as guest:
+        try:
+            for _ in range(300):
+                wait_for(lambda: ask(cloud, lambda it: it.get("disk")).clients, 120)
+                with pytest.raises(subprocess.TimeoutExpired):
+                    guest.wait(4)
+                cloud.kill("nbd")
+                if b"tiny: ready" in console.read_bytes():
+                    break
+            for _ in range(60):  # it listens to the button only a while after it is ready
+                with suppress(subprocess.TimeoutExpired, BrokenPipeError):
+                    os.write(guest.stdin.fileno(), b"system_powerdown\n")
+                    guest.wait(5)
+        finally:
+            guest.kill()
+    assert b"tiny: ready" in console.read_bytes()
+    assert guest.returncode == 0
+    assert b"I/O error" not in console.read_bytes()
+    volume(cloud, "export", "disk", str(tmp_path / "after"))
+    after = (tmp_path / "after").read_bytes()
+    root = after[int.from_bytes(after[470:474], "little") * 512 :]  # the second partition
+    (tmp_path / "root").write_bytes(root)
+    assert root[1024 + 52], "the count of mounts"
+    run("e2fsck", "-f", "-n", str(tmp_path / "root"))
+
+
+@pytest.mark.long
+def test_a_full_device_gives_room_back(cloud: RunningCloud) -> None:
+    folder = cloud.storage.root
+    folder.mkdir()
+    if subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", "size=480M", "tmpfs", folder], check=False
+    ).returncode:
+        pytest.skip("cannot mount")
+    try:
+        cloud.start()
+        volume(cloud, "create", "disk", "--size", "1G")
+        uri = volume(cloud, "attach", "disk")["uri"]
+        with pytest.raises(AssertionError, match="No space left"):
+            qemu_io(uri, "write -P 1 0 400M")
+        qemu_io(uri, "discard 1M 399M", "write -P 2 1M 60M", "read -P 1 0 1M")
+        run("fallocate", "-l", str(shutil.disk_usage(folder).free - 8 * MIB), str(folder / "other"))
+        volume(cloud, "detach", "disk")
+        volume(cloud, "delete", "disk")
+        wait_for(lambda: shutil.disk_usage(folder).free > 60 * MIB, 120)
+    finally:
+        cloud.end()
+        run("umount", "--lazy", str(folder))
