@@ -92,7 +92,8 @@ def _node(address: str, report: Report | None, clock_ahead_s: float | None) -> d
             for one in report["roles"]
             if one["phase"] != "running" or one["reason"]
         ]
-        + _clock_troubles(report),
+        + _clock_troubles(report)
+        + _volume_troubles(report),
     }
 
 
@@ -102,6 +103,11 @@ def _clock_troubles(report: Report) -> list[str]:
         (one["status"].get("timestamps_ahead_s", 0) for one in _living(report)), default=0
     )
     return [f"its clock was ahead: timestamps are by {ahead_s:.0f} s"] if ahead_s else []
+
+
+def _volume_troubles(report: Report) -> list[str]:
+    short = sum(one["status"].get("volumes_short", 0) for one in report["roles"])
+    return [f"the newest writes of {short} volumes lack a copy"] if short else []
 
 
 def _living(report: Report) -> list[Mapping[str, Any]]:

@@ -32,6 +32,7 @@ from storage.volume.errors import (
     InUseError,
     MissingError,
     NoRoomError,
+    UnreachableError,
     VolumeError,
 )
 from storage.volume.front.owner import Owner
@@ -103,8 +104,9 @@ class Volumes:
     async def create(self, key: str, size_bytes: int) -> Register:
         """Make a volume of zeroes."""
         id_ = self._draw_id()
-        if not await self.copies.free_bytes():
-            raise NoRoomError("the devices have no room for a volume")
+        with suppress(UnreachableError):  # their processes may be waking up
+            if not await self.copies.free_bytes():
+                raise NoRoomError("the devices have no room for a volume")
         return await self._add(Register(key, id_, id_, size_bytes, self._now_s()))
 
     async def clone(

@@ -9,8 +9,6 @@ from contextlib import nullcontext
 import click
 
 from atoll.errors import OperatorError
-from atoll.world import real_world
-from storage.node.running import keep_quiet
 from storage.simulation.volumes.planted import BUGS
 from storage.simulation.volumes.run import simulate_volumes
 
@@ -33,7 +31,6 @@ def run_seeds(
     """
     if plant is not None and plant not in BUGS:
         raise OperatorError(f"no bug of volumes is called {plant}; there are: {', '.join(BUGS)}")
-    keep_quiet(real_world())
     outcomes: Counter[str] = Counter()
     faults: Counter[str] = Counter()
     broken = []

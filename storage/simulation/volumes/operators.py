@@ -60,6 +60,7 @@ class Mover:
 
         async def linger(process: Process) -> None:
             async with process.exports.open(old.export) as export:
+                await export.read(0, SECTOR_BYTES)
                 is_connected.set()
                 await is_replaced.wait()
                 with suppress(EndedError):
@@ -101,7 +102,7 @@ class Copier:
         for _ in range(steps):
             await trio.sleep(stage.fleet.world.random.random() * REST_S_MAX)
             with suppress(*ERRORS):
-                if self._kept and stage.pick((True, False)):
+                if self._kept and stage.fleet.world.random.random() < 0.5:
                     await stage.pick(of_kept)(stage.pick(sorted(self._kept)))
                 else:
                     await stage.pick(of_servers)(stage.pick(self._servers))
@@ -124,11 +125,15 @@ class Copier:
         await self._do("flatten", lambda on: on.volumes.flatten(server.key))
 
     async def _snapshot(self, server: Server) -> None:
-        """Keep a state: each sector has one of the values that it had meanwhile."""
+        """Keep a state, as a snapshot or a clone: each sector has a value that it had meanwhile."""
         name, may_end = f"s{next(self._stage.numbers)}", self._stage.may_end
         oldest = [(one, one.lasting if may_end else one.told) for one in server.sectors]
-        await self._do("snapshot", lambda on: on.volumes.snapshot(server.key, name))
-        self._kept[f"{server.key}@{name}"] = [set(one.values[index:]) for one, index in oldest]
+        kept = server.key + self._stage.pick("@@.") + name
+        if "@" in kept:
+            await self._do("snapshot", lambda on: on.volumes.snapshot(server.key, name))
+        else:
+            await self._do("clone", lambda on: on.volumes.clone(server.key, None, kept))
+        self._kept[kept] = [set(one.values[index:]) for one, index in oldest]
 
     async def _check(self, name: str) -> None:
         async def work(process: Process) -> list[int]:

@@ -12,7 +12,6 @@ from atoll.world.simulated import MemoryDisk
 from storage.simulation.planted import Bug, Patch, Real
 from storage.simulation.volumes.faults import Troubles
 from storage.volume.catalog.register import Register
-from storage.volume.front.log import Log
 from storage.volume.front.owner import Owner
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.files import SegmentFiles
@@ -37,9 +36,11 @@ async def _close_all_ended(real: Real, cleaner: Any, register: Any, *more: Any) 
     await real(cleaner, register, *more)
 
 
-async def _sync_the_last(real: Real, log: Any) -> None:
-    for segment in log._unsynced[-1:]:
-        await segment.wait_synced(segment.sync_soon())
+def _end_unsynced(real: Real, segment: Any) -> None:
+    for copy in segment._followers:
+        copy.synced = segment.count
+    real(segment)
+    segment._count_synced()
 
 
 def _believe_entries(real: Real, *arguments: Any) -> bytes:
@@ -72,9 +73,8 @@ BUGS = {
         (Patch(Cleaner, "close", _close_all_ended),),
     ),
     "partial-flush": Bug(
-        "a flush waits for the newest segment only",
-        (Patch(Log, "flush", _sync_the_last), _suffering(slow=0.2, wipe=0.01, blackout=0.01)),
-        nodes=3,
+        "a flush syncs the newest segment only",
+        (Patch(OpenSegment, "end", _end_unsynced), _suffering(power=0.02)),
     ),
     "lonely-flush": Bug(
         "a flush waits for one copy only",
@@ -91,6 +91,7 @@ BUGS = {
             Patch(storage.volume.front.recovery, "_check", _do_nothing),
             _suffering(rot=0.03, power=0.02),
         ),
+        seed=6,
     ),
     "unsynced-name": Bug(
         "the names of segments are not synced",
@@ -109,6 +110,7 @@ BUGS = {
     "forgotten-clone": Bug(
         "closing drops the blocks of a deleted snapshot, which a clone needs",
         (Patch(Register, "_sharing", _forget_deleted_snapshots), _suffering()),
+        seed=3,
     ),
 }
 """All bugs, by name."""

@@ -195,6 +195,11 @@ class Register:
         return self.log[len(self.sealed) :]
 
     @property
+    def is_exposed(self) -> bool:
+        """Whether its writer may have answered writes that no other node has."""
+        return bool(self.writer) and not all(one.span for one in self.log)
+
+    @property
     def is_rooted(self) -> bool:
         """Whether the roots tell all, so that nobody has to read the log."""
         return not self.unsealed and all(one.root is not None for one in self.snapshots)

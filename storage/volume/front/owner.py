@@ -105,7 +105,7 @@ class Owner:
 
     def _deceived(self, found: Recovered, now: Register) -> list[str]:
         """Return the attachments whose clients may have been told of writes that are lost."""
-        if not now.writer or all(one.span for one in now.log):
+        if not now.is_exposed:
             return []
         if now.boot != self._cluster.boot:  # the clients on this machine ended with it
             return [one.token for one in now.attachments if one.is_remote or one.node != now.writer]
@@ -128,7 +128,7 @@ class Owner:
         def seize(now: Register) -> Register:
             if now.owner not in ("", silent):
                 return now
-            if now.writer and any(one.token not in doomed for one in now.writing):
+            if now.is_exposed and any(one.token not in doomed for one in now.writing):
                 raise UnreachableError(f"{now.name} is in use on node {silent}, which is silent")
             return replace(now, owner=self._cluster.node, generation=now.generation + 1)
 
@@ -171,11 +171,11 @@ class Owner:
             self._forget(volume)
 
     def _forget(self, failed: Volume) -> None:
-        log.warning(
-            "a volume is opened anew", volume=failed.register.key, reason=failed.log.failure
-        )
-        self._answered[failed.register.id] = failed.log.changed
-        del self.open[failed.register.id]
+        register = failed.register
+        if register.attachments:
+            log.warning("a volume is given up", volume=register.key, reason=failed.log.failure)
+            self._answered[register.id] = failed.log.changed
+        del self.open[register.id]
 
     def _is_idle(self, volume: Volume) -> bool:
         idle_s = IDLE_S if volume.register.attachments else UNATTACHED_IDLE_S
@@ -232,5 +232,4 @@ class Owner:
 
 def _without_writer(now: Register) -> Register:
     """Forget a writer on another node. What it answered and did not flush may be lost."""
-    is_whole = all(one.span for one in now.log)
-    return replace(now, writer="", boot="", attachments=now.attachments if is_whole else ())
+    return replace(now, writer="", boot="", attachments=() if now.is_exposed else now.attachments)

@@ -79,7 +79,8 @@ class NodeCluster:
     def homes(self) -> list[Site]:
         """Return the sites of this node that take new segments."""
         own = self._shuffled(one for one in self._devices() if one.node == self.node)
-        return [one for one in own if self.is_sound(one)] or [Site(self.node, NO_DEVICE)]
+        last = [] if self.node == ALONE else [Site(self.node, NO_DEVICE)]
+        return [*filter(self.is_sound, own), *last]
 
     def choose(self, held: Collection[Site], shunned: Collection[Site]) -> Site | None:
         """Return a site in the region, zone and node that hold the fewest copies."""

@@ -33,6 +33,8 @@ from storage.volume.waiting import Locks, gather
 LIVE_SHARE_MAX: Final = 0.5
 """A segment is stored again when no more of it is in use."""
 LIVE_SHARE_MAX_IF_FULL: Final = 0.9
+SECOND_LOOK_S: Final = 3.0
+"""By then a device that was unmounted counts as silent, and no longer as empty."""
 AT_ONCE: Final = 2
 """Segments that are in memory at a time."""
 
@@ -109,7 +111,11 @@ class Cleaner:
         async with self._memory:
             pieces = [ClosedHead(listing.serial, has).dump()]
             for at in range(0, len(places), PIECE_BLOCKS):
-                data, lost = await reader.fetch(places[at : at + PIECE_BLOCKS].tolist())
+                some = places[at : at + PIECE_BLOCKS].tolist()
+                data, lost = await reader.fetch(some)
+                if lost:
+                    await trio.sleep(SECOND_LOOK_S)
+                    data, lost = await reader.fetch(some)
                 if lost:  # they stay errors for who reads them, and hold up nothing else
                     log.error("blocks of a volume are lost", segment=name, blocks=len(lost))
                 pieces.append(bytes(data))

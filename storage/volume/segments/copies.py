@@ -31,7 +31,7 @@ class Copies:
     """Methods raise as those of `SegmentFiles` and `Cluster.call`.
 
     Attributes:
-        on_remove: is told before a file of this node gets another use.
+        on_remove: is told when a file of this node is gone, or gets another use.
     """
 
     def __init__(self, world: World, cluster: Cluster, layout: Layout, reserve_bytes: int) -> None:
@@ -119,12 +119,15 @@ class Copies:
     async def free_bytes(self) -> int:
         """Return how much more data the devices that answer take, in all of its copies."""
 
-        async def ask(node: str) -> int:
+        async def ask(node: str) -> list[int]:
             with suppress(UnreachableError):
-                return int((await self.cluster.call(node, "copy.room", ())).value)
-            return 0
+                return list((await self.cluster.call(node, "copy.room", ())).value)
+            return []
 
-        return sum(await gather(ask, self.cluster.nodes())) // self.cluster.copies
+        free = [one for some in await gather(ask, self.cluster.nodes()) for one in some]
+        if not free:
+            raise UnreachableError("no device answers")
+        return sum(free) // min(len(free), self.cluster.copies)
 
     def close(self) -> None:
         """Fence all copies of this node."""
@@ -187,4 +190,4 @@ class Copies:
         node, margin_bytes = self.cluster.node, MARGIN * self.layout.size_bytes
         devices = self.devices().items()
         sound = [files for number, files in devices if self.cluster.is_sound(Site(node, number))]
-        return Reply(sum([max(0, await files.free_bytes() - margin_bytes) for files in sound]))
+        return Reply([max(0, await files.free_bytes() - margin_bytes) for files in sound])

@@ -191,6 +191,7 @@ class SegmentFiles:
             disk.sync_folder(self.open)
         except BaseException:
             file.close()
+            disk.unlink(path)
             raise
         return file
 

@@ -40,6 +40,7 @@ class _Follower:
     copy: Copy
     sent: int = 0
     synced: int = 0
+    may_be_listed: bool = False
     is_listed: bool = False
 
 
@@ -249,6 +250,8 @@ class OpenSegment:
         except ERRORS as error:
             log.info("a copy of a segment is out", device=site.device, reason=str(error))
             self._followers.remove(mirror)
+            if not mirror.may_be_listed:
+                await self._copies.discard([mirror.copy])
             raise
         with suppress(*ERRORS):
             await self._copies.fence(mirror.copy)
@@ -304,6 +307,8 @@ class OpenSegment:
             self._margin = 0  # it may be listed from now on, and then must get its quorum
             followers, before = list(self._followers), self._listed
             copies = self._all_copies()
+            for one in followers:
+                one.may_be_listed = True
             try:
                 await self._announce(
                     Listing(self.name.serial, self.number, self.key, copies, self._quorum)
