@@ -84,6 +84,8 @@ class Owner:
         def claim(now: Register) -> Register:
             if now.owner not in ("", node) or self._is_closed:
                 raise FailedError(f"{now.name} is not served by node {node}")
+            if not now.owner and now.writing and self._is_wanted_elsewhere(now):
+                raise FailedError(f"{now.name} was handed over by node {node}")
             return replace(now, owner=node, generation=now.generation + 1)
 
         lease = Lease(await self._catalog.change(ref, claim), self._readers)

@@ -67,8 +67,8 @@ async def test_a_migration_keeps_its_connection_and_waits_for_no_lease(
             await export.write([(BLOCK_BYTES, block(2))])
             assert (await target.register()).owner == "0"
             await source.detach()
-            source.machine.is_paused = True
-            await export.write([(2 * BLOCK_BYTES, block(3))])
+            await export.write([(2 * BLOCK_BYTES, block(3))])  # which goes to the source at first
+        source.machine.is_paused = True
         assert await target.read() == [1, 2, 3]
         assert trio.current_time() - begin_s < 1
 
