@@ -10,7 +10,7 @@ import click
 
 from atoll.commands import data_option
 from storage.fleet.device_cli import timeout_option
-from storage.fleet.host_cli import host
+from storage.fleet.host_cli import empty_host, host
 
 UNIT = """\
 [Unit]
@@ -157,7 +157,7 @@ node_group.add_command(host)
 @data_option
 @timeout_option
 def leave(data: Path, timeout_s: float) -> None:
-    """Move all data off the node in DIR, and report when it can be switched off."""
+    """Move servers and data off the node in DIR, and report when it can be switched off."""
     from ring.builder import Builder
     from storage.fleet.devices import Change
     from storage.fleet.proof import prove_whole
@@ -178,6 +178,7 @@ def leave(data: Path, timeout_s: float) -> None:
         await prove_whole(running, click.echo)
         click.echo("this node can be switched off, and its folder removed")
 
+    empty_host(data)
     run_on_cloud(data, work, timeout_s)
 
 
