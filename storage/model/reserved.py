@@ -37,6 +37,12 @@ MOVES: Final = "moves"
 IAM_KEYS: Final = "iam-keys"
 """Its container of IAM access keys: one object for each, which names the directory it is in."""
 
+VOLUMES: Final = "volumes"
+"""Its container of the registers and families of volumes."""
+
+VOLUME_SEGMENTS: Final = "volume-segments"
+"""Its container of their closed segments."""
+
 
 def is_reserved(name: str) -> bool:
     """Tell whether the name of an account or container is reserved."""

@@ -57,6 +57,7 @@ from storage.model.mutation import (
     WithdrawRow,
 )
 from storage.model.object import State
+from storage.model.reserved import SYSTEM_ACCOUNT, VOLUME_SEGMENTS, VOLUMES
 from storage.model.seal import DamagedError, pack
 from storage.model.sums import ring_key
 from storage.model.timestamp import DRIFT_MS_MAX
@@ -152,9 +153,19 @@ _GROWING = (AmendObject, PutContainer, PutAccount, PutFragment, PutStretch, PutR
 def frees_space(group: Sequence[Mutation]) -> bool:
     """Tell whether a full device accepts a group, because it deletes or is internal bookkeeping."""
     return not any(
-        isinstance(one, _GROWING) or (isinstance(one, PutObject) and one.record.state == State.DATA)
+        isinstance(one, _GROWING) or (isinstance(one, PutObject) and _adds_data(one))
         for one in group
     )
+
+
+def _adds_data(put: PutObject) -> bool:
+    """Volumes reserve their room beforehand, and have to write in order to give any back."""
+    record = put.record
+    is_of_volume = record.account == SYSTEM_ACCOUNT and record.container in (
+        VOLUMES,
+        VOLUME_SEGMENTS,
+    )
+    return record.state == State.DATA and not is_of_volume
 
 
 class _GroupFailedError(Exception):
