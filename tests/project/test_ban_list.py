@@ -102,6 +102,7 @@ BANS = (
             "compute/driver/qemu/process.py",
             "compute/driver/qemu/program.py",
             "storage/device/probe.py",  # which may die of a bad disk
+            "storage/volume/images.py",
             "volume/driver/files/program.py",
         ),
     ),
