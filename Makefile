@@ -54,11 +54,12 @@ lint: .venv/installed-test
 	$(BIN)/ruff format --check
 	$(BIN)/mypy
 
-docs: .venv/installed-test
+docs: .venv/installed-test .venv-clients/installed
 	$(BIN)/python -m atoll.config > docs/config.md
 	$(BIN)/python -m atoll.metrics > docs/metrics.md
 	$(BIN)/python -m atoll.web docs/api
 	$(BIN)/python tests/clients/client_table.py
+	$(BIN)/python tests/dashboard/pictures.py docs/pictures
 
 bench: .venv/installed-test .venv/compiled
 	$(BIN)/python -m benchmarks $(ARGS)

@@ -62,6 +62,7 @@ SERVICES: Mapping[str, tuple[int, str]] = MappingProxyType(
         "metering": (8041, "metering.api.service:SERVICE"),
         "orchestration": (8004, "orchestration.api.service:SERVICE"),
         "cloudformation": (8000, "orchestration.cloudformation.service:SERVICE"),
+        "admin": (9081, "dashboard.admin.api:SERVICE"),
         "dashboard": (9080, "dashboard.service:SERVICE"),
     }
 )

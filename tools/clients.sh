@@ -35,7 +35,7 @@ command -v busybox >/dev/null || missing="$missing busybox-static"
 [ -x /usr/sbin/haproxy ] || missing="$missing haproxy"
 [ -x /usr/sbin/iptables ] || missing="$missing iptables"
 command -v ip >/dev/null || missing="$missing iproute2"
-command -v chromium >/dev/null || missing="$missing chromium fonts-dejavu-core"
+command -v chromium >/dev/null || missing="$missing chromium fonts-dejavu-core fonts-inter"
 if [ -n "$missing" ]; then
     # shellcheck disable=SC2046,SC2086 # a list of words
     apt_install $(echo $missing | sed 's/fusermount/fuse3/')
