@@ -68,7 +68,7 @@ PORTS = Collection(
     changes=bodies.PortChanges,
     create=ports.create,
     change=ports.change,
-    remove=ports.remove,
+    remove=subnets.remove_port,
     filters=("status",),
     narrow={"fixed_ips": filters.by_addresses, "security_groups": filters.by_groups},
 )

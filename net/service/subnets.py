@@ -117,6 +117,15 @@ def remove(work: Work, row: Ref) -> None:
     _serve(work, NETWORKS.get(work, row["network_id"]))
 
 
+def remove_port(work: Work, port: Ref) -> None:
+    """Delete a port. That of the DHCP server is made anew, as in Neutron."""
+    if port["device_owner"] == DHCP:
+        ports.discard(work, port)
+        _serve(work, NETWORKS.get(work, port["network_id"]))
+    else:
+        ports.remove(work, port)
+
+
 def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
     """Return subnets as Neutron shows them."""
     return [

@@ -93,6 +93,10 @@ async def test_routers_leave_a_host_that_is_silent_and_unreachable(cloud: Neutro
     assert [bool(host.things[outside["network_id"]].uplinks) for host in hosts] == [True, False]
     assert pinned["id"] in first.things
 
+    first.things[router["id"]] = second.things[router["id"]]
+    cloud.net.epoch += 1
+    assert await having(hosts, router["id"]) == ["h2"], "nor is it there twice after a restore"
+
 
 async def test_operators_move_routers_within_what_hosts_can_reach(cloud: Neutron) -> None:
     admin, wired = cloud.admin, {"physical_networks": ["lan"]}

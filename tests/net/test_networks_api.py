@@ -17,6 +17,10 @@ async def test_a_network_from_first_to_last(cloud: Neutron) -> None:
     (default,) = await alice.get("security-groups")
     assert port["security_groups"] == [default["id"]]
     assert (await alice.get(f"networks/{network['id']}"))["subnets"] == [subnet["id"]]
+    (server,) = await alice.get("ports?device_owner=network:dhcp")
+    await alice.delete(f"ports/{server['id']}")
+    (successor,) = await alice.get("ports?device_owner=network:dhcp")
+    assert (successor["id"] != server["id"], len(successor["fixed_ips"])) == (True, 1)
     await alice.refused(409, "NetworkInUse", "DELETE", f"networks/{network['id']}")
     await alice.refused(409, "SubnetInUse", "DELETE", f"subnets/{subnet['id']}")
     for path in (f"ports/{port['id']}", f"subnets/{subnet['id']}", f"networks/{network['id']}"):

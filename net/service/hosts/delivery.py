@@ -63,6 +63,15 @@ def tell(work: Work, cloud: str, host: str, epoch: int, revision: int) -> Ref:
     found = work.where(model.hosts, name=host, is_used=True)
     if not found:
         return answer
+    if 0 <= epoch < work.epoch:  # restored tables do not know which routers have moved here since
+        for id_ in work.column(
+            select(_SENT.c.id).where(
+                _SENT.c.kind != "network", _SENT.c.host != host, ~_SENT.c.is_gone
+            )
+        ):
+            answer["documents"].append(
+                dump(Document(cloud=cloud, epoch=work.epoch, revision=0, id=id_, thing=None))
+            )
     newer = select(_SENT).where(_SENT.c.host == host, _SENT.c.revision > since)
     for row in work.rows(newer.order_by(_SENT.c.revision)):
         if size > ANSWER_SIZE_BYTES_MAX and row["revision"] > answer["revision"]:
