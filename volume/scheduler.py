@@ -105,6 +105,11 @@ class Request:
     outside: Collection[str] = ()
 
 
+def pool_name(backend: str) -> str:
+    """Return what Cinder calls the one pool of a back end: "HOST@DRIVER#DRIVER"."""
+    return f"{backend}#{backend.partition('@')[2]}"
+
+
 def choose(backends: Collection[Backend], request: Request) -> Backend:
     """Return the back end with the most room among those that can have a disk.
 

@@ -19,7 +19,7 @@ class VolumeSettings:
     """Volumes (Cinder v3), and the back ends on this host that keep them."""
 
     drivers: tuple[str, ...] = setting(
-        ("files",),
+        DRIVERS,
         "The back ends of this host. The first one takes volumes whose type names none.",
         check=_drivers_complaint,
     )

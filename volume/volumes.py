@@ -45,7 +45,7 @@ from volume.settings import VolumeSettings
 from volume.tables import Tables
 from volume.wanted import Answer, DiskFormat, Report
 
-ATTACH_DEADLINE_S = 60.0
+HOST_DEADLINE_S = 60.0
 """Long enough for a dead host to be noticed and fenced."""
 
 
@@ -266,11 +266,14 @@ class Volumes(Tables):
                 volumes.extend(transaction, volume_id, size_gib)
 
         await self.write(ITSELF, work)
-        await self._await(volumes.get, volume_id, lambda row: row["size_gib"] >= size_gib)
+        with trio.move_on_after(HOST_DEADLINE_S):
+            await self._await(volumes.get, volume_id, lambda row: row["size_gib"] >= size_gib)
+            return
+        raise UnavailableError(f"Its host did not extend the volume within {HOST_DEADLINE_S:g} s.")
 
     async def reimage(self, volume_id: str, image_id: str) -> None:
         """Make a volume what an image is. Its guest is off; `served` tells the new export."""
-        old = await self._await(volumes.get, volume_id)
+        old = await self._await(volumes.get, volume_id)  # an earlier attempt may be under way
         image = await self.images.get(old["project_id"], image_id)
         await self.write(ITSELF, replacing.reimage, volume_id, image, "in-use", *attachments.MOVING)
         await self._await(volumes.get, volume_id, lambda row: row["disk_id"] != old["disk_id"])
@@ -338,7 +341,7 @@ class Volumes(Tables):
             await self.detach(one.id)
             raise
 
-    async def served(self, attachment_id: str, deadline_s: float = ATTACH_DEADLINE_S) -> str:
+    async def served(self, attachment_id: str, deadline_s: float = HOST_DEADLINE_S) -> str:
         """Return the NBD export of an attachment, once there is one."""
 
         def work(transaction: Work) -> str | None:

@@ -131,10 +131,11 @@ class Import(Making):
 
 
 class Restore(Making):
-    """Make a disk of a backup."""
+    """Make a disk of a backup. A rehearsal also reads it back, and compares hashes."""
 
     verb: Literal["restore"] = "restore"
     archive: Archive
+    is_rehearsal: bool = False
 
     @property
     def reads(self) -> set[str]:
@@ -186,12 +187,13 @@ class Close(_Changing):
 
 
 class BackUp(_Order):
-    """Store a backup of a disk that is not served."""
+    """Store a backup of a disk that is not served. A full one relies on no stored chunk."""
 
     verb: Literal["back up"] = "back up"
     disk_id: Id
     size_bytes: Count
     archive: Archive
+    is_full: bool = True
 
     @property
     def makes(self) -> str:
@@ -202,19 +204,6 @@ class BackUp(_Order):
     def reads(self) -> set[str]:
         """The disk, and the chunks of the project."""
         return {self.disk_id, self.archive.project_id}
-
-
-class Verify(_Order):
-    """Compare a disk with the hashes of the backup that it was restored from."""
-
-    verb: Literal["verify"] = "verify"
-    disk_id: Id
-    archive: Archive
-
-    @property
-    def reads(self) -> set[str]:
-        """The disk and the backup."""
-        return {self.disk_id, self.archive.id}
 
 
 class Forget(_Order):
@@ -264,7 +253,7 @@ class Discard(_Order):
 
 
 DiskOrder = Create | Clone | Grow | End | Open | Throttle | Close
-DataOrder = Import | Restore | BackUp | Verify | Forget | Pack | Discard
+DataOrder = Import | Restore | BackUp | Forget | Pack | Discard
 Order = Annotated[DiskOrder | DataOrder, Field(discriminator="verb")]
 ORDER: TypeAdapter[Order] = TypeAdapter(Order, config=ConfigDict(defer_build=True))
 

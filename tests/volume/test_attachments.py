@@ -153,7 +153,10 @@ async def test_a_volume_follows_its_server(cloud: Cinder) -> None:
     await volumes.complete(second.id)
     await volumes.detach(first.id)
     shown = await cloud.look(volume)
-    assert (shown["status"], shown["os-vol-host-attr:host"]) == ("in-use", "host2@simulated")
+    assert (shown["status"], shown["os-vol-host-attr:host"]) == (
+        "in-use",
+        "host2@simulated#simulated",
+    )
 
     cloud.agents["host2@simulated"].cancel()
     third = Place(first.volume_id, server_id=first.server_id)

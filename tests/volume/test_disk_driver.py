@@ -1,32 +1,48 @@
 """What agents rely on, whichever driver keeps the disks."""
 
-from collections.abc import AsyncIterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import trio
 from disk_rigs import MIB, files_driver, new_id, qemu_io, read
+from volume_cloud import VolumeCloud
 
+from atoll.world import real_world
 from storage.volume.model import Limits, Rate
 from volume.driver.blocks import copy
 from volume.driver.interface import Driver, DriverError
 from volume.driver.simulated import SimulatedDriver
+from volume.driver.store import StoreDriver
 from volume.wanted import Open
 
 REAL = [
-    pytest.param(name, marks=[pytest.mark.sandbox, pytest.mark.slow]) for name in ("raw", "qcow2")
+    pytest.param(name, marks=[pytest.mark.sandbox, pytest.mark.slow])
+    for name in ("raw", "qcow2", "store")
 ]
 served = pytest.mark.parametrize("driver", REAL, indirect=True)
 
 
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    cloud = VolumeCloud(tmp_path_factory.mktemp("node") / "data")
+    try:
+        cloud.start("--workers", "1", "--services", "storage")
+        yield cloud.folder.root
+    finally:
+        cloud.end()
+
+
 @pytest.fixture(params=["simulated", *REAL])
-async def driver(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Driver]:
+def driver(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Driver]:
     one: Driver = SimulatedDriver()
-    if request.param != "simulated":
+    if request.param == "store":
+        one = StoreDriver(request.getfixturevalue("node"), real_world())
+    elif request.param != "simulated":
         one = files_driver(tmp_path, request.param)
     yield one
-    for disk_id in await one.find():
-        await one.delete(disk_id)
+    for disk_id in trio.run(one.find):
+        trio.run(one.delete, disk_id)
 
 
 async def test_disks_come_and_grow_and_go(driver: Driver) -> None:

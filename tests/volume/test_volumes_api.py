@@ -24,7 +24,7 @@ async def test_a_volume_from_first_to_last(cloud: Cinder) -> None:
         "false",
         "__DEFAULT__",
     )
-    assert volume["os-vol-host-attr:host"] == f"{HOST}@simulated"
+    assert volume["os-vol-host-attr:host"] == f"{HOST}@simulated#simulated"
     path = f"volumes/{volume['id']}"
     assert [one["name"] for one in await alice.get("volumes?name=data")] == ["data"]
     assert await alice.get("volumes/detail?status=error") == []

@@ -221,8 +221,6 @@ class Agent:
                 await self._imaging.discard(order.image_id)
             case wanted.Restore():
                 await self._archives.restore(order)
-            case wanted.Verify():
-                await self._archives.verify(order)
             case wanted.Forget():
                 await self._archives.forget(order.archive)
         return 0

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-from blake3 import blake3
-
 from atoll.object_store import ObjectStore
 from atoll.world import World
-from storage.volume.backups import CHUNK_BYTES, Backups
+from storage.volume.backups import Backups
 from volume.driver.interface import Driver, DriverError
-from volume.wanted import Archive, BackUp, Restore, Verify
+from volume.wanted import Archive, BackUp, Restore
 
 
 class Archives:
@@ -26,9 +22,8 @@ class Archives:
         """Store a backup, unless an earlier attempt did; return how many chunks it has."""
         backups, name = self._of(order.archive), order.archive.id
         if not any(one.name.endswith(name) for one in await backups.names()):
-            source: Any
             async with self._driver.reading(order.disk_id) as source:
-                await backups.make(name, source, order.size_bytes)
+                await backups.make(name, source, order.size_bytes, is_full=order.is_full)
         return sum(map(bool, (await backups.get(name)).chunks))
 
     async def restore(self, order: Restore) -> None:
@@ -37,29 +32,18 @@ class Archives:
         backup = await backups.get(order.archive.id)
         if backup.size_bytes > order.size_bytes:
             raise DriverError(f"The backup is larger than the volume: {backup.size_bytes} bytes.")
-        target: Any
         async with self._driver.filling(order.disk_id, order.size_bytes) as target:
-            await backups.restore(backup, target)
-
-    async def verify(self, order: Verify) -> None:
-        """Read a restored disk back, and compare it with the hashes that its backup took."""
-        backup = await self._of(order.archive).get(order.archive.id)
-        async with self._driver.reading(order.disk_id) as disk:
-            for number, digest in enumerate(backup.chunks):
-                at = number * CHUNK_BYTES
-                size = min(CHUNK_BYTES, backup.size_bytes - at)
-                if digest or await disk.extents(at, size) != [(size, True)]:
-                    expected = digest or blake3(bytes(size)).digest()
-                    if blake3(await disk.read(at, size)).digest() != expected:
-                        raise DriverError(f"The restored volume differs after byte {at}.")
+            if order.is_rehearsal:
+                await backups.rehearse(order.archive.id, target)
+            else:
+                await backups.restore(backup, target)
 
     async def forget(self, archive: Archive) -> None:
-        """Have no such backup."""
-        backups = self._of(archive)
-        if any(one.name.endswith(archive.id) for one in await backups.names()):
-            await backups.remove(archive.id)
+        """Have no such backup, whole or begun."""
+        await self._of(archive).remove(archive.id)
 
     def _of(self, archive: Archive) -> Backups:
         if self._store is None:
             raise DriverError("This host does not reach the object store.")
-        return Backups(self._store.service(f"volume-{archive.project_id}"), self._world)
+        account = self._store.service(f"volume-{archive.project_id}")
+        return Backups(account, self._world, is_alone=True)  # orders take turns

@@ -32,6 +32,7 @@ from volume.api.calls import (
 )
 from volume.api.listing import Lister, is_detailed
 from volume.errors import MissingError
+from volume.scheduler import pool_name
 from volume.service import attachments, backends, snapshots, types, volumes
 from volume.service.work import Ref, Work
 from volume.volumes import Volumes
@@ -142,7 +143,7 @@ def _for_admins(call: Call[Any], row: Ref, cluster: str | None) -> Ref:
     is_replaced = row["disk_id"] not in ("", row["id"])
     return {
         "migration_status": row["migration_status"] or None,
-        "os-vol-host-attr:host": row["host"] or None,
+        "os-vol-host-attr:host": pool_name(row["host"]) if row["host"] else None,
         "os-vol-mig-status-attr:migstat": row["migration_status"] or None,
         "os-vol-mig-status-attr:name_id": row["disk_id"] if is_replaced else None,
         **added(call, 21, provider_id=row["disk_id"] or None),

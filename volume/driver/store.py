@@ -116,7 +116,7 @@ class StoreDriver:
     async def grow(self, disk_id: str, size_bytes: int) -> None:
         """Have a disk at least so large."""
         if (await _ask(self._client.get, disk_id)).size_bytes < size_bytes:
-            await _ask(self._client.resize, disk_id, size_bytes)
+            await _ask(self._client.resize, disk_id, size_bytes, disconnects=True)
 
     async def delete(self, disk_id: str) -> None:
         """Have no such disk."""

@@ -1,7 +1,7 @@
 """Backups, and the rehearsals that prove that they can be restored.
 
-A backup is read from a clone, so its volume stays free. It stores only chunks that no other backup
-of the project has, and depends on none: backups can be deleted in any order.
+A backup is read from a clone, so its volume stays free. It shares chunks with the other backups
+of the project, and depends on none: backups can be deleted in any order.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from volume.service import backends, orders, snapshots, usage, volumes
 from volume.service.orders import Purpose
 from volume.service.volumes import archive_of, require
 from volume.service.work import Ref, Work
-from volume.wanted import GIB, BackUp, End, Forget, Restore, Verify
+from volume.wanted import GIB, BackUp, End, Forget, Restore
 
 KIND = "Backup"
 
@@ -77,7 +77,12 @@ def create(
         **shown,
     )
     disk_id = orders.freeze(work, host, source, id_)
-    order = BackUp(disk_id=disk_id, size_bytes=source["size_gib"] * GIB, archive=archive_of(backup))
+    order = BackUp(
+        disk_id=disk_id,
+        size_bytes=source["size_gib"] * GIB,
+        archive=archive_of(backup),
+        is_full=not is_incremental,
+    )
     orders.give(work, host, order, id_, Purpose.BACKUP)
     orders.give(work, host, End(disk_id=disk_id))
     return backup
@@ -156,7 +161,7 @@ def _rehearse(work: Work, backup: Ref) -> None:
     id_, disk_id, archive = backup["id"], work.new_id(), archive_of(backup)
     size_bytes = backup["size_gib"] * GIB
     host = backends.place(work, Request(size_bytes=size_bytes)).name
-    orders.give(work, host, Restore(disk_id=disk_id, size_bytes=size_bytes, archive=archive), id_)
-    orders.give(work, host, Verify(disk_id=disk_id, archive=archive), id_, Purpose.REHEARSAL)
+    order = Restore(disk_id=disk_id, size_bytes=size_bytes, archive=archive, is_rehearsal=True)
+    orders.give(work, host, order, id_, Purpose.REHEARSAL)
     orders.give(work, host, End(disk_id=disk_id))
     work.change(backups, id_, rehearsal="running")

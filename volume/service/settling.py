@@ -179,10 +179,11 @@ def end_orders(work: Work) -> Counter[str]:
     count: Counter[str] = Counter()
     for row in orders.waiting(work):
         order, backend = row["order"], known[row["host"]]
+        may_wait = backend.is_up or isinstance(order, Grow | Throttle)  # no state hangs on those
         if not backend.is_up and (heir := _heir(order, backend, known)):
             orders.move(work, row, heir)
             count["moved"] += 1
-        elif order.is_cleanup or (backend.is_up and row["deadline_ms"] > work.now_ms):
+        elif order.is_cleanup or (may_wait and row["deadline_ms"] > work.now_ms):
             count["waiting"] += 1
         else:
             fault = "did not finish in time" if backend.is_up else "does not answer"

@@ -8,7 +8,7 @@ from atoll.web import Call, Json
 from volume import model
 from volume.api.backends.services import BINARY
 from volume.api.calls import flag, operation, transaction
-from volume.scheduler import BACKEND_NAME, mismatch
+from volume.scheduler import BACKEND_NAME, mismatch, pool_name
 from volume.service import backends, types
 from volume.service.work import Ref, Work, timestamp
 
@@ -34,11 +34,13 @@ def list_pools(work: Work, call: Call[None]) -> Json:
         specs |= types.named(work, kind)["extra_specs"]
     shown = {}
     for one in sorted(backends.measured(work), key=lambda one: one.is_up):
-        if name in (None, one.name) and not mismatch(one, specs):
+        if name in (None, pool_name(one.name)) and not mismatch(one, specs):
             detail: Ref = {
                 "capabilities": one.capabilities | {"timestamp": timestamp(one.heard_ms)}
             }
-            shown[one.pool] = {"name": one.name} | (detail if flag(call, "detail") else {})
+            shown[one.pool] = {"name": pool_name(one.name)} | (
+                detail if flag(call, "detail") else {}
+            )
     return {"pools": list(shown.values())}
 
 
