@@ -7,6 +7,7 @@ import os
 import shlex
 import ssl
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
@@ -112,8 +113,8 @@ class Operator:
             raise OperatorError(f"there is no host {host}")
         off = {"status": "disabled", "disabled_reason": "drained"}
         self.ask("PUT", f"os-services/{service['id']}", off)
-        left = 0
-        for server in list(self.listing("servers", "servers", host=host, all_tenants="1")):
+        left, there = 0, partial(self.listing, "servers", "servers", host=host, all_tenants="1")
+        for server in [*there(), *there(status="SOFT_DELETED")]:
             self._log_in()  # a move may outlast a token
             try:
                 outcome = self._move(f"servers/{server['id']}", host, service["state"] == "up")

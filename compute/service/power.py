@@ -87,9 +87,13 @@ def restore(work: Work, server_id: str) -> None:
     _act(work, server, "restore", states.RESTORING, **again)
 
 
-def _act(work: Work, server: Ref, action: str, task: str, **wanted: object) -> None:
+def _check_guest(server: Ref) -> None:
     if not server["is_defined"]:
-        raise ConflictError(f"Instance {server['id']} has no host that it could run on.")
+        raise ConflictError(f"Instance {server['id']} is not ready: see its fault, or rebuild it.")
+
+
+def _act(work: Work, server: Ref, action: str, task: str, **wanted: object) -> None:
+    _check_guest(server)
     actions.note(work, server, action)
     servers.tell_host(work, server, task_state=task, acted_ms=work.now_ms, fault=None, **wanted)
 
@@ -105,6 +109,7 @@ def reset_state(work: Work, server_id: str, vm_state: str) -> None:
         raise StateError("reset_state", server_id, "task_state", server["task_state"])
     idle = {**server, "task_state": ""}
     servers.check_state(idle, "reset_state", *states.OF_POWER.values(), states.ERROR)
+    _check_guest(server)
     reason = "An administrator has reset its state."
     actions.end_power(work, server_id, reason)
     servers.change(work, server_id, vm_state=vm_state, task_state="", fault=None)

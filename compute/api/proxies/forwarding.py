@@ -43,7 +43,10 @@ async def forward(
     )
     if reply.status >= 400:
         told = reply.json if "message" in reply.json else next(iter(reply.json.values()))
-        raise HttpError(403 if told.get("type") == "OverQuota" else reply.status, told["message"])
+        status = reply.status
+        if (service, status) == ("network", 409):  # Nova has other statuses for Neutron's conflicts
+            status = 403 if told["type"] == "OverQuota" else 400
+        raise HttpError(status, told["message"])
     return reply.json
 
 

@@ -8,8 +8,8 @@ from typing import Annotated, Any
 from pydantic import BeforeValidator, Field
 
 from atoll.failures import InvalidError
-from atoll.web import Call, HttpError, Json, enclosed
-from compute.api.bodies import Body, Id, Name, OptionalId, Text
+from atoll.web import Call, Json, enclosed
+from compute.api.bodies import Body, Id, OptionalId, Text
 from compute.api.calls import SERVER, asked, caller_of, flag, route, server_of
 from compute.api.proxies.forwarding import forward, without_id
 from compute.api.proxies.networks import listed
@@ -26,7 +26,7 @@ _PORTS = (1, 65_535)
 class Group(Body):
     """What one says of a security group."""
 
-    name: Name
+    name: Annotated[Text, Field(pattern=r"\S")]
     description: Text = ""
 
 
@@ -72,14 +72,9 @@ def _show_rule(rule: Mapping[str, Any], names: Mapping[str, str]) -> Ref:
 
 
 async def _ask(compute: Compute, call: Call[Any], plural: str, **body: Ref) -> Any:
-    """Pass a request on, with its method and its id. Conflicts are bad requests in Nova."""
-    try:
-        target = call.request.method.replace("HEAD", "GET"), plural, *call.path.values()
-        found = await forward(compute, call, "network", *target, body=body or None)
-    except HttpError as error:
-        if error.status == 409:
-            raise InvalidError(str(error)) from error
-        raise
+    """Pass a request on, with its method and its id."""
+    target = call.request.method.replace("HEAD", "GET"), plural, *call.path.values()
+    found = await forward(compute, call, "network", *target, body=body or None)
     return found and next(iter(found.values()))
 
 
@@ -135,6 +130,7 @@ async def create_rule(compute: Compute, call: Call[Any]) -> Json:
         "remote_group_id": told.group_id,
     }
     made = await _ask(compute, call, RULES, security_group_rule=rule)
+    made["remote_ip_prefix"] = rule["remote_ip_prefix"]  # as it was written, with its host bits
     return {"security_group_rule": _show_rule(made, await _names(compute, call, made["tenant_id"]))}
 
 

@@ -99,7 +99,7 @@ class DiskMapping(OldDiskMapping):
 class GroupName(Body):
     """A security group, by its name or id."""
 
-    name: Name
+    name: Annotated[Text, Field(min_length=1)]
 
 
 class File(Body):

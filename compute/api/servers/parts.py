@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from urllib.parse import quote
 
 from pydantic import TypeAdapter, ValidationError
 from starlette.responses import Response
@@ -12,6 +13,7 @@ from atoll.web import Call, Json, enclosed
 from compute.api.bodies import AllMetadata, Body, Id, MetadataItem, Tag, Text
 from compute.api.calls import (
     SERVER,
+    VERSION,
     action,
     answer,
     asked,
@@ -111,7 +113,10 @@ async def add_tag(compute: Compute, call: Call[None]) -> Response:
         tags.replace(transaction, server_id, [*before, tag])
         return tag in before
 
-    return answer(None, 204 if await compute.write(caller_of(call), work) else 201)
+    status = 204 if await compute.write(caller_of(call), work) else 201
+    return answer(
+        None, status, location=call.url(f"{VERSION}/servers/{server_id}/tags/{quote(tag)}")
+    )
 
 
 async def delete_tags(compute: Compute, call: Call[None]) -> None:

@@ -230,7 +230,8 @@ class Runner:
             _end(work, saga, row, facts, facts.get("cause", reason))
         elif tries >= TRIES_MAX and saga.task != states.DELETING:
             _end(work, saga, row, facts, reason)
-            servers.blame(work, row["server_id"], reason, states.TRANSIENT, vm_state=states.ERROR)
+            if saga.task and (server := servers.find(work, row["server_id"]))["host"]:
+                servers.blame(work, server["id"], reason, states.TRANSIENT, vm_state=states.ERROR)
         elif is_stuck:
             servers.blame(work, row["server_id"], reason, states.TRANSIENT)
             return None
