@@ -1,28 +1,54 @@
 """A registry for `atoll up`: all services, two simulated hosts, and no packets."""
 
-from contextlib import AsyncExitStack
+import os
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
 
 import trio
 
 from atoll import registry
-from atoll.cluster import read_cluster
-from atoll.control.agents import open_agent_bus
 from atoll.registry import *  # noqa: F403
-from atoll.roles import Bootstrap, RoleContext, RoleInstance
 
 HOSTS = ("one", "two")
-ROLES = {**registry.ROLES, "compute": f"{__name__}:main"}
-BOOTSTRAP = (
-    *(one for one in registry.BOOTSTRAP if not one.startswith(("net.", "volume.", "compute."))),
-    f"{__name__}:prepare",
+ROLES = {**registry.ROLES, "control": f"{__name__}:main"}
+BOOTSTRAP = tuple(
+    one for one in registry.BOOTSTRAP if not one.startswith(("net.", "volume.", "compute."))
 )
 
 
-def prepare(*_arguments: object) -> Bootstrap:
-    return Bootstrap((RoleInstance("compute", "compute"),))
+@contextmanager
+def simulated_cloud(data: Path, *flags: str) -> Iterator[Any]:
+    """Have such a cloud running."""
+    from real_cloud import FLAGS
+    from running_cloud import RunningCloud
+
+    here = Path(__file__).parent
+    with patch.dict(os.environ, PYTHONPATH=f"{here}{os.pathsep}{here.with_name('chassis')}"):
+        cloud = RunningCloud(data)
+    try:
+        cloud.start(*FLAGS, *flags, "--registry", __name__)
+        yield cloud
+    finally:
+        cloud.end()
 
 
-async def main(context: RoleContext) -> None:
+async def main(context: Any) -> None:
+    """Be the control process, with the hosts inside."""
+    from compute.api import declaration
+
+    declaration.SERVICE = replace(
+        declaration.SERVICE, open=partial(with_hosts, declaration.SERVICE.open)
+    )
+    await registry.load(registry.ROLES["control"])(context)
+
+
+@asynccontextmanager
+async def with_hosts(open_compute: Any, context: Any) -> AsyncIterator[Any]:
     from nova import no_tap
 
     from compute.agent.agent import Agent
@@ -32,25 +58,14 @@ async def main(context: RoleContext) -> None:
     from volume.agent.agent import Agent as VolumeAgent
     from volume.driver.simulated import SimulatedDriver as SimulatedDisks
 
-    data, world, disks = context.data, context.world, SimulatedDisks()
-    cloud = read_cluster(world.disk, data).cluster_id
-    async with AsyncExitStack() as stack:
-        agents = []
+    data, world, bus, disks = context.data, context.world, context.bus, SimulatedDisks()
+    async with open_compute(context) as compute, trio.open_nursery() as nursery:
         for name in HOSTS:
-            config = context.config.replace("the test", {"bus.host": name})
-            bus = await stack.enter_async_context(open_agent_bus("compute", config, data, world))
-            guests = SimulatedDriver(vcpus=64, memory_mib=262_144, boot_s=0.05, answer_s=0.02)
-            following = Following(cloud, bus, world.disk, data / f"guests-{name}")
+            guests = SimulatedDriver(vcpus=64, memory_mib=262_144, boot_s=0, answer_s=0.02)
+            following = Following(compute.cloud, bus, world.disk, data / f"guests-{name}")
             door = Door(world, str(data / f"door-{name}"))
-            agents.append(Agent(cloud, name, guests, no_tap, following, bus, door))
-            bus = await stack.enter_async_context(open_agent_bus("volume", config, data, world))
-            memory = data / f"disks-{name}"
-            agents.append(
-                VolumeAgent(cloud, name, disks.on_another_host(), bus, world.disk, memory)
-            )
-        async with trio.open_nursery() as nursery:
-            for agent in agents:
-                nursery.start_soon(agent.run)
-            context.ready()
-            await context.stopping.wait()
-            nursery.cancel_scope.cancel()
+            nursery.start_soon(Agent(compute.cloud, name, guests, no_tap, following, bus, door).run)
+            keeps = disks.on_another_host(), bus, world.disk, data / f"disks-{name}"
+            nursery.start_soon(VolumeAgent(compute.cloud, name, *keeps).run)
+        yield compute
+        nursery.cancel_scope.cancel()

@@ -15,18 +15,18 @@ import pytest
 
 sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 
-from real_cloud import FLAGS
 from real_user import GLANCE, NOVA, User, until
 from running_cloud import RunningCloud
+from simulated_hosts import simulated_cloud
 from test_tempest_smoke import PROGRAMS, configuration, prepare
 from two_hosts import two_hosts
 
 from compute.api.versions import MICROVERSIONS
-
-pytestmark = [pytest.mark.long, pytest.mark.sandbox]
+from volume.api.versions import MICROVERSIONS as OF_VOLUMES
 
 HERE = Path(__file__).parent
 DEADLINE_S = 8 * 3600
+pytestmark = [pytest.mark.long, pytest.mark.sandbox(deadline_s=DEADLINE_S)]
 QUICK = (
     "--set",
     "identity.guesses_per_minute_max=100000",
@@ -45,6 +45,25 @@ NEED_GUESTS = "test_novnc|test_get_console_output|test_live_migration_with_trunk
 """Tests that do not skip themselves where no guest boots and no packet moves."""
 SKIPPED = {
     "Skipped until bug": "tempest has switched it off",
+    "out of the configuration range": "it needs a later microversion, of compute or of volumes",
+    "Neutron allows": "it is for nova-network",
+    "Neutron does not check": "it is for nova-network",
+    "nova-network is not available": "it is for nova-network",
+    "no known-for-sure existing network": "each project makes its own",
+    "Swapping volumes": "volumes are not swapped",
+    "multi-backend": "moving an attached volume is a swap",
+    "manager role": "migrations are for administrators",
+    "Serial console": "the test adds bytes to text, and passes on no cloud",
+    "Change password": "the small image has no guest agent",
+    "IDE bus": "all disks are on virtio",
+    "virtio-scsi": "all disks are virtio-blk",
+    "vTPM": "there is no key manager",
+    "certified_image": "there is no key manager",
+    "Encrypted volume": "there is no key manager",
+    "placement based QoS": "there is no Placement API",
+    "unified limits": "it needs Nova's and Glance's names of registered limits",
+    "migration_source_host": "the same tests run without naming hosts",
+    "Horizon": "the dashboard is another one",
 }
 """What tempest says of tests that it skips → why that is so."""
 
@@ -67,15 +86,19 @@ def run(cloud: RunningCloud, folder: Path, image: Path, *, is_real: bool) -> Non
     }
     told["compute-feature-enabled"] = dict.fromkeys(FEATURES.split(), True) | {
         "attach_encrypted_volume": False,
+        "scheduler_enabled_filters": "all",
         "ide_bus": False,
         "dhcp_domain": "",
     }
     told["volume"] |= {
         "build_interval": 0.3,
-        "max_microversion": "latest",
+        "max_microversion": OF_VOLUMES.highest,
         "volume_type_multiattach": "shared",
     }
     told["validation"]["run_validation"] = is_real
+    told["network-feature-enabled"] |= dict.fromkeys(
+        ("ipv6", "ipv6_subnet_attributes", "port_security"), True
+    )
     told["scenario"] = {"img_file": image}
     left_out = "|".join([*LEFT_OUT, *(() if is_real else (NEED_GUESTS,))])
     packages = ("tempest.api.compute", *(("tempest.scenario",) if is_real else ()))
@@ -115,18 +138,11 @@ def judge(outcomes: list[dict[str, Any]], *, is_real: bool) -> None:
     assert any(one["outcome"] == "passed" for one in outcomes)
 
 
-def test_on_simulated_hosts(
-    tmp_path: Path, tiny_image: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("PYTHONPATH", f"{HERE}{os.pathsep}{HERE.with_name('chassis')}")
-    cloud, image = RunningCloud(tmp_path / "data"), tmp_path / "image.raw"
-    monkeypatch.undo()
+def test_on_simulated_hosts(tmp_path: Path, tiny_image: Path) -> None:
+    image = tmp_path / "image.raw"
     image.write_bytes(b"boots")
-    cloud.start(*FLAGS, *QUICK, "--registry", "simulated_hosts")
-    try:
+    with simulated_cloud(tmp_path / "data", *QUICK) as cloud:
         run(cloud, tmp_path, image, is_real=False)
-    finally:
-        cloud.end()
 
 
 def test_with_real_guests(tmp_path: Path, tiny_image: Path) -> None:
