@@ -42,6 +42,7 @@ def run_in_sandbox(item: pytest.Item, following: pytest.Item | None) -> bool:
     if item.path not in _done:
         ids = [one.nodeid for one in item.session.items if one.path == item.path]
         deadline_s = LONG_DEADLINE_S if item.get_closest_marker("long") else DEADLINE_S
+        deadline_s = item.get_closest_marker("sandbox").kwargs.get("deadline_s", deadline_s)
         _done[item.path] = _run_module(item.config, ids, deadline_s)
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
     for report in _done[item.path][item.nodeid]:
