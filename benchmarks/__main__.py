@@ -31,6 +31,7 @@ SUITES = (
     "guests",
     "identity",
     "metering",
+    "net_hosts",
     "network_control",
     "placement",
     "volume",
