@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from mmap import PAGESIZE
 
 import trio
 
@@ -15,7 +16,7 @@ from atoll.ticking import rest
 from atoll.world import DiskError
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder, FolderWatch
-from storage.device.lmdb_index import LmdbIndex
+from storage.device.lmdb_index import AHEAD_SIZE_BYTES, LmdbIndex
 from storage.device.probe import fail_deadly
 from storage.metrics import OUTBOX_ENTRIES, QUARANTINED
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, OpenIndex
@@ -133,6 +134,9 @@ async def _keep_house(
     writer: Writer, index: Index, leftovers: Leftovers, context: RoleContext
 ) -> None:
     threads = context.world.threads
+    # Workers read the index in their event loops, where each cold page holds up all their clients.
+    for _ in range(index.measure().get("pages", 0) * PAGESIZE // AHEAD_SIZE_BYTES):
+        await threads.run(index.read_ahead)
     while True:
         await threads.run(writer.restore_reserve)
         index.reader_check()
