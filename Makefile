@@ -2,6 +2,7 @@
 #
 #   make up ARGS="--devices 3 --replicas 3"    flags of `atoll up`
 #   make install PYTHON=/opt/python3.13        a Python of your choice
+#   make test SANDBOX=COMMAND                  run the tests inside of it, once all is installed
 
 BUILD_INPUTS := pyproject.toml setup.py constraints.txt tools/install.sh tools/uv.sh \
                 $(wildcard native/*.py native/src/*.[ch])
@@ -11,13 +12,14 @@ BIN := .venv/bin
 # Some machines forbid it; a cloud's processes would then all compile the same sources at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help up down status compile install test test-long lint docs bench clean
+.PHONY: help up down status compile wheel install test test-long lint docs bench clean
 
 help:
 	@echo "make up       build what is missing, start a cloud, print how to use it"
 	@echo "make down     stop it"
 	@echo "make status   show its processes"
 	@echo "make compile  have the data path as machine code, for up to a third less CPU time; takes minutes"
+	@echo "make wheel    a wheel in dist/, with that machine code"
 	@echo "make test     build what is missing, run all checks and tests"
 	@echo "make test-long  clusters that lose nodes and devices, for some minutes"
 	@echo "make lint     run the checks alone"
@@ -37,13 +39,16 @@ status: .venv/installed-run
 
 compile: .venv/compiled
 
+wheel: .venv/compiled
+	rm -rf build/lib.*
+	$(BIN)/uv build --quiet --wheel --no-build-isolation --python $(BIN)/python
+
 install: .venv/installed-test
 
 test: .venv/installed-test
 	@$(MAKE) --no-print-directory --jobs=3 --output-sync=target lint .venv/compiled .venv-clients/installed \
 	    build/tiny.qcow2
-	$(BIN)/pytest -q -n auto --dist loadfile --no-loadscope-reorder -m "not long" --costs 20 $(ARGS) || \
-	{ echo "once more, alone: what failed beside others"; $(BIN)/pytest -q --lf --lfnf=none --alone -m "not long" $(ARGS); }
+	$(SANDBOX) tools/test.sh $(ARGS)
 
 test-long: .venv/compiled .venv-clients/installed build/tiny.qcow2 build/8145d16/.venv/installed-run
 	@for script in $(wildcard tools/long/*.sh); do $$script || exit; done
@@ -61,14 +66,13 @@ docs: .venv/installed-test .venv-clients/installed
 	$(BIN)/python tests/clients/client_table.py
 	$(BIN)/python tests/dashboard/pictures.py docs/pictures
 
-bench: .venv/installed-test .venv/compiled
+bench: .venv/installed-test .venv/compiled .venv-clients/installed build/tiny.qcow2
 	$(BIN)/python -m benchmarks $(ARGS)
 
 clean:
 	rm -rf .venv .venv-clients build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
 	rm -f native/_kernels.c atoll/compiled.stamp
 	find atoll native storage -name '*.so' -delete
-	rm -f atoll__mypyc.*.so
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
 # The stamps: what runs a cloud, and what tests it besides.

@@ -1,7 +1,7 @@
 """Uses the compiled modules of the data path, if they were compiled from the current sources.
 
 `tools/compile.py` compiles these typed modules with mypyc into extension modules beside their
-sources, and stamps them with the state of every source. Python prefers an extension module to a
+sources, and stamps them with a checksum of every source. Python prefers an extension module to a
 source file. So `choose` ignores all extension modules unless every source still matches the stamp;
 otherwise outdated code would run. Interpreted modules behave the same, and take up to one and a
 half times the CPU time.
@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from pathlib import Path
 from types import ModuleType
+from zlib import crc32
 
 MODULES = (
     "atoll.access_log",
@@ -214,8 +215,7 @@ def stamp() -> str:
     Raises:
         FileNotFoundError: a source is missing.
     """
-    found = [source_of(module).stat() for module in MODULES]
-    states = [(one.st_size, one.st_mtime_ns) for one in found]
+    states = [crc32(source_of(module).read_bytes()) for module in MODULES]  # wheels keep no times
     return repr((sys.implementation.cache_tag, MODULES, states))
 
 

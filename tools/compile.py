@@ -58,7 +58,7 @@ def main() -> None:
             opt_level=OPTIMIZATION,
             debug_level="0",
             multi_file=True,
-            group_name="atoll",
+            group_name="atoll.data_path",
             target_dir=folder,
         )
         cold = Path(folder, "cold.h")

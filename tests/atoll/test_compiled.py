@@ -49,18 +49,19 @@ def test_without_a_stamp_the_source_is_used(root: Path) -> None:
 
 def test_what_was_made_from_these_sources_is_used(root: Path) -> None:
     compiled.STAMP.write_text(compiled.stamp())
+    os.utime(compiled.source_of(MODULE), ns=(1, 1))  # as installing a wheel does
     assert compiled.choose()
     assert load()
 
 
-@pytest.mark.parametrize("change", ["size", "time"])
+@pytest.mark.parametrize("change", ["size", "content"])
 def test_after_any_change_the_sources_are_used(root: Path, change: str) -> None:
     compiled.STAMP.write_text(compiled.stamp())
     source = compiled.source_of(MODULE)
     if change == "size":
         source.write_text("VALUE = 1  # changed\n")
     else:
-        os.utime(source, ns=(1, 1))
+        source.write_text("VALUE =  1")
     assert not compiled.choose()
     assert not load()
 

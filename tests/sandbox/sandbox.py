@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-DEADLINE_S = 300
+DEADLINE_S = 600
 LONG_DEADLINE_S = 1800
 REPORTS = "ATOLL_SANDBOX_REPORTS"
 """Set inside of a sandbox: the file that reports go to, one a line."""

@@ -1,0 +1,12 @@
+#!/bin/sh
+# Runs all tests but the long ones, on every core; `make test` calls it. Arguments go to pytest.
+cd "$(dirname "$0")/.." || exit
+
+.venv/bin/pytest -q -n auto --dist loadfile --no-loadscope-reorder -m "not long" --costs 20 "$@"
+status=$?
+if [ $status = 1 ]; then # tests failed; any other status means that not all of them ran
+    echo "once more, alone: what failed beside others"
+    .venv/bin/pytest -q --lf --lfnf=none --alone -m "not long" "$@"
+    status=$?
+fi
+exit $status
