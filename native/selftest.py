@@ -16,6 +16,7 @@ from typing_extensions import Buffer
 from native.dispatch import KERNELS
 from native.errors import SelfTestError
 from native.interface import CrcKind, Kernels
+from native.md5 import LANES, Md5, update_together
 from native.reed_solomon import ReedSolomon
 
 _PATTERN: Final = hashlib.shake_128(b"atoll").digest(8192)
@@ -91,6 +92,16 @@ def self_test(kernels: Kernels = KERNELS) -> None:
             _test_checksum(kernels, kind, length, expected)
     for (data_count, parity_count), expected in _CODES.items():
         _test_code(kernels, data_count, parity_count, expected)
+    _test_md5(kernels)
+
+
+def _test_md5(kernels: Kernels) -> None:
+    """Hash pieces of different lengths together, which takes every number of lanes."""
+    pairs = [(Md5(), _PATTERN[lane : 70 * (lane + 1)]) for lane in range(LANES)]
+    update_together(pairs)
+    for digest, piece in pairs:
+        right = hashlib.md5(piece, usedforsecurity=False).hexdigest()
+        _expect(kernels, f"MD5 of {len(piece)} bytes", int(digest.hexdigest(), 16), int(right, 16))
 
 
 def _test_checksum(kernels: Kernels, kind: CrcKind, length: int, expected: int) -> None:

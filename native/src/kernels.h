@@ -44,4 +44,11 @@ uint64_t crc_update(int level, int kind, uint64_t crc, const uint8_t *data, size
 /* The CRC of a concatenation, from those of its parts and the second part's length in bytes. */
 uint64_t crc_combine(int kind, uint64_t first, uint64_t second, uint64_t second_length);
 
+/*
+ * Continues 1 to 8 MD5 hashes side by side: states[i], four words, takes in `blocks` times 64 bytes
+ * of data[i].
+ */
+void md5_blocks(int level, size_t count, uint32_t *const *states, const uint8_t *const *data,
+                size_t blocks);
+
 #endif

@@ -4,27 +4,21 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import dataclass
-from typing import Protocol
 
 import trio
 from blake3 import blake3
 
 from atoll.world import World
+from native.md5 import Md5
 from storage.model.errors import BodyIncompleteError, BodyTooLargeError, StoreError
 from storage.proxy.engine import Body
 from storage.proxy.payloads.copies import Spread
+from storage.proxy.payloads.etags import EtagLanes
 from storage.proxy.settings import EngineSettings
 
 PIECE_SIZE_BYTES_MIN = 64 * 1024
 PIECE_SIZE_BYTES_MAX = 1024 * 1024
 THREAD_SIZE_BYTES_MIN = 256 * 1024
-
-
-class Digest(Protocol):
-    """A hash that is being computed."""
-
-    def update(self, data: bytes, /) -> None:
-        """Add data."""
 
 
 @dataclass(slots=True)
@@ -58,7 +52,7 @@ class Intakes:
     """
 
     def __init__(self, world: World, settings: EngineSettings) -> None:
-        self._world = world
+        self._etags = EtagLanes(world.threads)
         self._settings = settings
         self._active = 0
         self.inline_size_bytes_max = settings.inline_size_bytes_max
@@ -116,7 +110,7 @@ class Intakes:
 
     async def _stream(self, intake: Intake, body: Body, first: bytes, spread: Spread) -> None:
         """Hash and write each piece while the next one arrives."""
-        digest = hashlib.md5(usedforsecurity=False)
+        digest = Md5()
         send, receive = trio.open_memory_channel[bytes](0)
         failures: list[Exception] = []  # to raise it as it is, not in a group
 
@@ -157,14 +151,14 @@ class Intakes:
                 raise BodyTooLargeError(intake.size_bytes, self._settings.object_size_bytes_max)
             await send.send(piece)
 
-    async def _consume(self, digest: Digest, spread: Spread, piece: bytes) -> None:
+    async def _consume(self, digest: Md5, spread: Spread, piece: bytes) -> None:
         if len(piece) < THREAD_SIZE_BYTES_MIN:
             digest.update(piece)
             await spread.write(piece)
             return
         failures: list[StoreError] = []  # to raise it as it is, not in a group
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._world.threads.run_apart, digest.update, piece)
+            nursery.start_soon(self._etags.update, digest, piece)
             try:
                 await spread.write(piece)
             except StoreError as error:

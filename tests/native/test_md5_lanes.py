@@ -1,0 +1,42 @@
+"""MD5 side by side equals hashlib's, however streams are cut and whoever gives up."""
+
+import hashlib
+from random import Random
+
+import pytest
+import trio
+
+import native.md5
+from atoll.world import real_world
+from native.dispatch import supported_levels
+from native.md5 import LANES, Md5, update_together
+from storage.proxy.payloads.etags import EtagLanes
+
+
+@pytest.mark.parametrize("level", supported_levels())
+def test_any_pieces_in_any_company(level, monkeypatch):
+    monkeypatch.setattr(native.md5, "LEVEL", level)
+    rng = Random(1)
+    twins = {Md5(): hashlib.md5(usedforsecurity=False) for _ in range(12)}
+    for _ in range(400):
+        chosen = rng.sample(list(twins), rng.randint(0, LANES))
+        pairs = [(one, rng.randbytes(rng.randrange(rng.choice((2, 70, 2000))))) for one in chosen]
+        update_together(pairs)
+        for one, piece in pairs:
+            twins[one].update(piece)
+            assert one.hexdigest() == twins[one].hexdigest()
+
+
+async def test_uploads_that_are_cancelled_spoil_no_others():
+    lanes, rng = EtagLanes(real_world().threads), Random(2)
+
+    async def upload(patience_s):
+        digest, piece = Md5(), rng.randbytes(100_001)
+        with trio.move_on_after(patience_s):
+            for _ in range(10):
+                await lanes.update(digest, piece)
+            assert digest.hexdigest() == hashlib.md5(10 * piece, usedforsecurity=False).hexdigest()
+
+    async with trio.open_nursery() as nursery:
+        for number in range(30):
+            nursery.start_soon(upload, number / 2000 if number % 2 else 600)
