@@ -64,6 +64,7 @@ def main() -> None:
         cold = Path(folder, "cold.h")
         cold.write_text(COLD)
         for extension in extensions:  # mypycify hands all of them the same list
+            extension.include_dirs = [*extension.include_dirs, f"{folder}/atoll"]  # its headers
             extension.extra_compile_args = [
                 *extension.extra_compile_args,
                 *FLAGS,
