@@ -23,7 +23,7 @@ from atoll.log import get_logger, timestamp
 from atoll.policy import Caller
 from atoll.sql import ClosedError, Database, DatabaseError, notify
 from atoll.sql.outbox import Companion, companion, release
-from atoll.world import Clock
+from atoll.world import Clock, wall_s
 
 WAITING_MAX = 10_000
 
@@ -87,7 +87,7 @@ class Audit:
         """
         topic, body = _notification(self._describe(caller, 0, facts))
         message_id = facts["request_id"].removeprefix("req-")
-        beside = Companion(message_id, topic, body, self._clock.wall_ns() // 1_000_000_000)
+        beside = Companion(message_id, topic, body, int(wall_s(self._clock)))
         token = companion.set(beside)
         try:
             yield beside

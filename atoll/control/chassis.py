@@ -21,6 +21,7 @@ from atoll.roles import RoleContext
 from atoll.saga import Sagas
 from atoll.saga.model import SCHEMA
 from atoll.sql import DatabaseSettings, open_database
+from atoll.world import wall_s
 
 SAGA_INTERVAL_S = 30.0
 
@@ -69,7 +70,7 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
         open_database(SCHEMA, config[DatabaseSettings], data, world) as database,
         trio.open_nursery() as nursery,
     ):
-        epoch = await database.write(read_epoch, world.clock.wall_ns() // 1_000_000_000)
+        epoch = await database.write(read_epoch, int(wall_s(world.clock)))
         audit, duties = Audit(bus, database, world.clock), Duties(world)
         sagas = Sagas(database, world, holder)
         duties.add("sagas", sagas.run_once, interval_s=SAGA_INTERVAL_S)

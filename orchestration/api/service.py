@@ -16,6 +16,7 @@ from atoll.control.settings import ControlSettings
 from atoll.errors import RefusedError
 from atoll.reconciler import Report
 from atoll.web import Call, CatalogEntry, Duty, Json, Problem, Route, Service, ServiceContext
+from atoll.world import wall_ms
 from identity.bootstrap import region
 from identity.service.identity import Identity
 from orchestration.api import events, leaving, resources, stacks, templates
@@ -128,7 +129,7 @@ async def forget_deleted(state: Orchestration) -> Report:
     deleted = select(table).where(table.c.deleted_at != "")
     for stack in await state.read(Work.rows, deleted):
         await give_back_former(state, stack)  # which a crash may have prevented
-    before = time_of(state.world.clock.wall_ns() // 1_000_000 - DELETED_KEPT_S * 1000)
+    before = time_of(wall_ms(state.world.clock) - DELETED_KEPT_S * 1000)
     is_old = and_(table.c.deleted_at != "", table.c.deleted_at < before)
     return {"forgotten": await state.write(kept.forget, is_old)}
 

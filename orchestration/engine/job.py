@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from atoll.failures import ConflictError
-from atoll.world import Random
+from atoll.world import Random, wall_s
 from orchestration.engine.asking import Asker
 from orchestration.engine.planning import Row
 from orchestration.engine.within import StacksWithin
@@ -94,7 +94,7 @@ class ResourceJob:
 
     def now_s(self) -> float:
         """Return the time, in seconds since 1970."""
-        return self.orchestration.world.clock.wall_ns() / 1e9
+        return wall_s(self.orchestration.world.clock)
 
     def age_s(self) -> float:
         """Return for how long the thing has been made or changed."""

@@ -21,7 +21,7 @@ from blake3 import blake3
 from atoll.control.copies.thinning import superfluous
 from atoll.object_store import Account
 from atoll.sealer import Sealer
-from atoll.world import File, World
+from atoll.world import File, World, wall_ms
 
 PIECE_SIZE_BYTES = 256 * 1024
 FORMAT_VERSION = 1
@@ -108,7 +108,7 @@ class Shelf:
         files = {}
         for name in self._world.disk.entries(folder):
             files[name] = await self._put_file(folder / name, there)
-        copy = Copy(epoch, self._world.clock.wall_ns() // 1_000_000, files)
+        copy = Copy(epoch, wall_ms(self._world.clock), files)
         text = json.dumps({"format_version": FORMAT_VERSION, **asdict(copy)})
         await self._account.write(COPIES, copy.name, _once(text.encode()))
         self._copies[copy.name] = copy
