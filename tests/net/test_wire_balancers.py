@@ -7,19 +7,31 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
-from ipaddress import IPv4Network
+from ipaddress import IPv4Interface, IPv4Network
 
 import pytest
 import trustme
-from documents import LAN_RANGE, OPEN, OUTSIDE, changed, guest_port, id_, routed
+from documents import (
+    LAN_RANGE,
+    OPEN,
+    OUTSIDE,
+    changed,
+    document,
+    guest_port,
+    id_,
+    inner_leg,
+    lan,
+    routed,
+    router_port,
+)
 from lab import Lab, ip, lab
-from traffic import DEADLINE_S, carries, connection, is_stopped, web_server
+from traffic import DEADLINE_S, caller, carries, connection, is_stopped, web_server
 
 from net.agent.kernel.programs import run
 from net.agent.observing import Observer
 from net.balancing import Balancer, Condition, Listener, Member, Monitor, Policy, Pool
 from net.naming import run_folder
-from net.wanted import Document, Floating
+from net.wanted import Document, Floating, Router
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
@@ -203,3 +215,17 @@ def test_haproxy_takes_every_kind_of_pool_and_none(wire: Lab) -> None:
         wire.settle(balanced(replace(LISTENER, protocol="HTTPS", inspect_timeout_ms=5), pool))
     wire.settle(balanced(LISTENER))
     wire.settle(changed(ROUTER, balancers=(Balancer(id=BALANCER, address=LAN_RANGE[70]),)))
+
+
+def test_a_balancer_needs_no_router_of_the_users(wire: Lab) -> None:
+    """Control gives it one whose only address is the virtual IP."""
+    leg = replace(inner_leg(70), addresses=(IPv4Interface("10.0.0.70/24"),))
+    balancers = balanced(
+        replace(LISTENER, protocol="TCP"), replace(POOL, members=MEMBERS[1:])
+    ).thing.balancers
+    wire.settle(
+        document(1, lan(*PORTS, router_port(leg, 70))),
+        document(5, None),
+        document(70, Router(legs=(leg,), balancers=balancers)),
+    )
+    assert caller(ONE, TWO, "10.0.0.70") == "10.0.0.70"
