@@ -1,61 +1,94 @@
-"""Volumes against `qemu-nbd` on a raw file, by fio's nbd engine, in turns.
+"""A volume in one copy against `qemu-nbd` on a raw file, in turns.
 
-Both have what was written in the system's cache. What a flush costs depends on the disk alone.
+Each turn begins when the one before has left no work behind. A turn is shorter than the log of a
+volume, so it pays for closing segments only in part; `volume_scale` has the rate that lasts.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.cloud import ATOLL, Cloud
+import trio
+
+from atoll.world import real_world
+from benchmarks import forced_writes
+from benchmarks.cloud import Cloud
 from benchmarks.load import NotInstalledError
 from benchmarks.report import Row, compare, ratio_row
+from storage.node.running import find_node
+from storage.volume.client import VolumeClient
 
-SIZE = "1G"
-USED = "512M"
-SECONDS = 2
+SIZE_BYTES = 256 * 2**20
+SECONDS = 0.5
+FORCED = "fua"
+REST_S = 0.1
 
 
 class Load(NamedTuple):
-    """What fio does.
+    """What a client does.
 
     Attributes:
         name: in words.
-        kind: as fio calls it.
+        kind: as fio calls it, or `FORCED`.
         block: size of a request.
         depth: how many are under way.
-        flags: further ones.
-        ratio: that is to be reached.
+        ratios: that are to be reached with one copy, and with three.
+        is_cached: whether the system may have the data in memory.
     """
 
     name: str
     kind: str
     block: str
     depth: int
-    ratio: float
-    flags: tuple[str, ...] = ()
+    ratios: tuple[float, float]
+    is_cached: bool = True
 
 
 LOADS = (
-    Load("1 MiB writes/s, 4 at once", "write", "1m", 4, 0.7),
-    Load("4 KiB writes/s, each flushed", "randwrite", "4k", 1, 1.0, ("--fsync=1",)),
-    Load("4 KiB writes/s", "randwrite", "4k", 1, 1.3),
-    Load("4 KiB writes/s, 32 at once", "randwrite", "4k", 32, 2.5),
-    Load("4 KiB reads/s", "randread", "4k", 1, 1.1),
-    Load("4 KiB reads/s, 32 at once", "randread", "4k", 32, 4.0),
-    Load("1 MiB reads/s, 4 at once", "read", "1m", 4, 1.2),
+    Load("1 MiB writes/s, 4 at once", "write", "1m", 4, (0.7, 0.25)),
+    Load("1 MiB reads/s, 4 at once", "read", "1m", 4, (1.2, 1.2)),
+    Load("4 KiB writes/s", "randwrite", "4k", 1, (1.3, 0.5)),
+    Load("4 KiB writes/s, 32 at once", "randwrite", "4k", 32, (2.5, 1.2)),
+    Load("4 KiB writes/s with FUA", FORCED, "4k", 1, (1.0, 0.9)),
+    Load("4 KiB writes/s with FUA, 32 at once", FORCED, "4k", 32, (4.0, 2.5)),
+    Load("4 KiB reads/s", "randread", "4k", 1, (1.1, 1.1)),
+    Load("4 KiB reads/s, 32 at once", "randread", "4k", 32, (4.0, 4.0)),
+    Load("1 MiB reads/s, scattered and uncached", "read", "1m", 4, (0.4, 0.4), False),
 )
+FLAT = Load("1 MiB reads/s, flattened and uncached", "read", "1m", 4, (0.8, 0.8), False)
 
 
-def run(quick: bool) -> list[Row]:
-    """Measure all loads.
+class Rig(NamedTuple):
+    """A running cloud, and the volumes of its first node."""
+
+    cloud: Cloud
+    client: VolumeClient
+
+    def attach(self, name: str, size_bytes: int) -> str:
+        """Make a volume, and return its URI."""
+        trio.run(self.client.create, name, size_bytes)
+        return trio.run(self.client.attach, name, "bench").uri or ""
+
+    def rest(self) -> None:
+        """Wait until no segments are being closed."""
+        before = -1
+        while before != (before := trio.run(self.client.room).stored_bytes):
+            time.sleep(3 * REST_S)
+
+
+@contextmanager
+def running(nodes: int = 1) -> Iterator[Rig]:
+    """Run a cloud with one device on each node.
 
     Raises:
         NotInstalledError: fio or qemu-nbd is missing.
@@ -64,48 +97,65 @@ def run(quick: bool) -> list[Row]:
         if shutil.which(program) is None:
             raise NotInstalledError(f"{program} is not installed")
     with tempfile.TemporaryDirectory() as scratch:
-        folder = Path(scratch)
-        cloud = Cloud(folder / "data")
-        image, socket = folder / "image", folder / "qemu.sock"
-        subprocess.run(["truncate", "-s", SIZE, image], check=True)
-        command = ["qemu-nbd", "-f", "raw", "--cache=writeback", "-t", "-k", socket, image]
-        reference = subprocess.Popen(command)
+        several = ("--nodes", str(nodes)) if nodes > 1 else ()
+        cloud = Cloud(Path(scratch, "data"), ("--workers", "1", "--devices", "1", *several))
         try:
             cloud.start()
-            uri = _attach(cloud)
-            while not socket.exists():
-                time.sleep(0.01)
-            return [
-                ratio_row(
-                    load.name,
-                    compare(
-                        2 if quick else 5,
-                        partial(_measure, uri, load),
-                        partial(_measure, f"nbd+unix:///?socket={socket}", load),
-                    ),
-                    at_least=load.ratio,
-                )
-                for load in LOADS
-            ]
+            yield Rig(cloud, VolumeClient(real_world().network, find_node(cloud.data).root))
         finally:
-            reference.kill()
-            reference.wait()
             cloud.stop()
 
 
-def _attach(cloud: Cloud) -> str:
-    data = ("--data", str(cloud.data))
-    subprocess.run([ATOLL, "volume", "create", "v", "--size", SIZE, *data], check=True)
-    command = [ATOLL, "volume", "attach", "v", "--json", *data]
-    shown = subprocess.run(command, check=True, capture_output=True).stdout
-    return str(json.loads(shown)["uri"])
+def run(quick: bool) -> list[Row]:
+    """Measure all loads; raises as `running`."""
+    with running() as rig:
+        return compare_loads(rig, 0, 1 if quick else 3)
 
 
-def _measure(uri: str, load: Load) -> float:
+def compare_loads(rig: Rig, column: int, rounds: int) -> list[Row]:
+    """Measure all loads, and judge them by one of their ratios."""
+    folder = rig.cloud.data.parent
+    image, socket = folder / "image", folder / "qemu.sock"
+    with image.open("wb") as file:
+        file.truncate(SIZE_BYTES)
+    command = ["qemu-nbd", "-f", "raw", "--cache=writeback", "-t", "-k", socket, image]
+    with subprocess.Popen(command) as reference:
+        try:
+            uris = rig.attach("v", SIZE_BYTES), f"nbd+unix:///?socket={socket}"
+            while not socket.exists() and reference.poll() is None:
+                time.sleep(REST_S)
+            for uri, loops in zip(uris, (5, 1), strict=True):  # until its files are recycled
+                fio(uri, "--rw=write", "--bs=1m", f"--size={SIZE_BYTES}", f"--loops={loops}")
+            rows = []
+            for load in (*LOADS, FLAT):
+                if load is FLAT:
+                    trio.run(rig.client.flatten, "v")
+                compared = compare(rounds, *(partial(_measure, rig, uri, load) for uri in uris))
+                rows.append(ratio_row(load.name, compared, at_least=load.ratios[column]))
+            return rows
+        finally:
+            reference.kill()
+
+
+def _measure(rig: Rig, uri: str, load: Load) -> float:
     """Return requests a second."""
-    job = ["fio", "--name=v", "--ioengine=nbd", f"--uri={uri}", f"--size={USED}", "--time_based"]
-    job += [f"--runtime={SECONDS}", f"--rw={load.kind}", f"--bs={load.block}", *load.flags]
-    job += [f"--iodepth={load.depth}", "--output-format=json"]
+    rig.rest()
+    folder = rig.cloud.data.parent
+    for path in (folder / "image", *folder.glob("**/open/*"), *folder.glob("**/payload/*/*")):
+        with suppress(FileNotFoundError), path.open("rb") as file:
+            os.fdatasync(file)
+            if not load.is_cached:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    if load.kind == FORCED:
+        return forced_writes.write(uri, load.depth, SIZE_BYTES, SECONDS)[0]
+    timed = ("--time_based", f"--runtime={SECONDS * 1000:.0f}ms") if load.is_cached else ()
+    job = (f"--rw={load.kind}", f"--bs={load.block}", f"--iodepth={load.depth}")
+    return fio(uri, *job, f"--size={SIZE_BYTES}", *timed)
+
+
+def fio(uri: str, *flags: str) -> float:
+    """Run a job; return its requests a second."""
+    job = ["fio", "--name=v", "--ioengine=nbd", f"--uri={uri}", "--output-format=json", *flags]
     text = subprocess.run(job, check=True, capture_output=True, text=True).stdout
     found = json.loads(text[text.index("{") :])["jobs"][0]
     return float(found["read"]["iops"] + found["write"]["iops"])

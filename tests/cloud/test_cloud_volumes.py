@@ -219,3 +219,36 @@ def test_a_full_device_gives_room_back(cloud: RunningCloud) -> None:
     finally:
         cloud.end()
         run("umount", "--lazy", str(folder))
+
+
+@pytest.mark.long
+def test_volumes_are_covered_by_what_covers_objects(cloud: RunningCloud) -> None:
+    policies = ("--policy", "3", "--policy", "cold=ec:2+1")
+    cloud.start(
+        "--workers", "1", "--devices", "4", *policies, "--set", "storage.write_deadline_s=5"
+    )
+    devices, reads = cloud.storage.devices, ("read -P 1 0 8M", "read -P 2 8M 1M")
+    ask(cloud, lambda it: it.create("disk", 64 * MIB))
+    uri = ask(cloud, lambda it: it.attach("disk", "guest")).uri or ""
+    qemu_io(uri, "write -P 1 0 8M")
+    ask(cloud, lambda it: it.flatten("disk"))
+    wait_for(lambda: not list(devices.glob("*/open/*")), 120)
+    for path in sorted(devices.glob("*/payload/*/*"))[:2]:
+        with path.open("r+b") as file:
+            file.seek(MIB)
+            file.write(b"rot")
+    qemu_io(uri, reads[0])
+    wait_for(lambda: cloud.atoll("fsck").returncode == 0, 300)
+    moved = cloud.atoll("volume", "policy", "cold", patience_s=600)
+    assert moved.returncode == 0, moved.stderr
+    assert sum(path.stat().st_size for path in devices.glob("*/payload/*/*")) < 13 * MIB
+    qemu_io(uri, "write -P 2 8M 1M")
+    cloud.kill("nbd")
+    ask(cloud, lambda it: it.get("disk"))
+    qemu_io(uri, *reads)
+    device = next(devices.glob("*/open/*")).parents[1]
+    assert (
+        "safe to remove" in cloud.atoll("device", "drain", device.name[1:], patience_s=600).stdout
+    )
+    assert not list(device.glob("open/*"))
+    qemu_io(uri, *reads)

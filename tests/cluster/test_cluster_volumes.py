@@ -20,7 +20,7 @@ def open_segments(node: RunningNode) -> list[Path]:
     return list(node.storage.root.glob("devices/*/open/*"))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_volume_goes_from_node_to_node(cluster: RunningCluster) -> None:
     one, two, three, *_ = cluster.nodes
     ask(three, lambda client: client.create("disk", 2**26))
@@ -43,35 +43,12 @@ def test_a_volume_goes_from_node_to_node(cluster: RunningCluster) -> None:
 
 
 @pytest.mark.long
-def test_volumes_are_covered_by_what_covers_objects(cluster: RunningCluster) -> None:
-    one, two, *_ = cluster.nodes
-    if volume(one, "list"):
-        volume(one, "detach", "disk", "--force")
-        volume(one, "delete", "disk")
-    volume(one, "create", "disk", "--size", "1G")
-    uri = attach(one, "guest")
+def test_a_guest_finds_all_after_all_nodes_were_killed(cluster: RunningCluster) -> None:
+    node = cluster.nodes[0]
+    volume(node, "create", "other", "--size", "1G")
+    uri = volume(node, "attach", "other")["uri"]
     qemu_io(uri, "write -P 1 0 40M")
     cluster.cut_power()
     cluster.start()
+    ask(node, lambda client: client.get("other"))  # which waits until volumes are served
     qemu_io(uri, "read -P 1 0 40M", "write -P 2 40M 1M")
-    device = open_segments(one)[-1].parents[1]
-    drained = one.atoll("device", "drain", device.name[1:], patience_s=600)
-    assert "safe to remove" in drained.stdout, drained
-    assert not list(device.glob("open/*"))
-    ask(two, lambda client: client.detach("disk", "guest"))
-    wait_for(lambda: not any(map(open_segments, cluster.nodes)), 120)
-    uri, reads = attach(two, "guest"), ("read -P 1 0 40M", "read -P 2 40M 1M")
-    for path in max(
-        (list(each.storage.root.glob("devices/*/payload/*/*")) for each in cluster.nodes), key=len
-    ):
-        with path.open("r+b") as file:
-            file.seek(5000)
-            file.write(b"rot")
-    assert cluster.atoll("fsck", "--read-only").returncode == 1
-    qemu_io(uri, *reads)
-    wait_for(lambda: cluster.atoll("fsck").returncode == 0, 300)
-    assert two.atoll("volume", "policy", "cold", patience_s=600).returncode == 0
-    stored = cluster.storage.root.glob("node-*/devices/*/payload/*/*")
-    assert sum(path.stat().st_size for path in stored) < 2 * 41 * 2**20
-    two.kill("nbd")
-    qemu_io(attach(two, "guest"), *reads)

@@ -1,0 +1,57 @@
+"""A client of NBD that writes with FUA, which fio cannot."""
+
+from __future__ import annotations
+
+import random
+import socket
+import struct
+import time
+from urllib.parse import parse_qs, urlsplit
+
+from storage.volume.nbd.wire import (
+    GREETING,
+    OPTION,
+    OPTION_MAGIC,
+    REQUEST,
+    REQUEST_MAGIC,
+    Command,
+    Flag,
+    Option,
+)
+
+BLOCK = random.randbytes(4096)
+_REPLY = struct.Struct(">IIQ")
+
+
+def write(uri: str, depth: int, size_bytes: int, seconds: float) -> tuple[float, float]:
+    """Write blocks at random; return how many a second, and the seconds of the slowest."""
+    parts = urlsplit(uri)
+    with socket.socket(socket.AF_UNIX) as sock:
+        sock.connect(parse_qs(parts.query)["socket"][0])
+        sock.recv(len(GREETING) + 2, socket.MSG_WAITALL)
+        name = parts.path[1:].encode()
+        sock.sendall(b"\0\0\0\3" + OPTION.pack(OPTION_MAGIC, Option.EXPORT_NAME, len(name)) + name)
+        sock.recv(10, socket.MSG_WAITALL)
+        begin_s, sent, done, slowest_s = time.monotonic(), 0, 0, 0.0
+        sent_at: dict[int, float] = {}
+        while (now_s := time.monotonic()) < begin_s + seconds or sent_at:
+            if now_s < begin_s + seconds:
+                cookies, sent = range(sent, done + depth), done + depth
+                sent_at |= dict.fromkeys(cookies, now_s)
+                sock.sendall(b"".join(_request(one, size_bytes) for one in cookies))
+            replies = sock.recv(depth * _REPLY.size)
+            if rest := -len(replies) % _REPLY.size:
+                replies += sock.recv(rest, socket.MSG_WAITALL)
+            if not replies:
+                raise ConnectionError("the server is gone")
+            for _, error, cookie in _REPLY.iter_unpack(replies):
+                if error:
+                    raise OSError(error, "a write failed")
+                done, slowest_s = done + 1, max(slowest_s, time.monotonic() - sent_at.pop(cookie))
+        sock.sendall(REQUEST.pack(REQUEST_MAGIC, 0, Command.DISC, 0, 0, 0))
+    return done / (now_s - begin_s), slowest_s
+
+
+def _request(cookie: int, size_bytes: int) -> bytes:
+    offset = random.randrange(0, size_bytes, len(BLOCK))
+    return REQUEST.pack(REQUEST_MAGIC, Flag.FUA, Command.WRITE, cookie, offset, len(BLOCK)) + BLOCK
