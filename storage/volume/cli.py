@@ -247,12 +247,13 @@ def quota(data: Path, size_bytes: int | None, as_json: bool) -> None:
 def policy(data: Path, name: str, as_json: bool) -> None:
     """Move the closed segments of all volumes to a storage policy, while guests go on."""
     from storage.fleet.container_cli import carry_out
-    from storage.model.reserved import SYSTEM_ACCOUNT
+    from storage.model.reserved import SYSTEM_ACCOUNT, VOLUME_SEGMENTS
     from storage.node.running import run_on_cloud
-    from storage.volume.hosting.node_cluster import SEGMENTS
 
     _do(data, lambda client: client.room())  # which makes the container
-    run_on_cloud(data, lambda running: carry_out(running, SYSTEM_ACCOUNT, SEGMENTS, name, as_json))
+    run_on_cloud(
+        data, lambda running: carry_out(running, SYSTEM_ACCOUNT, VOLUME_SEGMENTS, name, as_json)
+    )
     _print({"policy": name}, [f"volumes have storage policy {name}"], as_json)
 
 

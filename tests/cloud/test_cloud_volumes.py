@@ -114,7 +114,7 @@ def test_other_machines_need_tls_and_the_secret(running: RunningCloud, tmp_path:
     assert is_refused(uri, "--list")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_images_go_in_and_out(running: RunningCloud, tmp_path: Path) -> None:
     raw, qcow2 = tmp_path / "a, b:c.raw", tmp_path / "image.qcow2"
     raw.write_bytes(bytes(MIB) + bytes(range(256)) * 4001)

@@ -50,5 +50,4 @@ def test_a_guest_finds_all_after_all_nodes_were_killed(cluster: RunningCluster) 
     qemu_io(uri, "write -P 1 0 40M")
     cluster.cut_power()
     cluster.start()
-    ask(node, lambda client: client.get("other"))  # which waits until volumes are served
     qemu_io(uri, "read -P 1 0 40M", "write -P 2 40M 1M")

@@ -11,6 +11,7 @@ from typing_extensions import Buffer
 from atoll.world import World
 from atoll.world.moment import moment
 from ring import Device, Ring
+from storage.model.reserved import VOLUME_SEGMENTS, VOLUMES
 from storage.node.node import Node
 from storage.placement.node_file import rpc_address
 from storage.placement.rings_file import Stage
@@ -19,8 +20,6 @@ from storage.volume.cluster import NO_DEVICE, Method, Objects, Site
 from storage.volume.hosting.links import Links
 from storage.volume.hosting.objects import StoreObjects
 
-REGISTERS: Final = "volumes"
-SEGMENTS: Final = "volume-segments"
 ALONE: Final = "local"
 """The name of a node that is the only one, and has no address."""
 
@@ -31,8 +30,10 @@ class NodeCluster:
     def __init__(self, world: World, node: Node, links: Links) -> None:
         self.node = node.identity.address or ALONE
         self.boot = moment(world.clock).boot or world.random.randbytes(8).hex()
-        self.registers: Objects = StoreObjects(node, REGISTERS)
-        self.segments: Objects = StoreObjects(node, SEGMENTS, node.store.policies.default.number)
+        self.registers: Objects = StoreObjects(node, VOLUMES)
+        self.segments: Objects = StoreObjects(
+            node, VOLUME_SEGMENTS, node.store.policies.default.number
+        )
         self.methods: dict[str, Method] = {}
         self._random = world.random
         self._node = node

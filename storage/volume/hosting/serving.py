@@ -70,13 +70,13 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
 
         with reachable(node.folder.volume_socket) as socket:
             doors = Doors(world, node.folder, socket, address, exports, nursery)
-            task_status.started(answer)
-            await links.meet_all()
-            await _adopt(volumes, node.folder)
             try:
                 await doors.open()
             except VolumeError as error:
                 log.error("other machines get no volumes", reason=str(error))
+            task_status.started(answer)
+            await links.meet_all()
+            await _adopt(volumes, node.folder)
             is_ready.set()
             nursery.start_soon(upkeep.run)
             if interval_s := settings.volume_rehearsal_interval_s:
