@@ -112,7 +112,6 @@ BANS = (
             "storage/device/probe.py",
             "atoll/supervisor/forks.py",
             "storage/simulation/cli.py",
-            "net/agent/firewalls.py",
             "net/agent/kernel/programs.py",
             "compute/driver/qemu/process.py",
             "compute/driver/qemu/program.py",
