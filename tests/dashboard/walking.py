@@ -36,8 +36,9 @@ _STEPS = """thing => {
   return from < 0 ? 1 : stops.indexOf(thing) - from;
 }"""
 """About how often the tabulator has to be pressed to get to a thing."""
-_EXAMINATION = """async () => {
-  const found = await axe.run({ iframes: false, preload: false, resultTypes: ["violations"] });
+_EXAMINATION = """async (only) => {
+  const options = { iframes: false, preload: false, resultTypes: ["violations"] };
+  const found = await axe.run({ ...options, ...only });
   const told = found.violations.map((one) => `${one.id}: ${one.nodes[0].html}`);
   return document.scrollingElement.scrollWidth > innerWidth ? [...told, "too wide"] : told;
 }"""
@@ -233,9 +234,9 @@ class Walk:
             error.add_note(f"{self.complaints} {self.page.inner_text('main')!r}")
             raise
 
-    def examine(self) -> None:
-        """Complain of what axe-core finds on the page, and if it is wider than the window."""
+    def examine(self, *rules: str) -> None:
+        """Complain of what axe-core finds, by default by all rules, and of a page too wide."""
         if not self.page.evaluate("'axe' in window"):
             self.page.evaluate((files("axe_playwright_python") / "axe.min.js").read_text())
-        found = self.page.evaluate(_EXAMINATION)
+        found = self.page.evaluate(_EXAMINATION, {"runOnly": list(rules)} if rules else {})
         self.complaints += (f"{self.page.url}: {one}" for one in found)
