@@ -1,0 +1,116 @@
+"""Odd values in every attribute and filter: no server error, no document that a host refuses."""
+
+from typing import Any
+
+import pytest
+from neutron import Listener, Neutron
+
+from net.api.collections import ALL
+from net.api.octavia.service import COLLECTIONS
+
+pytestmark = pytest.mark.long
+
+ODD = (None, "", 0, -1, 2**70, "x y;\n", "fd00::1", [], [""], [{}], {})
+
+
+async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
+    """Return a valid body for each collection, and the ids of parents for paths."""
+    admin, outside = cloud.admin, await cloud.outside()
+    subnet = await admin.subnet("10.0.0.0/16")
+    await admin.router(subnet, outside=outside)
+    port, network = await admin.port(subnet), {"network_id": subnet["network_id"]}
+    pool, floating = (
+        {"protocol": "HTTP", "lb_algorithm": "SOURCE_IP"},
+        {"floating_network_id": outside["network_id"]},
+    )
+    balancer = await admin.make(
+        "loadbalancer",
+        "lbaas",
+        vip_subnet_id=subnet["id"],
+        listeners=[{"protocol": "HTTP", "protocol_port": 1, "default_pool": pool}],
+    )
+    policy = {"listener_id": balancer["listeners"][0]["id"], "action": "REJECT"}
+    parents = {
+        "pool_id": balancer["pools"][0]["id"],
+        "l7policy_id": (await admin.make("l7policy", "lbaas", **policy))["id"],
+        "policy_id": (await admin.make("policy", "qos"))["id"],
+        "floatingip_id": (await admin.make("floatingip", **floating))["id"],
+    }
+    return {
+        "subnet": {**network, "cidr": "10.1.0.0/24"},
+        "port": network,
+        "floatingip": floating,
+        "security_group_rule": {
+            "security_group_id": port["security_groups"][0],
+            "direction": "ingress",
+            "protocol": "icmp",
+        },
+        "default_security_group_rule": {"direction": "ingress"},
+        "subnetpool": {"prefixes": ["10.0.0.0/8"]},
+        "trunk": {"port_id": port["id"]},
+        "bandwidth_limit_rule": {"max_kbps": 1},
+        "dscp_marking_rule": {"dscp_mark": 8},
+        "minimum_bandwidth_rule": {"min_kbps": 1},
+        "packet_rate_limit_rule": {"max_kpps": 1},
+        "minimum_packet_rate_rule": {"min_kpps": 1},
+        "port_forwarding": {
+            "protocol": "tcp",
+            "internal_port_id": port["id"],
+            "internal_port": 1,
+            "external_port": 1,
+        },
+        "address_scope": {"ip_version": 4},
+        "rbac_policy": {
+            "object_type": "security_group",
+            "object_id": port["security_groups"][0],
+            "action": "access_as_shared",
+            "target_tenant": "bob",
+        },
+        "segment": {"network_id": (await admin.make("network"))["id"], "network_type": "vxlan"},
+        "flavor": {"service_type": "L3_ROUTER_NAT"},
+        "loadbalancer": {"vip_subnet_id": subnet["id"]},
+        "listener": {"loadbalancer_id": balancer["id"], "protocol": "HTTP", "protocol_port": 2},
+        "pool": {"loadbalancer_id": balancer["id"], **pool},
+        "member": {"address": "10.0.0.9", "protocol_port": 1},
+        "healthmonitor": {
+            "pool_id": parents["pool_id"],
+            "type": "HTTP",
+            "delay": 1,
+            "timeout": 1,
+            "max_retries": 1,
+        },
+        "l7policy": policy,
+        "rule": {"type": "PATH", "compare_type": "REGEX", "value": "/"},
+    }, parents
+
+
+async def test_each_is_taken_or_refused(cloud: Neutron) -> None:
+    (bodies, parents), host, failed = await examples(cloud), Listener(cloud, "h"), []
+
+    async def attempt(method: str, path: str, body: object = None) -> Any:
+        answer = await cloud.admin.ask(method, path, body)
+        if answer.status >= 500:
+            failed.append(f"{method} {path} {body}")
+        if answer.status == 201:
+            await host.follow()
+        return answer
+
+    for one in (one for one in (*ALL, *COLLECTIONS) if one.new):
+        path, good = one.url.split("/", 2)[2].format(**parents), bodies.get(one.name, {})
+        for odd in oddities(one.new):
+            answer = await attempt("POST", path, {one.name: good | odd})
+            if answer.status == 201:
+                await cloud.admin.delete(f"{path}/{answer.json[one.name]['id']}")
+        id_ = (await attempt("POST", path, {one.name: good})).json[one.name]["id"]
+        for odd in oddities(one.changes):
+            await attempt("PUT", f"{path}/{id_}", {one.name: odd})
+        listing = next(one.routes()).listing
+        for name in (*listing.filters, *listing.also):
+            await attempt("GET", f"{path}?{name}={2**70}")
+        await cloud.admin.delete(f"{path}/{id_}")
+    assert not failed, "\n".join(failed)
+
+
+def oddities(body: Any) -> list[dict[str, object]]:
+    names = body.model_fields.keys() - {"description", "tenant_id"} if body else ()
+    return [{name: value} for name in sorted(names) for value in ODD]
