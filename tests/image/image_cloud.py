@@ -78,13 +78,15 @@ class ImageCloud(RunningCloud):
 
 
 @contextmanager
-def image_cloud(data: Path, *settings: str, **of_images: object) -> Iterator[ImageCloud]:
+def image_cloud(
+    data: Path, *settings: str, services: str = "image", **of_images: object
+) -> Iterator[ImageCloud]:
     settings += (f"control.listen=127.0.0.1:{free_port()}", "identity.password_cost_log2=4")
     settings += tuple(f"image.{name}={json.dumps(value)}" for name, value in of_images.items())
     cloud = ImageCloud(data)
     try:
         flags = (word for setting in settings for word in ("--set", setting))
-        cloud.start("--services", "identity,image", "--workers", "1", *flags)
+        cloud.start("--services", f"identity,{services}", "--workers", "1", *flags)
         yield cloud
     finally:
         cloud.end()

@@ -52,7 +52,9 @@ def web() -> Iterator[WebServer]:
 
 @pytest.fixture(scope="module")
 def cloud(tmp_path_factory: pytest.TempPathFactory, web: WebServer) -> Iterator[ImageCloud]:
-    with image_cloud(tmp_path_factory.mktemp("images") / "data", **web.rules) as cloud:
+    folder = tmp_path_factory.mktemp("images")
+    stores = f'image.stores={{folder={{kind="file", folder="{folder}/store"}}}}'
+    with image_cloud(folder / "data", stores, **web.rules) as cloud:
         yield cloud
 
 
@@ -195,6 +197,12 @@ def test_the_openstack_command_and_its_sdk(
     for one in made:
         wait_for(lambda one=one: cloud.show({"self": f"/v2/images/{one['id']}"})["size"])
     assert "success" in image("task list")
+    image("import two --method copy-image --store folder")
+    wait_for(lambda: "folder,store" in image("show two"))
+    image("delete --store folder two")
+    assert "copy-image" in image("import info")
+    cloud.run(programs / "openstack", "cached", "image", "queue", "two")
+    assert made[0]["id"] in cloud.run(programs / "openstack", "cached", "image", "list")
     image("metadef namespace create mine")
     image("metadef namespace set --public mine")
     image("metadef property create --name p --title P --type string --schema {} mine")

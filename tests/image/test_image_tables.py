@@ -3,6 +3,7 @@
 import hashlib
 from pathlib import Path
 
+import pytest
 from identity_cloud import open_cloud
 from image_calls import DATA, bring, names
 from sqlalchemy import insert
@@ -17,6 +18,7 @@ from image.attributes import check
 from image.model import SCHEMA, images
 
 
+@pytest.mark.long
 async def test_an_image_of_the_first_version(tmp_path: Path, database_url: str) -> None:
     row = check({"id": "00000000-0000-4000-8000-000000000000", "name": "old", "owner": "demo"})
     del row["tags"]
