@@ -56,7 +56,9 @@ def read_catalog(path: Path | None) -> dict[str, Entry]:
     """
     path = path or SHIPPED
     try:
-        return TypeAdapter(dict[str, Entry]).validate_python(parse_toml(path.read_bytes()))
+        if not (tables := parse_toml(path.read_bytes())):
+            raise InvalidError(f"{path}: it has no entry")
+        return TypeAdapter(dict[str, Entry]).validate_python(tables)
     except ValidationError as error:
         first = error.errors()[0]
         where = ".".join(map(str, first["loc"]))

@@ -34,7 +34,6 @@ from image.service.images import IMAGES, SAVING, UPLOADING, Asker
 from image.service.locations import State
 from image.service.quotas import Limits
 from image.settings import CACHE, OWN_STORE, ImageSettings
-from image.stores.own import CONTAINER as CONTAINER
 from image.times import iso
 
 CLEANUP_DEADLINE_S: Final = 30.0

@@ -31,7 +31,7 @@ def read_page(query: QueryParams, *keys: str) -> Page:
         if "sort_key" in query or "sort_dir" in query:
             raise InvalidError("Use either sort, or sort_key and sort_dir.")
         parts = [one.partition(":") for one in query["sort"].replace(" ", "").split(",")]
-        names, ways = [one[0] for one in parts], [one[2] or "asc" for one in parts]
+        names, ways = [one[0] for one in parts], [one[2] or "desc" for one in parts]
     if len(ways) not in (1, len(names)):
         raise InvalidError("Give one sort_dir, or one for each sort_key.")
     sort = ",".join(f"{name}:{ways[at % len(ways)]}" for at, name in enumerate(names))

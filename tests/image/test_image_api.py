@@ -5,7 +5,7 @@ import hashlib
 from identity_cloud import IdentityCloud, Person
 from image_calls import DATA, PATCH, RAW, change, create, names, upload
 
-from image.data import CONTAINER
+from image.stores.own import CONTAINER
 
 
 async def test_an_image_comes_and_goes(cloud: IdentityCloud, guest: Person) -> None:
@@ -42,7 +42,7 @@ async def test_a_listing_is_narrowed(guest: Person) -> None:
     page = await guest.get("/v2/images?limit=1&sort_key=name&sort_dir=asc")
     assert page["images"][0]["name"] == "a"
     assert (await guest.get(page["next"]))["images"][0]["name"] == "b"
-    assert await names(guest, "?sort_key=name") == ["b", "a"]
+    assert await names(guest, "?sort_key=name") == await names(guest, "?sort=name") == ["b", "a"]
     assert await names(guest, '?name=in:"a,b",b') == ["b"]
     assert await names(guest, "?name=gt:a") == []
     assert await names(guest, "?created_at=lt:2001-01-01T00:00%2B02:00") == []
