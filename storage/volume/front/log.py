@@ -42,7 +42,7 @@ class Log:
         lock: held by whoever calls a method that appends, or that says so.
         map: of the volume as it is now.
         end: the position behind the last entry.
-        changed: the position behind the last that a client made.
+        changed: no entry from this position on changes the map.
         spans: serial → first and last position of segments that have ended, and last.
         is_short: whether one of them ended with too few copies.
         failure: why it takes nothing any more.
@@ -71,8 +71,7 @@ class Log:
         """
         self.lock = trio.Lock()
         self.map = page_map
-        self.end = self._noted = end
-        self.changed = 0
+        self.end = self.changed = self._noted = end
         self.spans: dict[int, tuple[int, int]] = {}
         self.is_short = False
         self.failure = ""

@@ -86,6 +86,21 @@ async def test_sizes_are_exact_and_room_returns_in_any_order(
         assert stored <= 2 * (len(states[""]) + 4)
 
 
+async def test_a_snapshot_whose_root_is_stored_after_a_crash_takes_nothing_back(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes() as (node,):
+        await node.write(A, 0, 1)
+        (volume,) = node.volumes.owner.open.values()
+        async with volume._storing:
+            await node.volumes.snapshot(A, "s")
+            await node.write(A, 0, 2)
+            await node.restart()
+        assert await node.read("a@s") == [1]
+        await node.restart()
+        assert await node.read() == [2]
+
+
 async def test_a_flat_clone_shares_nothing(autojump_clock: MockClock) -> None:
     async with nodes() as (node,):
         await node.write(A, 3, 1, 20)
