@@ -97,7 +97,7 @@ class User:
 
     def show(self, server_id: str) -> Any:
         """Return a server that has not failed."""
-        server = self.ask("GET", f"{NOVA}/servers/{server_id}")["server"]
+        server = self.ask("GET", f"{NOVA}/servers/{server_id}?with_first_boot=true")["server"]
         assert server["status"] != "ERROR", server.get("fault")
         return server
 
@@ -129,7 +129,7 @@ class User:
         """Return how the first boot of a server ended."""
 
         def ended() -> Any:
-            told = self.show(server_id)["atoll:first_boot"]
+            told = self.show(server_id)["atoll:first_boot"] or {}
             return told.get("state") in ("done", "failed") and told
 
         return until(ended, patience_s)
