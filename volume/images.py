@@ -38,6 +38,7 @@ class Image:
         size_gib_min: that a volume must have.
         facts: what volumes show of it: name, formats, checksum, properties.
         place: container and name of its bytes in the store, if they lie there.
+        digest: the algorithm and value of their hash.
         is_raw: whether its bytes are those of a disk.
         is_wrapped: whether it is compressed, or in an OVA.
     """
@@ -47,6 +48,7 @@ class Image:
     size_gib_min: int = 0
     facts: Mapping[str, Any] = field(default_factory=dict)
     place: tuple[str, str] | None = None
+    digest: tuple[str, str] | None = None
     is_raw: bool = False
     is_wrapped: bool = False
 
@@ -130,6 +132,7 @@ class StoredImages:
             ),
             facts={name: str(value) for name, value in facts.items()},
             place=await self._images.place(image_id),
+            digest=found["os_hash_value"] and (found["os_hash_algo"], found["os_hash_value"]),
             is_raw=found["disk_format"] in _RAW and not is_wrapped,
             is_wrapped=is_wrapped,
         )
@@ -146,15 +149,11 @@ class StoredImages:
         """Bring the bytes of an image."""
         await self._images.upload(project_id, image_id, chunks)
 
-    async def remove(self, project_id: str, image_id: str) -> None:
-        """Have no such image."""
-        await self._images.remove(project_id, image_id)
-
     async def abandon(self, project_id: str, image_id: str) -> None:
         """Delete an image, unless it has got its bytes or is protected."""
         if await self._owners(image_table.c.id == image_id, image_table.c.checksum.is_(None)):
             with suppress(ForbiddenError):
-                await self.remove(project_id, image_id)
+                await self._images.remove(project_id, image_id)
 
     async def existing(self, image_ids: Collection[str]) -> set[str]:
         """Return those of some images that are not deleted."""

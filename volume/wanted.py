@@ -118,6 +118,7 @@ class Import(Making):
 
     Attributes:
         place: container and name of the image in the store, if it lies there.
+        digest: the algorithm and value of its hash, which is checked if it lies elsewhere.
         is_raw: whether its bytes are those of the disk.
         is_wrapped: whether it is compressed, or in an OVA.
     """
@@ -126,6 +127,7 @@ class Import(Making):
     image_id: Annotated[str, Field(max_length=36)]
     image_size_bytes: Count
     place: tuple[str, str] | None = None
+    digest: tuple[str, str] | None = None
     is_raw: bool
     is_wrapped: bool
 

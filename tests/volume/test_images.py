@@ -1,6 +1,7 @@
 """Images become bases and volumes, and volumes become images."""
 
 import gzip
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,7 @@ from volume import model
 from volume.agent.converting import run_confined
 from volume.agent.imaging import Imaging
 from volume.driver.interface import DriverError
-from volume.service import uploading
+from volume.service import bases, uploading
 from volume.service.work import ITSELF
 from volume.wanted import Import
 
@@ -129,6 +130,14 @@ async def test_the_agent_takes_nobodys_word_for_an_image(cloud: Cinder, tmp_path
     await take(gzip.compress(good), is_wrapped=True)
     assert [one.begins for one in cloud.driver.disks.values()] == [STORY * 32]
     assert not list(scratch.iterdir())
+
+
+async def test_bytes_from_outside_the_store_must_have_their_hash(cloud: Cinder) -> None:
+    image = await cloud.volumes.images.get(cloud.admin.project_id, await cloud.image(STORY))
+    for digest, status in ((("sha512", "other"), "error"), (image.digest, "available")):
+        await cloud.volumes.write(ITSELF, bases.prepare, replace(image, place=None, digest=digest))
+        await cloud.rest()
+        assert (await cloud.admin.get(f"image-bases/{image.id}"))[0]["status"] == status
 
 
 @pytest.mark.sandbox

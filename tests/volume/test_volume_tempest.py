@@ -1,6 +1,7 @@
 """OpenStack's own tests of the Block Storage API, `tempest.api.volume`, on both back ends.
 
 TEMPEST=test_qos pytest -m long tests/volume/test_volume_tempest.py    runs some of them
+SERVERS=1 adds those that boot a server, which is slow without KVM.
 """
 
 import os
@@ -16,7 +17,12 @@ from volume_cloud import CLIENTS, VolumeCloud, volume_cloud
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 
 DEADLINE_S = 1700
-SKIPPED = {"Attached encrypted volume extend is disabled": "no back end encrypts"}
+HAS_SERVERS = bool(os.environ.get("SERVERS"))
+SKIPPED = {
+    "compute service is not available": "it needs SERVERS=1",
+    "Nova is not available": "it needs SERVERS=1",
+    "Attached encrypted volume extend is disabled": "no back end encrypts",
+}
 """What tempest says of tests that it skips → why that is so."""
 
 
@@ -33,6 +39,7 @@ def configuration(cloud: VolumeCloud, folder: Path) -> dict[str, dict[str, Any]]
             "admin_domain_name": "Default",
         },
         "identity": {"uri_v3": told["OS_AUTH_URL"], "region": told["OS_REGION_NAME"]},
+        "service_available": {"nova": HAS_SERVERS},
         "validation": {"run_validation": False},
         "network-feature-enabled": {"ipv6": False},
         "enforce_scope": {"cinder": True},

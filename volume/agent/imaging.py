@@ -6,6 +6,7 @@ that one that names other files is refused before `qemu-img` opens it.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -106,8 +107,16 @@ class Imaging:
         return raw
 
     async def _fetch(self, order: Import, target: Blocks) -> None:
+        """Copy an image. The store verifies what it serves; any other place may have changed."""
+        digest = None if order.place else order.digest
+        hasher = digest and hashlib.new(digest[0])
         for start in range(0, order.image_size_bytes, PIECE_SIZE_BYTES):
-            await write_sparse(target, start, await self._read(order, start, PIECE_SIZE_BYTES))
+            data = await self._read(order, start, PIECE_SIZE_BYTES)
+            await write_sparse(target, start, data)
+            if hasher:
+                await self._world.threads.run(hasher.update, data)
+        if digest and hasher and hasher.hexdigest() != digest[1]:
+            raise DriverError("The image's bytes do not have its hash any more.")
 
     async def _read(self, order: Import, start: int, size_bytes: int) -> bytes:
         """Return a piece of an image: from the store, or through control from any other place."""

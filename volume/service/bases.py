@@ -34,6 +34,7 @@ def ensure(work: Work, backend: Backend, image: Image, size_gib_max: int) -> Ref
         image_id=image.id,
         image_size_bytes=image.size_bytes,
         place=image.place,
+        digest=image.digest,
         is_raw=image.is_raw,
         is_wrapped=image.is_wrapped,
     )
