@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
 
 import trio
 
@@ -37,8 +38,8 @@ async def carry(tables: Tables, images: Images, bus: Bus, upload: Ref) -> None:
             nursery.start_soon(renew)
             try:
                 size_bytes = await tables.until(lambda work: _packed(work, upload["id"]))
-                pieces = _pieces(bus, upload, size_bytes)
-                await images.write(upload["project_id"], upload["id"], pieces)
+                async with aclosing(_pieces(bus, upload, size_bytes)) as pieces:
+                    await images.write(upload["project_id"], upload["id"], pieces)
                 await tables.write(ITSELF, uploading.end, upload)
             except Failure as error:
                 await _fail(tables, images, upload, str(error))
@@ -65,7 +66,7 @@ def _packed(work: Work, image_id: str) -> int | None:
     return upload["size_bytes"] or None
 
 
-async def _pieces(bus: Bus, upload: Ref, size_bytes: int) -> AsyncIterator[bytes]:
+async def _pieces(bus: Bus, upload: Ref, size_bytes: int) -> AsyncGenerator[bytes, None]:
     address = address_of(upload["host"])
     for start in range(0, size_bytes, PIECE_SIZE_BYTES):
         stop = min(start + PIECE_SIZE_BYTES, size_bytes)

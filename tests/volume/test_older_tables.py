@@ -16,7 +16,7 @@ from volume.service import backends, orders, usage, volumes
 from volume.service.work import Work
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_disks_and_tombstones_are_carried_over(database_url: str, tmp_path: Path) -> None:
     world, old, (kept, ended, export) = real_world(), MetaData(), (new_id() for _ in range(3))
     engines = open_engines(SCHEMA, DatabaseSettings(url=database_url), tmp_path, world)
