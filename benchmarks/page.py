@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from importlib import import_module
+from inspect import getdoc
 
 from benchmarks.report import HEADINGS, Row, cells
 
@@ -30,7 +32,8 @@ def page(date: str, machine: Sequence[str], results: Mapping[str, Sequence[Row]]
     """
     parts = [INTRODUCTION, f"Measured {date}:\n", "```text", *machine, "```"]
     for suite, rows in results.items():
-        parts += [f"\n## {suite}\n", _line(HEADINGS), "| --- |" + " ---: |" * 3 + " --- | --- |"]
+        parts += [f"\n## {suite}\n", f"{getdoc(import_module(f'benchmarks.{suite}'))}\n"]
+        parts += [_line(HEADINGS), "| --- |" + " ---: |" * 3 + " --- | --- |"]
         parts += [_line(cells(row)) for row in rows]
     return "\n".join(parts) + "\n"
 
