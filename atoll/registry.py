@@ -134,7 +134,7 @@ CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
         "process": "atoll.config.settings:ProcessSettings",
         "bus": "atoll.bus.settings:BusSettings",
         "control": "atoll.control.settings:ControlSettings",
-        "database": "atoll.sql.settings:DatabaseSettings",
+        "database": "atoll.config.database:DatabaseSettings",
         "storage": "storage.settings:StorageSettings",
         "cache": "storage.proxy.settings:CacheSettings",
         "nodes": "atoll.node_tls:NodesSettings",

@@ -13,12 +13,12 @@ one serializable transaction, in a worker thread:
     user = await database.read(get_user, user_id)
 """
 
+from atoll.config.database import DatabaseSettings
 from atoll.sql.database import BusyError, ClosedError, Database, DatabaseError
 from atoll.sql.opening import open_database
 from atoll.sql.outbox import notify
 from atoll.sql.resource import Ref, TableOperations, TableResource
 from atoll.sql.schema import Schema
-from atoll.sql.settings import DatabaseSettings
 
 __all__ = [
     "BusyError",

@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from atoll.config.database import MARIADB, DatabaseSettings
 from atoll.sql.database import Database
 from atoll.sql.engines import Engines, postgresql_engines, sqlite_engines
 from atoll.sql.mariadb import mariadb_engines
 from atoll.sql.migration import upgrade
 from atoll.sql.schema import Schema
-from atoll.sql.settings import MARIADB, DatabaseSettings
 from atoll.world import World
 
 FOLDER = "sql"

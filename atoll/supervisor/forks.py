@@ -1,4 +1,4 @@
-"""Starts role processes by forking a process that has already imported all roles.
+"""Starts role processes by forking a process that has already imported the store.
 
 A cloud consists of many processes with the same modules. If these are imported only once, all
 share their memory, and four nodes start about as fast as one. The process that forks has a
@@ -37,7 +37,8 @@ DESCRIPTORS_MAX = 64
 BACKLOG = 256
 EXIT_UNKNOWN = 1
 _LARGE_PAGES = "large-pages"
-_ALONE = frozenset(("control", "net", "compute", "volume"))  # one of each: nothing to share
+_OF_SERVICES = frozenset(("control", "follower", "net", "compute", "volume"))
+"""These import their modules themselves, so that the store does not wait for them."""
 _PRELOADED = ("atoll.supervisor.start:supervise", "prometheus_client.values:MultiProcessValue")
 
 
@@ -229,11 +230,11 @@ def _tell(asker: socket.socket, number: int) -> None:
 
 
 def main(registry: str, listener_fd: int, *options: str) -> None:
-    """Import all roles, then accept orders."""
+    """Import the store's roles, then accept orders."""
     if _LARGE_PAGES in options:
         use_large_pages()
     roles = load_registry(registry).ROLES
-    for path in (*(roles[name] for name in roles if name not in _ALONE), *_PRELOADED):
+    for path in (*(roles[name] for name in roles if name not in _OF_SERVICES), *_PRELOADED):
         load(path)
     gc.collect()
     gc.freeze()

@@ -26,6 +26,12 @@ start.supervise = partial(start.supervise, forks=Path(sys.argv.pop(1)))
 from atoll.cli import main
 main()
 """
+_FORKS = """
+import sys
+from atoll.supervisor.forks import main
+import identity.api.service, identity.follower
+main("atoll.registry", int(sys.argv[1]), "large-pages")
+"""
 WITH_FORKS = [sys.executable, "-c", _PROGRAM]
 """An `atoll` whose first argument is the socket of `forks`."""
 
@@ -39,9 +45,8 @@ def forks() -> Path:
         listener.bind(str(folder / "orders"))
         listener.listen()
         descriptor = str(listener.fileno())
-        module = ("atoll.supervisor.forks", "atoll.registry", descriptor, "large-pages")
         process = subprocess.Popen(
-            [sys.executable, "-P", "-m", *module],
+            [sys.executable, "-P", "-c", _FORKS, descriptor],
             env={**os.environ, INTERPRETED: ""},
             stdin=subprocess.PIPE,  # which ends when this process does
             pass_fds=(listener.fileno(),),

@@ -49,6 +49,10 @@ def test_help_costs_little_more_than_click() -> None:
         ("import atoll.config, atoll.log, atoll.metrics", {"trio"}),
         ("import atoll.role", {"trio"}),
         ("import atoll.supervisor.start, atoll.control.bootstrap", {"trio"}),
+        (
+            "from atoll.registry import *; [load(one) for one in CONFIG_SECTIONS.values()]",
+            {"trio", "storage", "ring", "lmdb"},
+        ),
     ],
 )
 def test_nothing_heavy_is_imported(program: str, allowed: set[str]) -> None:
