@@ -35,6 +35,8 @@ SUITES = (
     "network_control",
     "placement",
     "volume",
+    "volume_copies",
+    "volume_scale",
 )
 
 
