@@ -30,6 +30,7 @@ SUITES = (
     "cluster",
     "guests",
     "identity",
+    "image",
     "metering",
     "net_hosts",
     "network_control",
