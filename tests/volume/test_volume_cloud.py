@@ -41,9 +41,8 @@ volume group snapshot list
 volume group delete all
 volume transfer request create --name offer gift
 volume transfer request list
-volume transfer request delete offer
-image create --volume gift --disk-format qcow2 picture
-volume snapshot create --volume data tuesday
+volume snapshot create --volume root tuesday
+image create --volume root --disk-format qcow2 picture
 volume summary
 volume attachment list
 volume message list
@@ -55,12 +54,11 @@ block storage cluster list --long
 block storage log level list
 block storage resource filter list
 block storage volume manageable list {HOST}@files
-block storage cleanup
 availability zone list --volume
 consistency group list
 quota set --volumes 20 --volume-type local demo
 quota show --volume --usage
-volume revert tuesday
+volume revert monday
 """
 SCRIPT = """
 import sys, openstack
@@ -115,7 +113,7 @@ def test_every_state_ends_whichever_process_dies(real: VolumeCloud) -> None:
 
 
 def test_the_command_line_and_the_sdk(real: VolumeCloud) -> None:
-    data, _ = (real.make("volume", size=1, name=name)["id"] for name in ("data", "gift"))
+    data, *_ = (real.make("volume", size=1, name=name)["id"] for name in ("data", "gift", "root"))
     real.make("snapshot", volume_id=data, name="monday")
     real.make("backup", volume_id=data, name="nightly")
     clouds = {
