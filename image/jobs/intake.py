@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, cast
 
 import trio
 
@@ -92,7 +92,7 @@ class Intake:
     async def digest(self, algorithm: str, chunks: Chunks) -> None:
         """Hash the bytes."""
         digest = hashlib.new(algorithm, usedforsecurity=False)
-        threads = _hashing(self.threads, algorithm)
+        threads = _hashing(cast(Hashable, self.threads), algorithm)
         async for chunk in chunks:
             await threads.run_apart(digest.update, chunk)
         self.sums[algorithm] = digest.hexdigest()
