@@ -32,6 +32,7 @@ SUITES = (
     "identity",
     "image",
     "metering",
+    "dashboard",
     "net_hosts",
     "network_control",
     "placement",
