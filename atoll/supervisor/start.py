@@ -110,7 +110,7 @@ async def supervise(
         large_pages = config[ProcessSettings].large_pages
         forked = (
             forking(folder.forks, registry, world.disk, large_pages=large_pages)
-            if forks is None
+            if forks is None or settings.nodes is not None  # nodes look for it in this folder
             else nullcontext(forks)
         )
         async with forked as where:
