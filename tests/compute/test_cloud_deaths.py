@@ -28,7 +28,7 @@ DEATHS = {
     "supervisor": "goes on",
     "net.metadata": "goes on",
     "dnsmasq": "goes on",
-    "qemu-storage-daemon": "goes on",
+    "nbd": "goes on",
     "qemu-system-x86_64": "is brought back",
     "all": "is brought back",
 }

@@ -3,11 +3,15 @@
 import os
 import re
 import signal
+import socket
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
+from wsproto import ConnectionType, WSConnection
+from wsproto.events import Message, Request
 
 sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 
@@ -24,6 +28,19 @@ def cloud(tmp_path: Path, tiny_image: Path) -> Iterator[RunningCloud]:
     yield cloud
     end(cloud)
     assert cloud.surprises() == []
+
+
+def first_words(url: str) -> bytes:
+    """Return the first message of a WebSocket."""
+    parts, protocol = urlsplit(url), WSConnection(ConnectionType.CLIENT)
+    with socket.create_connection((parts.hostname, parts.port), PATIENCE_S) as connection:
+        connection.sendall(protocol.send(Request(parts.netloc, f"{parts.path}?{parts.query}")))
+        while data := connection.recv(4096):
+            protocol.receive_data(data)
+            for event in protocol.events():
+                if isinstance(event, Message):
+                    return event.data
+    return b""
 
 
 def test_servers_by_the_command_line(cloud: RunningCloud) -> None:
@@ -43,6 +60,9 @@ def test_servers_by_the_command_line(cloud: RunningCloud) -> None:
     client.becomes("web", "ACTIVE")
     assert process_of(cloud, server_id) != process
     client.run("console", "log", "show", "web")
+    screen = client.run("console", "url", "show", "web", "-f", "json")["url"]
+    assert first_words(screen) == b"RFB 003.008\n"
+    assert first_words(screen.replace("token=", "token=x")) == b""
     client.run("server", "delete", "--wait", "web")
     assert client.run("server", "list", "-f", "json") == []
     used = wait_for(lambda: re.findall(r"vcpus +(\S+) vcpu\*h", cloud.atoll("meter").stdout))
@@ -71,8 +91,7 @@ def test_a_running_server_becomes_an_image_that_boots(cloud: RunningCloud) -> No
     client = Client(cloud)
     client.create()
     client.becomes("web", "ACTIVE")
-    has_grown = "[ $(df -m / | awk 'END {print $2}') -gt 900 ]"  # it has no journal
-    client.inside(f"until {has_grown}; do sleep 1; done; echo kept > /root/note; sync")
+    client.inside("echo kept > /root/note; sync")
     client.run("server", "image", "create", "--wait", "--name", "copy", "web")
     (shown,) = client.run("image", "list", "--name", "copy", "-f", "json")
     assert shown["Status"] == "active"
