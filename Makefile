@@ -21,7 +21,7 @@ help:
 	@echo "make compile  have the data path as machine code, for up to a third less CPU time; takes minutes"
 	@echo "make wheel    a wheel in dist/, with that machine code"
 	@echo "make test     build what is missing, run all checks and tests"
-	@echo "make test-long  clusters that lose nodes and devices, for some minutes"
+	@echo "make test-long  clusters under faults, real guests, tempest and OpenTofu; takes hours"
 	@echo "make lint     run the checks alone"
 	@echo "make docs     write the generated pages of docs/"
 	@echo "make bench    measure against references"
