@@ -314,7 +314,7 @@ class Driver(Protocol):
         """Give a guest a size that it `can_grow_to`. On cancel: it may have a part of it.
 
         Raises:
-            DriverError: the host has not that much; `resume` has the guest go on.
+            DriverError: the host has not that much.
         """
 
     async def grow_disk(self, guest_id: str, disk: Disk) -> None:

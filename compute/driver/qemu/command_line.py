@@ -59,7 +59,9 @@ def command_line(
 def _machine(spec: Spec) -> list[str]:
     guest = spec.guest
     cache_mib = min(max(guest.memory_mib // 4, _CODE_CACHE_MIB_MIN), _CODE_CACHE_MIB_MAX)
-    emulation = f"tcg,thread=multi,tb-size={cache_mib}"
+    # The thread of an added processor would need a free part of that cache, or QEMU aborts.
+    threads = "single" if guest.grows else "multi"
+    emulation = f"tcg,thread={threads},tb-size={cache_mib}"
     return [
         *("-name", f"guest={guest.id},debug-threads=on", "-uuid", guest.id),
         *("-machine", spec.machine, "-cpu", spec.cpu),

@@ -218,9 +218,7 @@ class QemuDriver:
         """Give a guest more processors or memory."""
         with _blaming(guest_id):
             machine = await self._reach(guest_id)
-            await machine.pause()  # else its processors race with the change, under emulation
             await growing.grow(machine.monitor, machine.spec, vcpus, memory_mib)
-            await machine.resume()
 
     async def grow_disk(self, guest_id: str, disk: Disk) -> None:
         """Tell a guest the new size of a disk."""
