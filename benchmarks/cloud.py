@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from benchmarks.load import HOST, KIB, Process, RefusedRequestError, Server, free_port
-from benchmarks.s3_requests import Signer
+from benchmarks.signing import Signer
 
 ATOLL = Path(sys.executable).with_name("atoll")
 START_DEADLINE_S = 30.0

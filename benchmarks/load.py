@@ -44,9 +44,6 @@ http {{
 class NotInstalledError(Exception):
     """A program that a measurement needs is not there."""
 
-    def __init__(self, program: str, package: str) -> None:
-        super().__init__(f"{program} is not installed (apt-get install {package})")
-
 
 class RefusedRequestError(Exception):
     """The server under load answered otherwise than it should."""
@@ -60,7 +57,7 @@ def program(name: str, package: str) -> str:
     """
     path = shutil.which(name) or shutil.which(name, path="/usr/sbin:/usr/local/sbin")
     if path is None:
-        raise NotInstalledError(name, package)
+        raise NotInstalledError(f"{name} is not installed (the package {package} has it)")
     return path
 
 

@@ -5,17 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from atoll.config.setting import setting
-from atoll.config.settings import address_complaint
+from atoll.config.settings import address_complaint, addresses_complaint
 
 MESSAGE_LIFE_S = 86_400.0
 
 
 def _address_complaint(address: str) -> str | None:
     return address_complaint(address) if address else None
-
-
-def _addresses_complaint(addresses: tuple[str, ...]) -> str | None:
-    return next(filter(None, map(address_complaint, addresses)), None)
 
 
 def _url_complaint(url: str) -> str | None:
@@ -43,7 +39,7 @@ class BusSettings:
     homes: tuple[str, ...] = setting(
         (),
         "On machines without services of their own: the `bus.listen` of those that have them.",
-        check=_addresses_complaint,
+        check=addresses_complaint,
     )
     host: str = setting(
         "",

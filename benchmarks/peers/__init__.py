@@ -21,8 +21,8 @@ from benchmarks.peers.client import BUCKET, Client
 from benchmarks.peers.stores import START_DEADLINE_S, Peer, install
 from benchmarks.peers.work import HUGE, SIZES, WORKS, Work
 from benchmarks.report import Comparison, Row, ratio_row, value_row
-from benchmarks.s3_requests import Signer
-from benchmarks.s3_wire import exchange
+from benchmarks.s3.wire import exchange
+from benchmarks.signing import Signer
 
 ATOLL = "Atoll"
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.load import HOST, MIB, RefusedRequestError, program
-from benchmarks.s3_requests import REGION, Signer
+from benchmarks.signing import REGION, Signer
 
 BUCKET = "bench"
 UNTIL_DONE_S = 3600.0

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.load import HOST, free_port, program, wait_until_it_accepts
-from benchmarks.s3_requests import Signer
+from benchmarks.signing import Signer
 
 PREFIX = Path(__file__).parents[2] / "build" / "peers"
 MINIO, SEAWEEDFS = "2025.01.20.14.49.07", "4.18"

@@ -17,11 +17,11 @@ from benchmarks.disk import RawDisk
 from benchmarks.load import KIB, MIB, nginx, program
 from benchmarks.plan import FULL, QUICK, Plan
 from benchmarks.report import Row, value_row
-from benchmarks.store_listings import PAGE_ROWS, fill, listing_rows
-from benchmarks.store_reads import names_of, read_rows
-from benchmarks.store_writes import Writes
+from benchmarks.store.listings import PAGE_ROWS, fill, listing_rows
+from benchmarks.store.reads import names_of, read_rows
+from benchmarks.store.writes import Writes
 
-BUILD = Path(__file__).resolve().parents[1] / "build"
+BUILD = Path(__file__).resolve().parents[2] / "build"
 START_S_MAX = 2
 MEMORY_MIB_MAX = 150
 MANY_CONNECTIONS = 256

@@ -18,10 +18,10 @@ from benchmarks.cloud import Cloud
 from benchmarks.load import KIB, MIB, Load, Server, body_of, nginx, program
 from benchmarks.plan import FULL, QUICK, Plan
 from benchmarks.report import Row, compare, comparison, ratio_row, row, take_turns, value_row
-from benchmarks.s3_requests import EMPTY_SHA256, UNSIGNED, packed
-from benchmarks.s3_wire import converse, exchange
+from benchmarks.s3.wire import converse, exchange
+from benchmarks.signing import EMPTY_SHA256, UNSIGNED, packed
 from benchmarks.store import scratch_folder
-from benchmarks.store_listings import fill, name_of
+from benchmarks.store.listings import fill, name_of
 
 SMALL_BYTES, LARGE_BYTES = 4 * KIB, 64 * MIB
 READ_NAMES, WRITE_NAMES = 1000, 20_000

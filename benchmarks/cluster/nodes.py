@@ -20,7 +20,7 @@ from pathlib import Path
 
 from atoll.world import real_world
 from benchmarks.cloud import ATOLL, Cloud
-from benchmarks.cluster_filling import OBJECT_BYTES, fill
+from benchmarks.cluster.filling import OBJECT_BYTES, fill
 from benchmarks.load import KIB, MIB, RefusedRequestError, Server, program
 from benchmarks.plan import FULL, QUICK, Plan
 from benchmarks.report import Row, compare, ratio_row, row

@@ -5,8 +5,8 @@ Run as `python -m benchmarks --only cluster [--quick]`.
 
 from __future__ import annotations
 
-from benchmarks.cluster_nodes import node_rows
-from benchmarks.cluster_replication import replication_rows
+from benchmarks.cluster.nodes import node_rows
+from benchmarks.cluster.replication import replication_rows
 from benchmarks.report import Row
 from benchmarks.store import scratch_folder
 
