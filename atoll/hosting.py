@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import resource
 import socket
 import sys
@@ -80,12 +81,15 @@ def _lending(app: App) -> App:
 def _room_for_connections() -> int:
     """Return how many connections may be open.
 
-    Half of all descriptors are kept for their requests.
+    Each takes a descriptor, and its request may need three more: one for each copy of an upload.
     """
     descriptors_max, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return sys.maxsize if descriptors_max == resource.RLIM_INFINITY else descriptors_max // 2
+    return sys.maxsize if descriptors_max == resource.RLIM_INFINITY else descriptors_max // 4
 
 
 def _log_error(error: Exception, scope: Scope | None) -> None:
+    if scope is None and isinstance(error, OSError) and error.errno == errno.EMFILE:
+        log.warning("new clients wait for file descriptors")  # none of them fails
+        return
     path = "" if scope is None else scope.get("path", "")
     log.error("request failed", error, path=path)
