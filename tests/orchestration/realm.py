@@ -9,6 +9,7 @@ from typing import Any
 import trio
 
 from atoll.failures import ConflictError
+from atoll.sql import BusyError
 from orchestration.engine.running import Runner
 from orchestration.resources.kind import Job, Kind, RefusedError
 from orchestration.resources.properties import ANY, TRUTH, WHOLE, Property
@@ -140,7 +141,7 @@ async def live(state: Orchestration, fate: Fate, seed: int, until: Any) -> int:
                     nursery.cancel_scope.cancel()
                 return deaths
             except BaseExceptionGroup as group:
-                died, others = group.split(Death)
-                if others is not None or died is None:
+                _, others = group.split((Death, BusyError))  # it may die as it meets a busy one
+                if others is not None or group.subgroup(Death) is None:
                     raise
         deaths += 1

@@ -87,7 +87,8 @@ class Cloud:
 
 
 @pytest.fixture
-async def cloud(tmp_path: Path) -> AsyncIterator[Cloud]:
+async def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cloud]:
+    monkeypatch.setattr("compute.beginning.IMAGE_DEADLINE_S", 0)  # no store will take it
     real = real_world()
     clock = TurnableClock(real.clock)
     world = replace(real, clock=clock)

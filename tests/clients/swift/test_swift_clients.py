@@ -364,10 +364,11 @@ def test_restic(cloud: RunningCloud, tmp_path: Path, container: str) -> None:
 
 @pytest.mark.proves("swiftclient", "expiry")
 def test_an_object_that_expires(connection: Connection, container: str) -> None:
-    connection.put_object(container, "o", b"x", headers={"X-Delete-After": "1"})
+    connection.put_object(container, "o", b"x")
     url = f"{connection.get_auth()[0]}/{container}/o"
     connection.post_container(container, {"X-Container-Read": ".r:*"})
     assert fetch(url)[0] == 200
+    connection.put_object(container, "o", b"x", headers={"X-Delete-After": "2"})
     deadline_s = time.monotonic() + 30
     while fetch(url)[0] == 200:
         assert time.monotonic() < deadline_s
