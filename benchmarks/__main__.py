@@ -77,7 +77,7 @@ def main() -> int:
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="fewer rounds; under 90 s")
+    parser.add_argument("--quick", action="store_true", help="fewer rounds and smaller sizes")
     parser.add_argument(
         "--only",
         action="append",

@@ -64,7 +64,7 @@ def run(quick: bool) -> list[Row]:
     with tempfile.TemporaryDirectory(prefix="atoll-bench-") as name:
         folder = Path(name)
         with atoll(folder / "data") as ours, keystone(folder) as theirs:
-            rows = [value_row("start of a new cloud with identity, s", ours.start_s, at_most=3)]
+            rows = [value_row("start of a new cloud with all services, s", ours.start_s, at_most=3)]
             for call in CALLS:
                 measures = (partial(_per_s, site, call, duration_s) for site in (ours, theirs))
                 found = compare(rounds, *measures)
@@ -72,7 +72,9 @@ def run(quick: bool) -> list[Row]:
             peak = MemoryPeak()
             peak.look(ours.server)
             memory_mib = peak.resident_bytes / 2**20
-            rows.append(value_row("memory of the control process, MiB", memory_mib, at_most=160))
+            rows.append(
+                value_row("memory of control with all services, MiB", memory_mib, at_most=160)
+            )
             rows += trio.run(_offline, folder / "data", ours.server.headers["X-Auth-Token"])
             return rows
 
