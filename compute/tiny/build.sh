@@ -26,9 +26,13 @@ boot_modules="virtio_pci virtio_blk"
 modules="$boot_modules button virtio_net virtio_rng evdev ata_piix sr_mod isofs vfat nls_cp437
     nls_ascii nls_utf8 nls_iso8859-1 8021q dummy"
 
-# A single user's machine under emulation: without these it takes half a second more to start.
+# A single user's machine under emulation: without these it takes over a second more to start.
 options="loglevel=5 mitigations=off cryptomgr.notests edd=off no_timer_check nokaslr"
-options="$options apparmor=0 audit=0 rcupdate.rcu_expedited=1"
+options="$options apparmor=0 audit=0 rcupdate.rcu_expedited=1 tsc=reliable nowatchdog"
+options="$options lsm=capability norandmaps noreplace-smp init_on_alloc=0 rodata=off debugfs=off"
+# Nobody traces this kernel.
+options="$options initcall_blacklist=trace_eval_init,tracer_init_tracefs,init_kprobe_trace"
+options="$options,init_blk_tracer,ftrace_check_for_weak_functions,slab_sysfs_init,init_ima,init_evm"
 # It takes memory that is added, and sets none aside for devices that could not reach that.
 options="$options memhp_default_state=online swiotlb=noforce"
 
@@ -103,7 +107,8 @@ build_root() {
 
 build_disk() {
     truncate -s $((boot_size * 512)) "$work/boot.fat"
-    mkfs.vfat -n BOOT -h $boot_start "$work/boot.fat" >/dev/null
+    # Large clusters save reads of the table, and firmware spins while it waits for a read.
+    mkfs.vfat -s 64 -n BOOT -h $boot_start "$work/boot.fat" >/dev/null
     cat >"$work/syslinux.cfg" <<END
 DEFAULT tiny
 LABEL tiny
