@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from shutil import which
 
-from compute.driver.qemu.command_line import PROGRAM
+PROGRAM = "qemu-system-x86_64"
 
 
 def lack_of_guests() -> str:

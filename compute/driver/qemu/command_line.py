@@ -18,8 +18,8 @@ from compute.driver.qemu.devices import (
 )
 from compute.driver.qemu.folder import CONSOLE_SIZE_BYTES_MAX, DRIVE, Spec
 from compute.driver.qemu.users import GuestUsers
+from compute.lack import PROGRAM
 
-PROGRAM = "qemu-system-x86_64"
 LAUNCH = 'echo $$ >pid; echo 500 >/proc/self/oom_score_adj; cd /; exec "$@"'
 """Run in the guest's folder. If memory runs out, a guest ends before what looks after it."""
 

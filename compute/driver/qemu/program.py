@@ -12,10 +12,10 @@ import trio
 
 from atoll.errors import OperatorError
 from atoll.log import get_logger
-from compute.driver.qemu.command_line import PROGRAM
 from compute.driver.qemu.folder import Accelerator
 from compute.driver.qemu.qmp import Answer, Dialogue, Greeting
 from compute.driver.qemu.users import KVM, GuestUsers
+from compute.lack import PROGRAM
 from compute.settings import ComputeSettings
 
 DEADLINE_S = 30.0
