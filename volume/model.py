@@ -171,8 +171,11 @@ backups = Table(
     _text("rehearsal", 16),
     _text("rehearsed_at", TIME_LENGTH),
     _prose("rehearsal_problem"),
+    _text("baseline_id", ID_LENGTH),
+    _text("baseline_host"),
 )
-"""A backup whose record was imported has the archive of the one that was exported."""
+"""A backup whose record was imported has the archive of the one that was exported. For
+baselines, see `volume.service.baselines`."""
 
 groups = Table(
     "volume_group",
@@ -241,6 +244,8 @@ bases = Table(
     _text("status", 32),
     _prose("problem"),
     _text("created_at", TIME_LENGTH),
+    _number("size_bytes"),
+    _number("used_ms"),
 )
 """Images as disks, by the id of the disk."""
 
