@@ -26,6 +26,7 @@ SEGMENT_BLOCKS_MAX: Final = lib.VOLUME_SEGMENT_BLOCKS
 ENTRY_BYTES: Final = lib.VOLUME_ENTRY_BYTES
 LAG_MAX: Final = lib.VOLUME_LAG_MAX
 """An entry with this lag tells nothing about what is synced."""
+PAGE_WORDS: Final = lib.VOLUME_PAGE_WORDS
 BLOCKS_MAX: Final = lib.VOLUME_PAGE_WORDS**lib.VOLUME_HEIGHT
 SEGMENTS_MAX: Final = 1 << 24
 SEGMENT_SHIFT: Final = 40

@@ -108,11 +108,20 @@ class Backups:
         return {name: dates.get(name) for name in names}
 
     async def make(
-        self, name: str, export: Source, size_bytes: int, *, is_full: bool = False
+        self,
+        name: str,
+        export: Source,
+        size_bytes: int,
+        *,
+        is_full: bool = False,
+        parent: str = "",
+        changed: Sequence[tuple[int, int]] = (),
     ) -> int:
         """Back up an export that does not change; return how many bytes were stored.
 
         A full backup relies on no chunk that is there, and so replaces damaged ones.
+        Otherwise, if the export differs from the backup `parent` only in the ranges `changed`
+        (offset and size), nothing else is read.
 
         On cancel, and on failure: there is no backup, but chunks that the next one can use.
 
@@ -127,11 +136,15 @@ class Backups:
             raise OperatorError(f"there is a backup {name!r} already")
         async with self._sign(_MAKING, _REMOVING) as renew:
             known = set() if is_full else {one.name for one in await self._all(_CHUNKS)}
+            same = await self._unchanged(parent, changed, known) if parent and not is_full else {}
             chunks: list[bytes] = []
             new_bytes = 0
             for offset in range(0, size_bytes, CHUNK_BYTES):
                 if len(chunks) % RENEW_CHUNKS == 0:
                     await renew()
+                if len(chunks) in same and offset + CHUNK_BYTES <= size_bytes:
+                    chunks.append(same[len(chunks)])
+                    continue
                 data = await _read(export, offset, min(CHUNK_BYTES, size_bytes - offset))
                 digest = blake3(data).digest() if data else b""
                 chunks.append(digest)
@@ -142,6 +155,21 @@ class Backups:
             made_s = int(wall_s(self._world.clock))
             await self._put(_LISTS + name, msgpack.packb((VERSION, size_bytes, made_s, chunks)))
         return new_bytes
+
+    async def _unchanged(
+        self, parent: str, changed: Sequence[tuple[int, int]], known: set[str]
+    ) -> dict[int, bytes]:
+        """Return the hashes of a backup's whole chunks that are stored and did not change."""
+        try:
+            old = await self.get(parent)
+        except OperatorError:
+            return {}
+        whole = enumerate(old.chunks[: old.size_bytes // CHUNK_BYTES])
+        same = {number: one for number, one in whole if not one or _CHUNKS + one.hex() in known}
+        for offset, size_bytes in changed:
+            for number in range(offset // CHUNK_BYTES, -(-(offset + size_bytes) // CHUNK_BYTES)):
+                same.pop(number, None)
+        return same
 
     async def get(self, name: str) -> Backup:
         """Return a backup.

@@ -15,7 +15,7 @@ import click
 
 from atoll.commands import data_option
 from atoll.errors import OperatorError
-from storage.volume.errors import ERRORS, InUseError, MissingError
+from storage.volume.errors import ERRORS, InUseError, MissingError, NoRoomError
 from storage.volume.model import DEFAULT_ATTACHMENT, Limits, Mode, Rate, VolumeInfo
 from storage.volume.printing import UNITS, attach_lines, backup_line, facts, size_text, volume_lines
 
@@ -31,6 +31,7 @@ _format_option = click.option(
 )
 _source_argument = click.argument("source", metavar="NAME[@SNAPSHOT]")
 _json_option = click.option("--json", "as_json", is_flag=True, help="For programs.")
+_overcommit_option = click.option("--overcommit", is_flag=True, help="Beyond the free space, too.")
 
 
 class SizeType(click.ParamType[int]):
@@ -65,10 +66,25 @@ def volume_group() -> None:
 @click.option(
     "--size", "size_bytes", type=_SIZE, required=True, metavar="SIZE", help="Such as 10G."
 )
+@_overcommit_option
 @_json_option
-def create(data: Path, name: str, size_bytes: int, as_json: bool) -> None:
+def create(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bool) -> None:
     """Make a volume NAME. It takes room as it is written to."""
-    _show(_do(data, lambda client: client.create(name, size_bytes)), as_json)
+
+    async def work(client: VolumeClient) -> VolumeInfo:
+        if not overcommit:
+            await _check_room(client, size_bytes)
+        return await client.create(name, size_bytes)
+
+    _show(_do(data, work), as_json)
+
+
+async def _check_room(client: VolumeClient, size_bytes: int) -> None:
+    if size_bytes > (free_bytes := (await client.room()).free_bytes):
+        raise NoRoomError(
+            f"{size_text(size_bytes)} is more than the free space, {size_text(free_bytes)}; "
+            "--overcommit allows that"
+        )
 
 
 @volume_group.command("list")
@@ -85,10 +101,17 @@ def list_volumes(data: Path, as_json: bool) -> None:
 @data_option
 @click.argument("name")
 @click.argument("size_bytes", type=_SIZE, metavar="SIZE")
+@_overcommit_option
 @_json_option
-def resize(data: Path, name: str, size_bytes: int, as_json: bool) -> None:
+def resize(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bool) -> None:
     """Make a volume larger. Guests see it when they connect anew."""
-    _show(_do(data, lambda client: client.resize(name, size_bytes)), as_json)
+
+    async def work(client: VolumeClient) -> VolumeInfo:
+        if not overcommit:
+            await _check_room(client, size_bytes - (await client.get(name)).size_bytes)
+        return await client.resize(name, size_bytes)
+
+    _show(_do(data, work), as_json)
 
 
 @volume_group.command()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
@@ -18,6 +19,7 @@ from storage.volume.model import (
     AttachmentInfo,
     Limits,
     Mode,
+    Origin,
     Rate,
     Room,
     SnapshotInfo,
@@ -54,9 +56,9 @@ class VolumeClient:
         """Return a volume."""
         return _volume(await self._ask("get", name=name))
 
-    async def create(self, name: str, size_bytes: int) -> VolumeInfo:
-        """Make a volume of zeroes."""
-        return _volume(await self._ask("create", name=name, size_bytes=size_bytes))
+    async def create(self, name: str, size_bytes: int, origin: Origin | None = None) -> VolumeInfo:
+        """Make a volume of zeroes, or one that begins with a raw image. Neither takes time."""
+        return _volume(await self._ask("create", name=name, size_bytes=size_bytes, origin=origin))
 
     async def resize(self, name: str, size_bytes: int, *, disconnects: bool = False) -> VolumeInfo:
         """Make a volume larger. Clients see it when they connect anew, which this can force."""
@@ -81,6 +83,41 @@ class VolumeClient:
         return _volume(
             await self._ask("clone", name=name, new=new, snapshot=snapshot, size_bytes=size_bytes)
         )
+
+    async def clone_together(self, sources: Mapping[str, str]) -> None:
+        """Clone volumes as they all are at one moment. If that fails, some clones may be there.
+
+        Args:
+            sources: the name of each clone → that of its source, which may be in use.
+        """
+        await self._ask("clone_together", sources=dict(sources))
+
+    async def changes(
+        self,
+        name: str,
+        since: str,
+        *,
+        grain_bytes: int,
+        snapshot: str | None = None,
+        since_snapshot: str | None = None,
+    ) -> list[tuple[int, int]]:
+        """Return offset and size of the ranges of a volume that may differ from an older state.
+
+        Args:
+            name: of the volume.
+            since: the same, or one that is related by cloning. It has zeroes behind its end.
+            grain_bytes: ranges are rounded out to this, within the volume.
+            snapshot: of the volume; None for its present state.
+            since_snapshot: the same for `since`.
+        """
+        told = await self._ask(
+            "changes",
+            name=name,
+            since=since,
+            snapshots=(snapshot, since_snapshot),
+            grain_bytes=grain_bytes,
+        )
+        return [(offset, size_bytes) for offset, size_bytes in told]
 
     async def revert(
         self, name: str, snapshot: str | None = None, *, source: str | None = None

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from typing_extensions import Buffer
 
 from storage.rpc.connection import Reply
+from storage.volume.model import Origin
 
 NO_DEVICE: Final = -1
 """The data folder, for the home copies of a node without a usable device. It has no vote."""
@@ -79,6 +80,19 @@ class Objects(Protocol):
         """Return the size of all objects together."""
 
 
+class Lender(Protocol):
+    """The images of services. Methods raise as those of `Objects`, and can be repeated."""
+
+    async def find(self, origin: Origin) -> Found | None:
+        """Return an image."""
+
+    async def borrow(self, origin: Origin, family: str) -> bool:
+        """Have an image stay until it is given back; tell whether it does."""
+
+    async def give_back(self, origin: Origin, family: str) -> None:
+        """End a loan, also one that was refused."""
+
+
 class Site(NamedTuple):
     """A device, and the node that has it."""
 
@@ -94,6 +108,7 @@ class Cluster(Protocol):
         boot: differs after each start of its machine.
         registers: has what volumes there are.
         segments: has the closed segments.
+        lender: has the images that volumes begin with.
         methods: that this process answers; its parts add theirs.
     """
 
@@ -101,6 +116,7 @@ class Cluster(Protocol):
     boot: str
     registers: Objects
     segments: Objects
+    lender: Lender
     methods: dict[str, Method]
 
     @property

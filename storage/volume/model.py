@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 """Of pools, volumes, snapshots, attachments and backups: URIs and shells take it as it is."""
@@ -23,6 +23,14 @@ class Mode(StrEnum):
     """All see the same bytes, as the two ends of a live migration must."""
     TAKE_OVER = "take-over"
     """They end, even if their node does not answer."""
+
+
+class Origin(NamedTuple):
+    """A raw image in the account of a service, which deletes it by `storage.volume.loans`."""
+
+    service: str
+    container: str
+    name: str
 
 
 @dataclass(frozen=True, slots=True)

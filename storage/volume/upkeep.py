@@ -56,6 +56,7 @@ class Upkeep:
             nursery.start_soon(_every, SWEEP_S, self.sweep)
             nursery.start_soon(_every, SWEEP_S, self.settle)
             nursery.start_soon(_every, CLEAN_S, self.clean)
+            nursery.start_soon(_every, CLEAN_S, self.copy_bases)
             nursery.start_soon(_every, TIDY_S, self.tidy)
 
     async def sweep(self) -> None:
@@ -126,6 +127,14 @@ class Upkeep:
                 except ERRORS:
                     wanted.add(family)
                     raise
+
+    async def copy_bases(self) -> None:
+        """Make families independent of the images that they began with."""
+        cleaner = self._volumes.cleaner
+        for family in sorted(cleaner.borrowing):
+            with _trying(family):
+                await cleaner.copy_base(family)
+                cleaner.borrowing.discard(family)
 
     async def tidy(self) -> None:
         """Finish what any node left when it died. One node does it for all."""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import astuple, replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 from weakref import WeakValueDictionary
 
 import trio
@@ -17,7 +17,9 @@ from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.register import (
     PASSING,
     Attachment,
+    Base,
     Change,
+    Family,
     Phase,
     Pool,
     Ref,
@@ -38,12 +40,14 @@ from storage.volume.errors import (
 from storage.volume.front.owner import Owner
 from storage.volume.front.routing import Route
 from storage.volume.front.service import OwnerService
-from storage.volume.model import NAME, Limits, Mode, Room, Usage
+from storage.volume.model import NAME, Limits, Mode, Origin, Room, Usage
+from storage.volume.segments.base import ROOT, segments_of
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.copies import Copies
 from storage.volume.segments.layout import Layout, number_of
 from storage.volume.segments.reading import Readers
-from storage.volume.segments.walking import measure
+from storage.volume.segments.walking import differences, measure
+from storage.volume.waiting import gather
 
 SIZE_BYTES_MAX: Final = BLOCKS_MAX * BLOCK_BYTES
 ATTACHMENTS_MAX: Final = 1024
@@ -101,13 +105,30 @@ class Volumes:
 
     # volumes
 
-    async def create(self, key: str, size_bytes: int) -> Register:
-        """Make a volume of zeroes."""
+    async def create(self, key: str, size_bytes: int, origin: Origin | None = None) -> Register:
+        """Make a volume of zeroes, or one that begins with a raw image."""
         id_ = self._draw_id()
         with suppress(UnreachableError):  # their processes may be waking up
             if not await self.copies.free_bytes():
                 raise NoRoomError("the devices have no room for a volume")
-        return await self._add(Register(key, id_, id_, size_bytes, self._now_s()))
+        new = Register(key, id_, id_, size_bytes, self._now_s())
+        return await (self._add_on(origin, new) if origin else self._add(new))
+
+    async def _add_on(self, origin: Origin, new: Register) -> Register:
+        image = await self.cluster.lender.find(origin)
+        if image is None:
+            raise MissingError(f"there is no image {origin.name!r}")
+        if image.size_bytes > new.size_bytes:
+            raise VolumeError(f"the image needs a volume of {image.size_bytes} bytes or more")
+
+        async def borrow() -> None:
+            self.cleaner.borrowing.add(new.family)
+            if not await self.cluster.lender.borrow(origin, new.family):
+                raise MissingError(f"the image {origin.name!r} was deleted")
+
+        base = Base(image.size_bytes, image.etag, origin)
+        first = Family(serial=len(segments_of(base.size_bytes)), base=base)
+        return await self._add(replace(new, root=ROOT), borrow, first)
 
     async def clone(
         self, key: str, snapshot: str | None, new: str, size_bytes: int = 0
@@ -122,10 +143,38 @@ class Volumes:
                 )
             size_bytes = size_bytes or state.size_bytes
             made = Register(new, self._draw_id(), source.family, size_bytes, self._now_s())
-            return await self._add(replace(made, root=state.root or 0), (source.ref, state))
+            secure = partial(self._check_kept, source.ref, state)
+            return await self._add(replace(made, root=state.root or 0), secure)
 
-    async def _add(self, new: Register, source: tuple[Ref, Snapshot] | None = None) -> Register:
-        """Make a volume. Quotas and cleaners see it before users do."""
+    async def clone_together(self, sources: Mapping[str, str]) -> None:
+        """Clone several volumes as they are at one moment: key of a clone → that of its source."""
+        registers = await gather(self.catalog.named, sorted(set(sources.values())))
+        routes = {one.key: self.route(one.ref) for one in registers}
+
+        async def call_all(method: str, *arguments: Mapping[str, str]) -> dict[str, Any]:
+            replies = await gather(
+                lambda key: routes[key].call(method, *(one[key] for one in arguments)), routes
+            )
+            return {key: reply.value for key, reply in zip(routes, replies, strict=True)}
+
+        async with AsyncExitStack() as stack:
+            enter = stack.enter_async_context
+            ids = {one.key: await enter(self._passing(one.ref)) for one in registers}
+            await call_all("open")  # it may take long, and no guest should wait for that
+            holds = await call_all("hold")
+            await call_all("snapshot", ids, ids)
+            if not all((await call_all("release", holds)).values()):
+                raise UnreachableError("a volume did not hold still; try again")
+            for new, key in sources.items():
+                await self.clone(key, ids[key], new)
+
+    async def _add(
+        self,
+        new: Register,
+        secure: Callable[[], Awaitable[None]] | None = None,
+        first: Family | None = None,
+    ) -> Register:
+        """Make a volume. Quotas and cleaners see it first; users once its root is secured."""
         check_name(new.name)
         _check_size(new.size_bytes)
         while old := await self.catalog.registers.change(new.key, lambda now: now or new):
@@ -136,9 +185,9 @@ class Volumes:
             await self.remove(old.ref)  # its maker died, or fails now
         try:
             await self._check_quota(new.key)
-            await self.catalog.join(new)
-            if source:
-                await self._check_kept(*source)
+            await self.catalog.join(new, first)
+            if secure:
+                await secure()
             ready = partial(replace, phase=Phase.READY)
             return await self.catalog.change(new.ref, ready, (Phase.MAKING,))
         except VolumeError:
@@ -276,9 +325,7 @@ class Volumes:
 
     async def revert(self, key: str, snapshot: str | None, source_key: str) -> Register:
         """Have a detached volume be as a snapshot is, or as another of its family is now."""
-        register, source = await self.catalog.named(key), await self.catalog.named(source_key)
-        if source.family != register.family:
-            raise VolumeError(f"{register.name} and {source.name} are not related by cloning")
+        register, source = await self._relatives(key, source_key)
         async with self._state(source, snapshot) as state, self._passing(register.ref) as id_:
             pin = replace(state, name=id_, id=id_, made_s=self._now_s())
             register = await self.catalog.change(register.ref, lambda now: now.with_snapshot(pin))
@@ -291,6 +338,23 @@ class Volumes:
             )
         self.cleaner.wanted.add(register.family)
         return register
+
+    async def changes(
+        self, keys: tuple[str, str], snapshots: tuple[str | None, str | None], grain_bytes: int
+    ) -> list[tuple[int, int]]:
+        """Return offset and size of the ranges in which a state may differ from a second one."""
+        _check_size(grain_bytes)
+        one, other = await self._relatives(*keys)
+        async with self._state(one, snapshots[0]) as new, self._state(other, snapshots[1]) as old:
+            roots, stop = (new.root or 0, old.root or 0), new.size_bytes
+            found = await differences(self.readers.of(one.family), roots, grain_bytes)
+        return [(at, min(size_bytes, stop - at)) for at, size_bytes in found if at < stop]
+
+    async def _relatives(self, key: str, other_key: str) -> tuple[Register, Register]:
+        one, other = await self.catalog.named(key), await self.catalog.named(other_key)
+        if one.family != other.family:
+            raise VolumeError(f"{one.name} and {other.name} are not related by cloning")
+        return one, other
 
     # attachments
 
@@ -365,6 +429,8 @@ class Volumes:
             register = members.pop(register.ref, None) or await self.catalog.get(register.ref)
             others = [one for one in members.values() if one]
             segments = {one.number for each in (register, *others) for one in each.log}
+            if base := await self.catalog.base(register.family):
+                segments.update(segments_of(base.size_bytes))
             roots = {
                 one.name: one.root or 0 for one in register.snapshots if one.name[0] != PASSING
             }

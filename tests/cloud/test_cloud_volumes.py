@@ -7,15 +7,23 @@ import os
 import shlex
 import shutil
 import subprocess
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
+import trio
 from running_cloud import ATOLL, RunningCloud, wait_for
 from volume_commands import ask, is_refused, options, qemu_io, run, volume
 
+from atoll.world import real_world
+from storage.node.running import read_config
+from storage.services.opening import open_store
+from storage.volume import loans
+from storage.volume.client import VolumeClient
 from storage.volume.errors import VolumeError
 from storage.volume.images import HEAD_BYTES, judge
+from storage.volume.model import Origin
 from storage.volume.printing import attach_lines
 
 MIB = 2**20
@@ -43,6 +51,7 @@ def test_the_manual_is_true(cloud: RunningCloud, tmp_path: Path) -> None:
     for arguments, reason in (
         (("delete", "disk"), "monday"),
         (("create", "disk", "--size", "1G"), "already"),
+        (("create", "huge", "--size", "255T"), "free space"),
         (("resize", "disk", "1M"), "never shrink"),
         (("clone", "disk@friday", "x"), "no snapshot"),
     ):
@@ -207,7 +216,7 @@ def test_a_full_device_gives_room_back(cloud: RunningCloud) -> None:
         pytest.skip("cannot mount")
     try:
         cloud.start()
-        volume(cloud, "create", "disk", "--size", "1G")
+        volume(cloud, "create", "disk", "--size", "1G", "--overcommit")
         uri = volume(cloud, "attach", "disk")["uri"]
         with pytest.raises(AssertionError, match="No space left"):
             qemu_io(uri, "write -P 1 0 400M")
@@ -252,3 +261,29 @@ def test_volumes_are_covered_by_what_covers_objects(cloud: RunningCloud) -> None
     )
     assert not list(device.glob("open/*"))
     qemu_io(uri, *reads)
+
+
+@pytest.mark.long
+def test_a_volume_begins_with_an_object_of_parts(running: RunningCloud) -> None:
+    async def part(number: int) -> AsyncIterator[bytes]:
+        yield bytes([number]) * 20 * MIB
+
+    async def work(client: VolumeClient) -> None:
+        data = running.storage.root
+        async with open_store(real_world(), data, read_config(data), 4000) as store:
+            account = store.service("image")
+            upload_id = await (image := account.multipart("data", "raw")).begin()
+            for number in (1, 2):
+                await image.write(upload_id, number, part(number))
+            await image.complete(upload_id)
+            await client.create("lent", 64 * MIB, Origin("image", "data", "raw"))
+            await loans.discard(account, "data", "raw")
+            uri = (await client.attach("lent", "guest")).uri or ""
+            is_lent = True
+            with trio.fail_after(120):
+                while is_lent:
+                    is_lent = bool(await account.list("data"))
+                    qemu_io(uri, "read -P 1 0 20M", "read -P 2 20M 20M", "read -P 0 40M 24M")
+                    await trio.sleep(1)
+
+    ask(running, work)

@@ -15,8 +15,8 @@ from typing_extensions import Buffer
 from atoll.world import World
 from atoll.world.memory_disk import MemoryDisk
 from storage.rpc.connection import Reply
-from storage.simulation.volumes.objects import ModelObjects
-from storage.volume.cluster import NO_DEVICE, Method, Objects, Site
+from storage.simulation.volumes.objects import ModelLender, ModelObjects
+from storage.volume.cluster import NO_DEVICE, Lender, Method, Objects, Site
 from storage.volume.errors import ERRORS, UnreachableError
 from storage.volume.nbd.exports import Exports
 from storage.volume.segments.layout import Layout
@@ -62,6 +62,7 @@ class Fleet:
         self.layout = layout
         self.registers: dict[str, bytes] = {}
         self.segments: dict[str, bytes] = {}
+        self.images: dict[str, bytes] = {}
         self.counts: Counter[str] = Counter()
         self.changed = Signal()
         self.on_disk: Callable[[Machine, str, Path], None] = lambda *_: None
@@ -149,6 +150,7 @@ class Process:
         self.registers: Objects = ModelObjects(fleet.registers, self._ask_store)
         disks = [one.disk for one in fleet.machines]
         self.segments: Objects = ModelObjects(fleet.segments, self._ask_store, disks)
+        self.lender: Lender = ModelLender(ModelObjects(fleet.images, self._ask_store))
         simulated = replace(fleet.world, disk=machine.disk.seen_by(self._use_disk))
         world, self._root = machine.real or (simulated, Path("/"))
         self.volumes = Volumes(world, self, nursery, fleet.layout)

@@ -15,6 +15,7 @@ from blake3 import blake3
 from atoll.world.memory_disk import MemoryDisk
 from storage.volume.cluster import Listed
 from storage.volume.errors import MissingError, NoRoomError
+from storage.volume.model import Origin
 
 Send = Callable[[Callable[[], Any]], Awaitable[Any]]
 """Has a function run in the store, and returns its result."""
@@ -87,3 +88,22 @@ class ModelObjects:
     async def size_bytes(self) -> int:
         """Return the size of all objects together."""
         return sum(one.size_bytes for one in await self.listing(""))
+
+
+@dataclass(frozen=True, slots=True)
+class ModelLender:
+    """Images that are deleted as soon as their loan ends. Implements `cluster.Lender`."""
+
+    images: ModelObjects
+
+    async def find(self, origin: Origin) -> _Found | None:
+        """Return an image."""
+        return await self.images.find(origin.name)
+
+    async def borrow(self, origin: Origin, family: str) -> bool:
+        """Tell whether an image is there."""
+        return await self.find(origin) is not None
+
+    async def give_back(self, origin: Origin, family: str) -> None:
+        """Delete an image."""
+        await self.images.send(lambda: self.images.content.pop(origin.name, None))

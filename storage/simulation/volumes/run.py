@@ -14,10 +14,11 @@ from storage.simulation.run import explain
 from storage.simulation.seeded import run_seeded
 from storage.simulation.volumes.faults import OPEN, Faults, Troubles, draw_troubles
 from storage.simulation.volumes.guests import SECTORS_OF_A_BLOCK, Guest, LostError, Server, Stage
-from storage.simulation.volumes.history import SECTOR_BYTES
+from storage.simulation.volumes.history import SECTOR_BYTES, filled
 from storage.simulation.volumes.machine import COPIES, Fleet, Machine
 from storage.simulation.volumes.operators import Copier, Mover
 from storage.volume.catalog.register import Phase
+from storage.volume.model import Origin
 
 VOLUMES = 2
 GUESTS_OF_A_VOLUME = 2
@@ -100,7 +101,7 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
         for start in range(0, sectors, SECTORS_OF_A_GUEST)
     ]
     for server in servers:
-        await (await fleet.machines[0].started()).volumes.create(server.key, sectors * SECTOR_BYTES)
+        await _create(stage, server)
     copier = Copier(stage, servers)
     stage.faults.troubles = draw_troubles(world.random)
     stage.may_end = stage.faults.troubles.may_end_attachments
@@ -120,6 +121,19 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
         await _check_room_returns(fleet)
 
 
+async def _create(stage: Stage, server: Server) -> None:
+    """Make the volume of a server: of zeroes, or on an image of any length."""
+    fleet, origin = stage.fleet, None
+    if stage.pick((True, False)):
+        sectors = server.sectors[: stage.pick(range(len(server.sectors))) + 1]
+        for sector in sectors:
+            sector.values = [next(stage.numbers)]
+        fleet.images[server.key] = b"".join(filled(one.values[0], 1) for one in sectors)
+        origin = Origin("", "", server.key)
+    process = await fleet.machines[0].started()
+    await process.volumes.create(server.key, len(server.sectors) * SECTOR_BYTES, origin)
+
+
 async def _check_room_returns(fleet: Fleet) -> None:
     """Delete everything; then nothing may be left."""
     process = await fleet.machines[0].started()
@@ -135,6 +149,6 @@ async def _check_room_returns(fleet: Fleet) -> None:
     for _ in range(30):
         await trio.sleep(SETTLING_S)
         files = [name for machine in fleet.machines for name in machine.disk.entries(OPEN)]
-        if not (left := [*fleet.registers, *fleet.segments, *files]):
+        if not (left := [*fleet.registers, *fleet.segments, *fleet.images, *files]):
             return
     raise ViolationError(f"all volumes are deleted, but {left[0]} is left")

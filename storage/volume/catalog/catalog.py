@@ -8,7 +8,16 @@ from typing import Final
 
 from atoll.world import Random
 from storage.volume.catalog.documents import Documents
-from storage.volume.catalog.register import Change, Family, Phase, Pool, Ref, Register, name_of
+from storage.volume.catalog.register import (
+    Base,
+    Change,
+    Family,
+    Phase,
+    Pool,
+    Ref,
+    Register,
+    name_of,
+)
 from storage.volume.cluster import Objects
 from storage.volume.errors import MissingError, UnreachableError
 from storage.volume.waiting import gather
@@ -52,16 +61,17 @@ class Catalog:
         new = await self.registers.change(ref.key, lambda now: change(_checked(now, ref, phases)))
         return _checked(new, ref, tuple(Phase))
 
-    async def join(self, register: Register) -> None:
+    async def join(self, register: Register, first: Family | None = None) -> None:
         """Make a volume known to the cleaners of its family, with the roots that it has by now.
 
         A root that it took from another member is safe if that one still has it afterwards.
+        A new family begins as `first`.
         """
 
         def add(now: Family | None) -> Family:
             if now is None and (register.family, register.phase) != (register.id, Phase.MAKING):
                 raise MissingError("the volume was deleted")
-            now = now or Family()
+            now = now or first or Family()
             members = {**now.members, register.id: register.key}
             return replace(now, members=members, joins=now.joins + 1)
 
@@ -73,6 +83,11 @@ class Catalog:
         if new is None:
             raise MissingError("the volume was deleted")
         return new
+
+    async def base(self, family: str) -> Base | None:
+        """Return what a family began with."""
+        found = await self.families.get(family)
+        return found.base if found else None
 
     async def refs(self, family: str) -> list[Ref]:
         """Return the members of a family, oldest first. Some may be gone."""

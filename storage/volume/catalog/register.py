@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from native.volume import Place
 from storage.volume.cluster import NO_DEVICE, Site
 from storage.volume.errors import ExistsError, InUseError, MissingError, VolumeError
-from storage.volume.model import Limits
+from storage.volume.model import Limits, Origin
 
 SNAPSHOTS_MAX: Final = 4096
 PASSING: Final = "~"
@@ -301,6 +301,21 @@ Change = Callable[[Register], Register]
 
 
 @dataclass(frozen=True, slots=True)
+class Base:
+    """The raw image that a family began with; see `storage.volume.segments.base`.
+
+    Attributes:
+        size_bytes: of the image.
+        etag: of the image.
+        origin: where it lies, until it is given back.
+    """
+
+    size_bytes: int
+    etag: str
+    origin: Origin | None
+
+
+@dataclass(frozen=True, slots=True)
 class Family:
     """Volumes that descend from one by cloning. They number their segments together.
 
@@ -309,12 +324,14 @@ class Family:
         serial: the next that a segment gets.
         joins: grows whenever a member has taken a root of another.
         revision: grows with each change.
+        base: what its first member began with; None for zeroes.
     """
 
     members: dict[str, str] = field(default_factory=dict)
     serial: int = 0
     joins: int = 0
     revision: int = 0
+    base: Base | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ import trio
 from atoll.world import wall_s
 from storage.volume.catalog.register import Change, Family, Register
 from storage.volume.errors import FailedError, MissingError, NoRoomError, UnreachableError
+from storage.volume.segments.base import segments_of
 from storage.volume.segments.layout import FileName, object_name
 from storage.volume.segments.reading import Readers
 
@@ -109,12 +110,13 @@ class Lease:
             return replace(now, serial=now.serial + SERIALS_AT_ONCE)
 
         family, layout = self.register.family, self._copies.layout
-        stop = (await self._catalog.change_family(family, advance)).serial
-        serials = range(stop - SERIALS_AT_ONCE, stop)
-        if stop <= layout.numbers:
+        now = await self._catalog.change_family(family, advance)
+        serials = range(now.serial - SERIALS_AT_ONCE, now.serial)
+        if now.serial <= layout.numbers:
             return list(serials)
         members = await self._catalog.members(family)  # first: segments go from there to objects
         listed = {one.number for each in members.values() if each for one in each.log}
+        listed.update(segments_of(now.base.size_bytes) if now.base else ())
         find = self._copies.cluster.segments.find
         numbers = {one: layout.number(one) for one in serials if layout.number(one) not in listed}
         return [one for one in numbers if not await find(object_name(family, numbers[one]))]

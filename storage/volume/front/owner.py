@@ -181,7 +181,7 @@ class Owner:
 
     def _is_idle(self, volume: Volume) -> bool:
         idle_s = IDLE_S if volume.register.attachments else UNATTACHED_IDLE_S
-        return trio.current_time() > volume.used_at + idle_s
+        return trio.current_time() > volume.used_at + idle_s and not volume.is_held
 
     def _is_overdue(self, volume: Volume) -> bool:
         sites = {copy.site for one in volume.register.unsealed for copy in one.copies}

@@ -44,6 +44,8 @@ class OwnerService:
             "write": self._write,
             "clear": self._clear,
             "flush": self._flush,
+            "hold": self._hold,
+            "release": self._release,
             "snapshot": self._snapshot,
             "roots": self._roots,
             "checkpoint": self._checkpoint,
@@ -134,6 +136,17 @@ class OwnerService:
         await volume.admit(token)
         await volume.log.flush()
         return _DONE
+
+    async def _hold(self, _: Buffer, volume: Volume) -> Reply:
+        """Return the id of the hold. It is drawn here, so that no late call can renew one."""
+        await volume.log.flush()  # so that little is left for the time in which guests wait
+        volume.hold(id_ := self._random.randbytes(8).hex())
+        return Reply(id_)
+
+    async def _release(self, _: Buffer, volume: Volume, id_: str) -> Reply:
+        has_lasted = volume.release(id_)
+        await volume.lease.renew()  # no other node has served it meanwhile
+        return Reply(has_lasted)
 
     async def _snapshot(self, _: Buffer, volume: Volume, name: str, id_: str) -> Reply:
         await volume.snapshot(name, id_)

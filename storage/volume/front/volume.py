@@ -27,6 +27,8 @@ from storage.volume.waiting import Signal
 TICK_S: Final = 1.0
 FLUSH_S: Final = 5.0
 """What no client flushes is synced after so long."""
+HOLD_S_MAX: Final = 10.0
+"""Writes wait no longer for the snapshots of a group."""
 
 log = get_logger()
 
@@ -88,6 +90,7 @@ class Volume:
         self._states = [_State(position, one) for position, one in sorted(found.frozen.items())]
         for state in self._states:
             state.is_known.set()
+        self._holds: dict[str, float] = {}
         self._storing = trio.Lock()
         self._changed = Signal()
         self._stuck: set[Callable[[], Awaitable[None]]] = set()
@@ -137,7 +140,7 @@ class Volume:
 
     def serve(self, front: Front, size_bytes: int, budget_us: int, *, writes: bool) -> Outcome:
         """Let native code serve a client for a moment."""
-        tail = self.log.tail() if writes else None
+        tail = self.log.tail() if writes and not self._holds else None
         outcome, blocks = front.serve(self.log.map, size_bytes, self._reader.files, tail, budget_us)
         if blocks:
             self.log.extend(blocks)
@@ -177,6 +180,7 @@ class Volume:
 
     async def clear(self, offset: int, size_bytes: int, guard: Guard) -> None:
         """Have zeroes there. For whole blocks it works on full devices, too."""
+        await self._changed.until(self._is_free)
         start = min(offset + -offset % BLOCK_BYTES, offset + size_bytes)
         stop = max(start, (offset + size_bytes) // BLOCK_BYTES * BLOCK_BYTES)
         async with self.log.lock:
@@ -197,9 +201,29 @@ class Volume:
         return offset + first[0].size_bytes
 
     async def _keep_pace(self) -> None:
-        """Wait while closing is far behind, unless it cannot go on."""
+        """Wait while closing is far behind, unless it cannot go on; and while it is held."""
         count_max = 2 * self._copies.layout.log_segments
         await self._changed.until(lambda: len(self.register.log) <= count_max or self._stuck)
+        await self._changed.until(self._is_free)
+
+    def _is_free(self) -> bool:
+        now_s = trio.current_time()
+        self._holds = {id_: end_s for id_, end_s in self._holds.items() if end_s > now_s}
+        return not self._holds or bool(self.log.failure)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether new writes wait."""
+        return not self._is_free()
+
+    def hold(self, id_: str) -> None:
+        """Have new writes wait."""
+        self._holds[id_] = trio.current_time() + HOLD_S_MAX
+
+    def release(self, id_: str) -> bool:
+        """End a hold; tell whether it has lasted until now."""
+        self._changed.notify()
+        return self._holds.pop(id_, None) is not None
 
     # states
 

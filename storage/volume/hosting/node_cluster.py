@@ -16,9 +16,9 @@ from storage.node.node import Node
 from storage.placement.node_file import rpc_address
 from storage.placement.rings_file import Stage
 from storage.rpc.connection import Reply
-from storage.volume.cluster import NO_DEVICE, Method, Objects, Site
+from storage.volume.cluster import NO_DEVICE, Lender, Method, Objects, Site
 from storage.volume.hosting.links import Links
-from storage.volume.hosting.objects import StoreObjects
+from storage.volume.hosting.objects import StoreLender, StoreObjects
 
 ALONE: Final = "local"
 """The name of a node that is the only one, and has no address."""
@@ -34,6 +34,7 @@ class NodeCluster:
         self.segments: Objects = StoreObjects(
             node, VOLUME_SEGMENTS, node.store.policies.default.number
         )
+        self.lender: Lender = StoreLender(node)
         self.methods: dict[str, Method] = {}
         self._random = world.random
         self._node = node

@@ -1,12 +1,14 @@
-"""A container of the system's account, as volumes use it."""
+"""The store as volumes use it: containers of the system's account, and images of services."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+from atoll.failures import Failure
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
     ObjectMissingError,
@@ -18,14 +20,18 @@ from storage.model.errors import (
 from storage.model.index import IndexFailedError
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
+from storage.model.path import RESERVED_PREFIX
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.timestamp import ClockDriftError
 from storage.node.node import Node
-from storage.proxy.engine import Attributes, Condition
+from storage.proxy.engine import Attributes, Condition, Engine
 from storage.proxy.payloads.side_by_side import FAILURES
 from storage.proxy.system_containers import ensure_container
+from storage.services.account import StoredAccount
+from storage.volume import loans
 from storage.volume.cluster import Listed
 from storage.volume.errors import DamagedError, MissingError, NoRoomError, UnreachableError
+from storage.volume.model import Origin
 
 PAGE: Final = 1000
 
@@ -42,7 +48,7 @@ def _request(node: Node) -> Iterator[None]:
         raise DamagedError(f"no device has a good copy: {error}") from error
     except StoreFullError as error:
         raise NoRoomError(f"the devices are full: {error}") from error
-    except (StoreError, ClockDriftError, IndexFailedError, *FAILURES) as error:
+    except (StoreError, Failure, ClockDriftError, IndexFailedError, *FAILURES) as error:
         raise UnreachableError(f"the store does not answer: {error}") from error
 
 
@@ -59,22 +65,25 @@ class _Pieces:
 class _Found:
     """Implements `storage.volume.cluster.Found`."""
 
-    def __init__(self, objects: StoreObjects, record: ObjectRecord) -> None:
+    def __init__(
+        self, node: Node, container: Callable[[], Awaitable[ContainerRecord]], record: ObjectRecord
+    ) -> None:
         self.etag = record.etag
         self.size_bytes = record.size_bytes
-        self._objects = objects
+        self._node = node
+        self._container = container
         self._record = record
 
     @property
     def paths(self) -> list[Path]:
-        devices = self._objects.node.local.by_number.values()
+        devices = self._node.local.by_number.values()
         usable = (one.folder.payloads for one in devices if one.replica.failed is None)
         return [payloads.path(self._record.payload_id) for payloads in usable]
 
     async def read(self, start: int, stop: int) -> bytearray:
-        node, data = self._objects.node, bytearray()
+        node, data = self._node, bytearray()
         with _request(node):
-            async with node.store.open(await self._objects.container(), self._record) as payload:
+            async with node.store.open(await self._container(), self._record) as payload:
                 async for chunk in payload.read(start, stop):
                     data += chunk
         return data
@@ -106,7 +115,7 @@ class StoreObjects:
         """Return an object."""
         with _request(self.node):
             record = await self._store.object(await self.container(), name)
-        return None if record is None else _Found(self, record)
+        return None if record is None else _Found(self.node, self.container, record)
 
     async def put(self, name: str, pieces: Sequence[bytes], etag: str | None) -> bool:
         """Store an object if the present one has this etag."""
@@ -148,6 +157,44 @@ class StoreObjects:
         """Return the size of all objects together."""
         with _request(self.node):
             return (await self._store.counters(await self.container())).size_bytes
+
+
+class StoreLender:
+    """Implements `storage.volume.cluster.Lender`."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+
+    async def find(self, origin: Origin) -> _Found | None:
+        """Return an image."""
+        container = partial(self._container, origin)
+        with _request(self._node):
+            record = await self._node.store.object(await container(), origin.name)
+        return None if record is None else _Found(self._node, container, record)
+
+    async def borrow(self, origin: Origin, family: str) -> bool:
+        """Have an image stay until it is given back; tell whether it does."""
+        with _request(self._node):
+            is_lent = await loans.borrow(self._account(origin), *origin[1:], family)
+        return is_lent and await self.find(origin) is not None
+
+    async def give_back(self, origin: Origin, family: str) -> None:
+        """End a loan."""
+        with _request(self._node):
+            await loans.give_back(self._account(origin), *origin[1:], family)
+
+    async def _container(self, origin: Origin) -> ContainerRecord:
+        account = RESERVED_PREFIX + origin.service
+        found = await self._node.store.recent_container(account, origin.container)
+        if found is None:
+            raise MissingError(f"there is no image {origin.name!r}")
+        return found
+
+    def _account(self, origin: Origin) -> StoredAccount:
+        async def engine() -> Engine:
+            return self._node.store
+
+        return StoredAccount(RESERVED_PREFIX + origin.service, engine)
 
 
 def _having(etag: str | None) -> Condition:

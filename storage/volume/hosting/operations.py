@@ -11,7 +11,15 @@ from atoll.log import get_logger
 from storage.volume.catalog.register import PASSING, Attachment, Phase, Register
 from storage.volume.errors import ERRORS
 from storage.volume.hosting.doors import Doors
-from storage.volume.model import AttachmentInfo, Limits, Mode, Rate, SnapshotInfo, VolumeInfo
+from storage.volume.model import (
+    AttachmentInfo,
+    Limits,
+    Mode,
+    Origin,
+    Rate,
+    SnapshotInfo,
+    VolumeInfo,
+)
 from storage.volume.nbd.exports import Exports, export_name
 from storage.volume.volumes import Volumes, check_name
 
@@ -54,8 +62,9 @@ class Operations:
     async def _do_get(self, name: str) -> Json:
         return self._shown(await self._volumes.catalog.named(self._key(name)))
 
-    async def _do_create(self, name: str, size_bytes: int) -> Json:
-        return self._shown(await self._volumes.create(self._key(name), size_bytes))
+    async def _do_create(self, name: str, size_bytes: int, origin: list[str] | None) -> Json:
+        image = Origin(*origin) if origin else None
+        return self._shown(await self._volumes.create(self._key(name), size_bytes, image))
 
     async def _do_resize(self, name: str, size_bytes: int, disconnects: bool) -> Json:
         register = await self._volumes.resize(self._key(name), size_bytes)
@@ -69,6 +78,16 @@ class Operations:
     async def _do_clone(self, name: str, new: str, snapshot: str | None, size_bytes: int) -> Json:
         made = await self._volumes.clone(self._key(name), snapshot, self._key(new), size_bytes)
         return self._shown(made)
+
+    async def _do_clone_together(self, sources: Mapping[str, str]) -> None:
+        keys = {self._key(new): self._key(name) for new, name in sources.items()}
+        await self._volumes.clone_together(keys)
+
+    async def _do_changes(
+        self, name: str, since: str, snapshots: tuple[str | None, str | None], grain_bytes: int
+    ) -> list[tuple[int, int]]:
+        keys = self._key(name), self._key(since)
+        return await self._volumes.changes(keys, snapshots, grain_bytes)
 
     async def _do_revert(self, name: str, snapshot: str | None, source: str | None) -> Json:
         key, source_key = self._key(name), self._key(source or name)

@@ -24,7 +24,8 @@ from atoll.log import get_logger
 from native.volume import BLOCK_BYTES, SEGMENT_BLOCKS_MAX, SEGMENT_SHIFT, SUM_BITS, Marks
 from storage.volume.catalog.register import Family, Listing, Phase, Ref, Register
 from storage.volume.cluster import Listed
-from storage.volume.errors import MissingError, NoRoomError, UnreachableError
+from storage.volume.errors import DamagedError, MissingError, NoRoomError, UnreachableError
+from storage.volume.segments.base import BaseSegment, segments_of
 from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, number_of, object_name
 from storage.volume.segments.reading import Readers
 from storage.volume.segments.walking import Places, walk
@@ -46,11 +47,13 @@ class Cleaner:
 
     Attributes:
         wanted: the families that may have room to give back.
+        borrowing: those that still read an image; they are cleaned once they have copied it.
         families: held by who walks maps, or closing might drop their pages meanwhile.
     """
 
     def __init__(self, readers: Readers) -> None:
         self.wanted: set[str] = set()
+        self.borrowing: set[str] = set()
         self._readers = readers
         self._copies = readers.copies
         self._catalog = readers.catalog
@@ -135,8 +138,41 @@ class Cleaner:
         self.wanted.add(register.family)
         await self._copies.discard([copy for one in register.log for copy in one.copies])
 
+    async def copy_base(self, family: str) -> None:
+        """Store the image that a family began with as its own segments, and give it back."""
+        base, lender = await self._catalog.base(family), self._copies.cluster.lender
+        if base is None or base.origin is None:
+            return
+        members = await self._catalog.members(family)
+        if {one.phase for one in members.values() if one} == {Phase.MAKING}:
+            raise MissingError("the image may not be borrowed yet")
+        for number in segments_of(base.size_bytes):
+            name = object_name(family, number)
+            if not await self._is_borrowing(family):
+                break
+            if not await self._objects.find(name):
+                image = await lender.find(base.origin)
+                if image is None or image.etag != base.etag:
+                    raise DamagedError(f"the image {base.origin.name} is gone")
+                async with self._memory:
+                    await self._objects.put(name, await BaseSegment(image, number).closed(), None)
+                self._readers.of(family).close(number)
+        await lender.give_back(base.origin, family)
+        copied = partial(replace, base=replace(base, origin=None))
+        if not await self._catalog.families.change(family, lambda now: now and copied(now)):
+            for late in await self._objects.listing(f"{family}/"):  # another node has ended it
+                await self._objects.delete(late.name, late.etag)
+        self.wanted.add(family)
+
+    async def _is_borrowing(self, family: str) -> bool:
+        base = await self._catalog.base(family)
+        return bool(base and base.origin) and any((await self._catalog.members(family)).values())
+
     async def clean(self, family: str, live_share_max: float = LIVE_SHARE_MAX) -> None:
         """Remove the closed segments of a family that are unused, and shrink the sparse ones."""
+        if (base := await self._catalog.base(family)) and base.origin:
+            self.borrowing.add(family)
+            return
         reader = self._readers.of(family)
         async with self.families[family]:
             # Before the registers: a segment that is closed later has blocks that they do not know.

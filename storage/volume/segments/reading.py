@@ -35,6 +35,13 @@ from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.register import Listing
 from storage.volume.cluster import Found
 from storage.volume.errors import DamagedError, MissingError, UnreachableError
+from storage.volume.segments.base import (
+    BaseSegment,
+    is_implied,
+    leaf_place,
+    segments_of,
+    upper_page,
+)
 from storage.volume.segments.copies import Copies
 from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, FileName, object_name
 from storage.volume.waiting import Locks, gather
@@ -164,7 +171,7 @@ class Reader:
     ) -> None:
         """Load the pages that a range needs. Until the next wait, the range has no gap."""
         while gap := page_map.gap(address, count, clears=clears):
-            page, lost = await self.fetch([gap.place])
+            page, lost = await self._fetch_pages([gap.place])
             if not lost:
                 page_map.load(gap, page)
             elif page_map.gap(address, count, clears=clears) == gap:  # else the map went on
@@ -194,10 +201,40 @@ class Reader:
 
     async def blocks(self, places: Sequence[int]) -> bytearray:
         """Return the blocks at some places."""
-        data, lost = await self.fetch(places)
-        if lost:
-            raise DamagedError(f"{_name(places[lost[0]])} is damaged")
-        return data
+        return _whole(places, *await self.fetch(places))
+
+    async def pages(self, words: Sequence[int]) -> bytearray:
+        """Return the pages that some words of a map name."""
+        return _whole(words, *await self._fetch_pages(words))
+
+    async def _fetch_pages(self, words: Sequence[int]) -> tuple[bytearray, list[int]]:
+        data, lost = await self.fetch([0 if is_implied(one) else one for one in words])
+        leaves: dict[int, dict[int, int]] = {}
+        for index, word in enumerate(words):
+            if place := leaf_place(word):
+                leaves.setdefault(place >> SEGMENT_SHIFT, {})[index] = place
+            elif word and is_implied(word):
+                if base := await self._readers.catalog.base(self._family):
+                    _block(data, index)[:] = upper_page(word, base.size_bytes)
+                else:
+                    lost.append(index)
+        for number, places in leaves.items():
+            if not await self._read_leaves(number, places, data):
+                lost += places
+        return data, lost
+
+    async def _read_leaves(self, number: int, places: dict[int, int], data: bytearray) -> bool:
+        """Read implied leaves through the store, which verifies them: their words cannot."""
+        for attempt in range(MOVES_MAX):
+            source = await self._source(number, is_fresh=attempt > 0)
+            slots = {index: source.slot(place) or 0 for index, place in places.items()}
+            if source.far and (first := min(slots.values())):
+                with suppress(MissingError, DamagedError):  # it may have moved meanwhile
+                    found = await source.far[0](first, max(slots.values()) + 1 - first)
+                    for index, slot in slots.items():
+                        _block(data, index)[:] = _block(found, slot - first)
+                    return True
+        return False
 
     async def fetch(self, places: Sequence[int] | array[int]) -> tuple[bytearray, list[int]]:
         """Return the blocks at some places, zeroes for 0, and the indexes of the lost ones."""
@@ -278,6 +315,8 @@ class Reader:
         """Find a segment. It is an object before its register forgets it, so that is asked last."""
         if number not in self._listings and (closed := await self._find_closed(number)):
             return closed
+        if number not in self._listings and (lent := await self._find_lent(number)):
+            return lent
         listing = self._listings.get(number) or await self._find_open(number)
         if listing is None:
             return await self._find_closed(number) or _Source(None, ())
@@ -285,6 +324,16 @@ class Reader:
         far = [partial(copies.blocks, one) for one in copies.nearest(listing.copies)]
         file = self._open(copies.paths(listing.copies))
         return _Source(listing.copies, far, copies.layout.data_offset, None, file)
+
+    async def _find_lent(self, number: int) -> _Source | None:
+        base = await self._readers.catalog.base(self._family)
+        if not base or not base.origin or number not in segments_of(base.size_bytes):
+            return None
+        image = await self._copies.cluster.lender.find(base.origin)
+        if image is None or image.etag != base.etag:
+            return None
+        segment = BaseSegment(image, number)
+        return _Source(base, [segment.read], segment.offset, None, self._open(image.paths))
 
     async def _find_open(self, number: int) -> Listing | None:
         catalog = self._readers.catalog
@@ -308,6 +357,16 @@ class Reader:
             with suppress(FileNotFoundError, DiskError):
                 return self._copies.world.disk.open_blocks(path)
         return None
+
+
+def _block(data: Buffer, index: int) -> memoryview:
+    return memoryview(data)[index * BLOCK_BYTES : (index + 1) * BLOCK_BYTES]
+
+
+def _whole(places: Sequence[int], data: bytearray, lost: Sequence[int]) -> bytearray:
+    if lost:
+        raise DamagedError(f"{_name(places[lost[0]])} is damaged")
+    return data
 
 
 async def _read_object(found: Found, slot: int, count: int) -> Buffer:
@@ -357,5 +416,5 @@ def _runs(places: Sequence[int]) -> Iterator[tuple[int, int]]:
 
 
 def _name(place: int) -> str:
-    segment, block = Place.of(place)
+    segment, block = Place.of(leaf_place(place) or place)
     return f"block {block} of segment {segment:06x}"

@@ -9,8 +9,9 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from native.volume import BLOCK_BYTES, HEIGHT, SEGMENT_SHIFT, Marks
+from native.volume import BLOCK_BYTES, HEIGHT, PAGE_WORDS, SEGMENT_SHIFT, Marks
 from storage.volume.model import Usage
+from storage.volume.segments.base import leaf_place
 from storage.volume.segments.reading import Reader
 
 PAGES_AT_ONCE: Final = 64
@@ -46,9 +47,9 @@ async def walk(
         if not below:
             return
         pages, below = np.unique(np.concatenate(below)), []
-        on_pages(pages)
+        on_pages(np.array([leaf_place(one) or one for one in pages.tolist()], np.uint64))
         for at in range(0, len(pages), PAGES_AT_ONCE):
-            data = await reader.blocks(pages[at : at + PAGES_AT_ONCE].tolist())
+            data = await reader.pages(pages[at : at + PAGES_AT_ONCE].tolist())
             (below.append if height else on_data)(wanted(np.frombuffer(data, np.uint64)))
             await trio.lowlevel.checkpoint()
 
@@ -78,3 +79,33 @@ async def measure(
     for root in roots.values():
         await walk(reader, [root], mark)
     return {name: await count(root) for name, root in roots.items()}
+
+
+async def differences(
+    reader: Reader, roots: tuple[int, int], grain_bytes: int
+) -> list[tuple[int, int]]:
+    """Return offset and size of the ranges in which two maps differ, rounded out to a grain.
+
+    Pages that both share are not read.
+    """
+    found: list[tuple[int, int]] = []
+
+    def add(start: int, stop: int) -> None:
+        start, stop = start - start % grain_bytes, stop + -stop % grain_bytes
+        if found and sum(found[-1]) >= start:
+            start = found.pop()[0]
+        found.append((start, stop - start))
+
+    async def compare(words: list[int], height: int, offset: int) -> None:
+        await trio.lowlevel.checkpoint()
+        pages = np.frombuffer(await reader.pages(words), np.uint64).reshape(2, -1)
+        step_bytes = BLOCK_BYTES * PAGE_WORDS**height
+        for index in np.flatnonzero(pages[0] != pages[1]).tolist():
+            start = offset + index * step_bytes
+            if height and step_bytes > grain_bytes:
+                await compare(pages[:, index].tolist(), height - 1, start)
+            else:
+                add(start, start + step_bytes)
+
+    await compare(list(roots), HEIGHT - 1, 0)
+    return found

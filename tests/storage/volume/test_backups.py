@@ -14,7 +14,7 @@ import storage.volume.backups
 from atoll.errors import OperatorError
 from storage.proxy.engine import Engine
 from storage.services.account import StoredAccount
-from storage.volume.backups import Backups
+from storage.volume.backups import CONTAINER, Backups
 from storage.volume.nbd.client import ExportClient, ExportError, open_export
 from storage.volume.nbd.server import serve
 
@@ -62,6 +62,28 @@ async def test_a_backup_takes_what_is_new_and_gives_it_back(
         assert expected[9:14] + expected[18:23] == [1] * 5 + [2] * 5
         await backups.remove("b2")
         assert await backups._all("") == []
+
+
+async def test_only_what_changed_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with backing_up(monkeypatch) as (node, backups):
+        for number in range(8):
+            await node.write(A, number * 8, number + 1)
+        await node.volumes.clone(A, None, B)
+        await node.write(A, 9, 20, 8)
+        await node.write(A, 40, 0)
+        changed = await node.volumes.changes((A, B), (None, None), 4096)
+        assert changed == [(9 * 4096, 8 * 4096), (40 * 4096, 4096)]
+        async with client(node, await node.attach(B)) as export:
+            await backups.make("old", export, SIZE_BYTES)
+        lost = (await backups.get("old")).chunks[7]
+        await backups._account.delete(CONTAINER, f"chunks/{lost.hex()}")
+        async with client(node, await node.attach(A)) as export:
+            read, offsets = export.read, []
+            monkeypatch.setattr(export, "read", lambda *at: offsets.append(at[0]) or read(*at))
+            await backups.make("new", export, SIZE_BYTES, parent="old", changed=changed)
+            assert offsets == [one * CHUNK_BYTES for one in (1, 2, 7)]
+            await backups.make("all", export, SIZE_BYTES, parent="gone")
+        assert (await backups.get("new")).chunks == (await backups.get("all")).chunks
 
 
 async def test_what_cannot_be_backed_up_says_why(monkeypatch: pytest.MonkeyPatch) -> None:

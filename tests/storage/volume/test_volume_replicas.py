@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
+from itertools import count
 
 import pytest
 import trio
 from trio.testing import MockClock
-from volume_rig import SIZE_BYTES, A, Node, block, nodes
+from volume_rig import SIZE_BYTES, A, B, Node, block, nodes
 
 from native.volume import BLOCK_BYTES
 from storage.simulation.volumes.machine import LAYOUT
@@ -166,3 +168,27 @@ async def test_a_quota_holds_against_all_nodes_at_once(autojump_clock: MockClock
         with pytest.raises(NoRoomError, match="quota"):
             await volumes.create("default/more", BLOCK_BYTES)
         await volumes.create("other/more", SIZE_BYTES)
+
+
+async def test_a_group_is_cloned_at_one_moment(autojump_clock: MockClock) -> None:
+    async def write_in_turns() -> None:
+        async with (
+            one.process.exports.open(await one.attach(A)) as first,
+            other.process.exports.open(await other.attach(B)) as second,
+        ):
+            for number in count(2):
+                for export in (first, second):
+                    await export.write([(0, block(number))])
+                    await trio.sleep(0.005)
+
+    layout = replace(LAYOUT, blocks=512)
+    async with nodes(2, layout=layout) as (one, other):
+        await one.volumes.create(B, SIZE_BYTES)
+        one.fleet.nursery.start_soon(write_in_turns)
+        await trio.sleep(0.1)
+        one.fleet.delay_s = lambda: 0.03
+        await one.volumes.clone_together({A + "2": A, B + "2": B})
+        one.fleet.delay_s = lambda: 0
+        (first,), (second,) = await one.read(A + "2"), await one.read(B + "2")
+        assert first - second in (0, 1)
+        assert await one.read(A) > [first]
