@@ -12,7 +12,7 @@ import trio
 from atoll.log import get_logger
 from atoll.world import Listener, Network, Stream
 
-QUESTION_SIZE_BYTES_MAX = 1024
+QUESTION_SIZE_BYTES_MAX = 64 * 1024
 QUESTION_DEADLINE_S = 5.0
 ACCEPT_RETRY_S = 0.5
 ASKERS_MAX = 64
