@@ -222,7 +222,8 @@ class ServiceApp(Generic[S]):
         raw_path: str = (
             scope["path"] if "raw_path" not in scope else scope["raw_path"].decode("latin-1")
         )
-        found = self._table.find(raw_path.removeprefix(scope.get("root_path", "")))
+        path = self._service.canonical_path(raw_path.removeprefix(scope.get("root_path", "")))
+        found = self._table.find(path)
         if found is None:
             raise HttpError(404, "The resource could not be found.")
         method = self._dialect.method(scope["method"])

@@ -59,6 +59,7 @@ class Service(Generic[S]):
         error_page: shows its errors in a browser instead, if it serves pages.
         schema: its tables.
         microversions: the supported ones, if it has microversions.
+        canonical_path: returns a path as the routes have it, if clients write it in several ways.
         catalog: its entries in the catalog, from which clients learn its address.
         purge: deletes all data of a deleted project, given its id. It may be called again, and for
             a project without data. Services after this one have already done the same.
@@ -80,6 +81,7 @@ class Service(Generic[S]):
     error_page: ErrorPage[S] | None = None
     schema: Schema | None = None
     microversions: Microversions | None = None
+    canonical_path: Callable[[str], str] = str
     catalog: Sequence[CatalogEntry] = ()
     purge: Callable[[S, str], Awaitable[None]] | None = None
     quotas: Mapping[str, int] = field(default_factory=dict)
