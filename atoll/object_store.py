@@ -86,10 +86,15 @@ class Multipart(Protocol):
     async def begin(self) -> str:
         """Begin an upload, and return its id."""
 
-    async def write(self, upload_id: str, number: int, chunks: AsyncIterable[bytes]) -> None:
-        """Store a part, whole or not at all; it replaces one of the same number.
+    async def write(
+        self, upload_id: str, number: int, chunks: AsyncIterable[bytes], md5: str | None = None
+    ) -> str:
+        """Store a part, whole or not at all, in place of one of the same number; return its MD5.
 
         Numbers go from 1 to `PARTS_MAX`. Only the last part may be below `PART_SIZE_BYTES_MIN`.
+
+        Raises:
+            InvalidError: it has not the MD5 that was given, in hexadecimal.
         """
 
     async def parts(self, upload_id: str) -> Mapping[int, StoredObject]:

@@ -6,7 +6,7 @@ name that changes its answer gains nothing. Every redirect is judged like the fi
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
@@ -157,10 +157,18 @@ class Web:
         self._world = replace(world, network=network)
         self._rules = network.rules
 
-    async def fetch(self, url: str, sink: Sink, start: int = 0, stop: int | None = None) -> None:
+    async def fetch(
+        self,
+        url: str,
+        sink: Sink,
+        start: int = 0,
+        stop: int | None = None,
+        *,
+        credentials: Mapping[str, str] | None = None,
+    ) -> None:
         """Pass on what a URL names, or a range of it; go on where a connection breaks.
 
-        On cancel: a part was passed on.
+        The credentials are headers, which follow no redirect. On cancel: a part was passed on.
 
         Raises:
             RefusedAddressError: the URL, or one that it leads to, is not allowed.
@@ -171,7 +179,7 @@ class Web:
         while redirects <= REDIRECTS_MAX:
             before = download.position
             try:
-                answer = await self._get(url, download)
+                answer = await self._get(url, download, {} if redirects else credentials or {})
             except _EnoughError:
                 return
             except HttpFailedError as error:
@@ -187,13 +195,14 @@ class Web:
             url, redirects = _follow(url, answer.headers["location"]), redirects + 1
         raise UnavailableError(f"The URL is redirected more than {REDIRECTS_MAX} times.")
 
-    async def _get(self, url: str, download: _Download) -> HttpAnswer:
+    async def _get(self, url: str, download: _Download, more: Mapping[str, str]) -> HttpAnswer:
         check_url(url, self._rules)
         parts = urlsplit(url)
         target = (parts.path or "/") + (parts.query and f"?{parts.query}")
         target = quote(target, safe="%/?&=:@!$'()*+,;~")
+        headers = [*download.begin(), *more.items()]
         async with aclosing(HttpClient(self._world, url, TIMEOUT_S)) as client:
-            return await client.request("GET", target, download.begin(), on_piece=download.take)
+            return await client.request("GET", target, headers, on_piece=download.take)
 
 
 def _follow(url: str, location: str) -> str:

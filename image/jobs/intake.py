@@ -83,11 +83,7 @@ class Intake:
         self.size_bytes += size_bytes
         if self.size_bytes_due is not None and self.size_bytes > self.size_bytes_due:
             raise InvalidError(f"More bytes came than {self.size_bytes_due}.")
-        if max(self.size_bytes, self.size_bytes_due or 0) > self.size_bytes_max:
-            raise TooLargeError(
-                f"The image has more than the {self.size_bytes_max} bytes "
-                "that the project's quota and image.size_bytes_max allow."
-            )
+        check_size(max(self.size_bytes, self.size_bytes_due or 0), self.size_bytes_max)
 
     async def digest(self, algorithm: str, chunks: Chunks) -> None:
         """Hash the bytes."""
@@ -116,6 +112,15 @@ class Intake:
 def _hashing(threads: Threads, _algorithm: str) -> Threads:
     """Return the one thread in which a worker hashes so. More would only crowd out the services."""
     return threads.limited(1)
+
+
+def check_size(size_bytes: int, size_bytes_max: int) -> None:
+    """Raise TooLargeError if an image has no room."""
+    if size_bytes > size_bytes_max:
+        raise TooLargeError(
+            f"The image has more than the {size_bytes_max} bytes "
+            "that the project's quota and image.size_bytes_max allow."
+        )
 
 
 def check_sums(found: Mapping[str, str], expected: Mapping[str, str]) -> None:

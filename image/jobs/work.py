@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from dataclasses import asdict
 from functools import partial
 from typing import Final
@@ -14,7 +13,7 @@ from image.jobs.intake import Consumer, Intake, check_sums
 from image.jobs.reading import read_stored
 from image.stores.interface import Chunks
 from image.stores.opening import open_store, open_web
-from image.stores.own import CONTAINER, SERVICE, OwnStore
+from image.stores.own import CONTAINER, RELAYED, SERVICE, OwnStore
 
 TEXT_SIZE_BYTES_MAX: Final = 2**20
 
@@ -22,54 +21,58 @@ TEXT_SIZE_BYTES_MAX: Final = 2**20
 async def take(site: Site, order: Order, peer: Peer | None = None) -> Order:
     """Take in an image; return its `size`, `sums` and `content`.
 
-    The bytes come from the peer, from `url`, or from `stored` (see `read_stored`). The order has
-    `size_max`, and may have: `target`, a store and a name to write to; `size`, as announced;
-    `algorithms` to hash with; `expected` hashes; and `unpacked_max`, to have them inspected.
+    The bytes come from the peer, from `url` with `credentials`, from `object` (a project, a bucket
+    and a name), or from `stored` (see `read_stored`). The order has `size_max`, and may have:
+    `target`, a store and a name to write to; `size`, as announced; `algorithms` to hash with;
+    `expected` hashes; and `unpacked_max`, to have them inspected.
     """
     size_bytes, expected = order.get("size"), order.get("expected", {})
     intake = Intake(site.world.threads, order["size_max"], size_bytes)
     algorithms = {*order.get("algorithms", ()), *expected}
     consumers: list[Consumer] = []
-
-    async def source(sink: Sink) -> None:
-        if peer is not None:
-            await peer.receive(sink)
-        elif "url" in order:
-            await open_web(site).fetch(order["url"], sink)
-        else:
-            await read_stored(site, order["stored"], 0, order["stored"]["size"], sink)
+    source = partial(_bring, site, order) if peer is None else peer.receive
+    wants_md5 = "md5" in algorithms
 
     async def write(chunks: Chunks) -> None:
         if md5 := await store.write(order["target"][1], chunks, size_bytes):
             intake.sums["md5"] = md5
 
-    if "target" in order:
+    if order.get("target"):
         store = open_store(site, order["target"][0])
         consumers.append(write)
-        if isinstance(store, OwnStore) and store.tells_md5(size_bytes):
+        if isinstance(store, OwnStore) and store.may_tell_md5(size_bytes):
             algorithms.discard("md5")
     if "unpacked_max" in order:
         consumers.append(partial(intake.inspect, order["unpacked_max"]))
     await intake.run(source, [*consumers, *(partial(intake.digest, one) for one in algorithms)])
+    if wants_md5 and "md5" not in intake.sums:  # they came slowly, or were many and not announced
+        again = Intake(site.world.threads, intake.size_bytes, sums=intake.sums)
+        written = partial(store.read, order["target"][1], 0, intake.size_bytes)
+        await again.run(written, [partial(again.digest, "md5")])
     check_sums(intake.sums, expected)
     content = None if intake.content is None else asdict(intake.content)
     return {"size": intake.size_bytes, "sums": intake.sums, "content": content}
 
 
+async def _bring(site: Site, order: Order, sink: Sink) -> None:
+    if "url" in order:
+        await open_web(site).fetch(order["url"], sink, credentials=order.get("credentials", {}))
+    elif "object" in order:
+        project_id, bucket, name = order["object"]
+        async with site.store.project(project_id).read(bucket, name) as opened:
+            async for chunk in opened.chunks:
+                await sink(chunk)
+    else:
+        await read_stored(site, order["stored"], 0, order["stored"]["size"], sink)
+
+
 async def take_part(site: Site, order: Order, peer: Peer) -> Order:
     """Store part `number` of the upload `upload_id` of `name`, if it has `size` and `expected`."""
     multipart = site.store.service(SERVICE).multipart(CONTAINER, order["name"])
-    digests = {name: hashlib.new(name, usedforsecurity=False) for name in order["expected"]}
-
-    async def checked(chunks: Chunks) -> Chunks:
-        async for chunk in chunks:
-            for digest in digests.values():
-                await site.world.threads.run_apart(digest.update, chunk)
-            yield chunk
-        check_sums({name: one.hexdigest() for name, one in digests.items()}, order["expected"])
+    md5 = order["expected"].get("md5")
 
     async def write(chunks: Chunks) -> None:
-        await multipart.write(order["upload_id"], order["number"], checked(chunks))
+        await multipart.write(order["upload_id"], order["number"], chunks, md5)
 
     await Intake(site.world.threads, order["size"], order["size"]).run(peer.receive, [write])
     return {}
@@ -78,6 +81,21 @@ async def take_part(site: Site, order: Order, peer: Peer) -> Order:
 async def send(site: Site, order: Order, peer: Peer) -> Order:
     """Send `stored` from `start` up to `stop`; return the stores that `failed`."""
     failed = await read_stored(site, order["stored"], order["start"], order["stop"], peer.send)
+    return {"failed": failed}
+
+
+async def relay(site: Site, order: Order) -> Order:
+    """Do as `send`, but to the object `name`, which any host can read."""
+    start, stop = order["start"], order["stop"]
+    failed: list[str] = []
+
+    async def source(sink: Sink) -> None:
+        failed.extend(await read_stored(site, order["stored"], start, stop, sink))
+
+    async def write(chunks: Chunks) -> None:
+        await site.store.service(SERVICE).write(RELAYED, order["name"], chunks)
+
+    await Intake(site.world.threads, stop - start).run(source, [write])
     return {"failed": failed}
 
 
@@ -96,7 +114,7 @@ async def fetch_text(site: Site, order: Order) -> Order:
         if len(data) > TEXT_SIZE_BYTES_MAX:
             raise InvalidError(f"{order['url']} has more than {TEXT_SIZE_BYTES_MAX} bytes.")
 
-    await open_web(site).fetch(order["url"], keep)
+    await _bring(site, order, keep)
     try:
         return {"text": decode_text(bytes(data)).encode(errors="replace").decode()}
     except ValueError as error:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Final, Protocol, TypeAlias
 
 from atoll.jobs.job import Sink
@@ -51,7 +51,7 @@ class Splitter:
             self._held = chunk
         return bool(self._held)
 
-    async def part(self, size_bytes: int) -> Chunks:
+    async def part(self, size_bytes: int) -> AsyncGenerator[bytes]:
         """Yield the next so many bytes, or all that are left."""
         while size_bytes and await self.has_more():
             piece, self._held = self._held[:size_bytes], self._held[size_bytes:]

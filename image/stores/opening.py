@@ -35,8 +35,7 @@ def open_store(site: Site, name: str) -> Store:
         return FolderStore(site.world, site.data / CACHE_FOLDER)
     match site.config[ImageSettings].all_stores.get(name):
         case StoreSettings(kind="atoll"):
-            size_bytes_max = site.config[StorageSettings].object_size_bytes_max
-            return OwnStore(site.store.service(SERVICE), size_bytes_max)
+            return OwnStore(site.store.service(SERVICE), site.config[StorageSettings])
         case StoreSettings(kind="file", folder=folder) if folder:
             return FolderStore(site.world, folder)
         case StoreSettings(kind="s3", url=url):

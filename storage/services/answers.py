@@ -8,11 +8,19 @@ from typing import Final
 
 import trio
 
-from atoll.failures import ConflictError, Failure, ForbiddenError, TooLargeError, UnavailableError
+from atoll.failures import (
+    ConflictError,
+    Failure,
+    ForbiddenError,
+    InvalidError,
+    TooLargeError,
+    UnavailableError,
+)
 from atoll.object_store import StoredObject
 from storage.model.errors import (
     BodyIncompleteError,
     BodyTooLargeError,
+    EtagMismatchError,
     LockedError,
     QuotaExceededError,
     SealedError,
@@ -26,6 +34,7 @@ ANSWER_DEADLINE_S: Final = 60.0
 """For each answer of the store, and for each chunk in either direction."""
 
 _FAILURES: Final[Mapping[type[StoreError], type[Failure]]] = {
+    EtagMismatchError: InvalidError,
     LockedError: ConflictError,
     MultipartError: ConflictError,
     SealedError: ForbiddenError,

@@ -35,13 +35,18 @@ class StoredMultipart:
             uploads, place = await self._open()
             return (await uploads.create(place, self._name, Attributes(BINARY, {}, {}))).id
 
-    async def write(self, upload_id: str, number: int, chunks: AsyncIterable[bytes]) -> None:
+    async def write(
+        self, upload_id: str, number: int, chunks: AsyncIterable[bytes], md5: str | None = None
+    ) -> str:
         """Store a part."""
         with translating(), self._epochs.request():
             with answering():
                 uploads, place = await self._open()
                 upload = await uploads.find(place, self._name, upload_id)
-            await uploads.upload_part(place, upload, number, upload.attributes, ChunkBody(chunks))
+            part = await uploads.upload_part(
+                place, upload, number, upload.attributes, ChunkBody(chunks), etag=md5
+            )
+        return part.etag
 
     async def parts(self, upload_id: str) -> Mapping[int, StoredObject]:
         """Return the stored parts."""

@@ -1,5 +1,6 @@
 """The stores that need no server keep the contract. Those of S3 and Ceph are tried elsewhere."""
 
+import hashlib
 from functools import partial
 from pathlib import Path
 
@@ -8,19 +9,38 @@ from identity_cloud import accounts_of, engine_in_memory
 from store_contract import DATA, pieces, try_reading, try_store
 from web_server import WebServer
 
+from atoll.config import Config
 from atoll.failures import ForbiddenError
+from atoll.jobs.job import Site
 from atoll.world import real_world
+from image.jobs.work import take
 from image.settings import ImageSettings
 from image.stores.folder import FolderStore
 from image.stores.http import HttpStore
 from image.stores.own import CONTAINER, OwnStore
 from image.web import GuardedNetwork, Web
+from storage.settings import StorageSettings
 
 
 async def test_the_object_store_with_images_larger_than_its_objects() -> None:
     async with engine_in_memory() as engine:
         account = accounts_of(engine).service("image")
-        await try_store(OwnStore(account, 5 * 2**20), partial(account.list, CONTAINER))
+        store = OwnStore(account, StorageSettings(object_size_bytes_max=5 * 2**20))
+        await try_store(store, partial(account.list, CONTAINER))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("part_mib", [5, 7])
+async def test_the_md5_of_an_unannounced_size(
+    tmp_path: Path, web: WebServer, part_mib: int
+) -> None:
+    data, limit = bytes(range(251)) * 25_000, {"object_size_bytes_max": part_mib * 2**20}
+    order = {"url": web.put("disk", data), "target": ("store", "a"), "algorithms": ["md5"]}
+    async with engine_in_memory() as engine:
+        config = Config({"storage": limit, "image": web.rules})
+        site = Site(config, tmp_path, real_world(), accounts_of(engine))
+        taken = await take(site, order | {"size_max": len(data)})
+    assert taken["sums"] == {"md5": hashlib.md5(data, usedforsecurity=False).hexdigest()}
 
 
 async def test_a_folder(tmp_path: Path) -> None:
