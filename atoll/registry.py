@@ -21,6 +21,7 @@ ROLES: Mapping[str, str] = MappingProxyType(
         "nbd": "storage.volume.process:main",
         "net": "net.agent.process:main",
         "node": "storage.processes.local_cluster:run_node",
+        "tls": "atoll.control.tls:main",
         "volume": "volume.agent.process:main",
         "worker": "storage.processes.worker:main",
     }
@@ -95,6 +96,7 @@ AGENTS: Mapping[str, Sequence[str]] = MappingProxyType(
 JOBS: Mapping[str, str] = MappingProxyType(
     {
         "image.fetch_text": "image.jobs.work:fetch_text",
+        "image.relay": "image.jobs.work:relay",
         "image.remove": "image.jobs.work:remove",
         "image.send": "image.jobs.work:send",
         "image.take": "image.jobs.work:take",

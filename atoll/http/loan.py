@@ -2,7 +2,7 @@
 
 The application sends the message `LEND`. Before a response has begun, the borrower reads the
 request's body; afterwards it writes the response's body, whose length must be declared. The
-connection ends with the response. One with TLS cannot be lent: its keys are in this process.
+connection ends with the response. With TLS, it can be lent only if another process has the keys.
 """
 
 from __future__ import annotations

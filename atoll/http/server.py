@@ -5,10 +5,10 @@ from __future__ import annotations
 import errno
 import socket
 import ssl
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import trio
 
@@ -26,6 +26,9 @@ from atoll.world.tls import TlsContext, current
 _ACCEPT_BACK_OFF_S = 0.2
 _LISTENER_SHUT = frozenset((errno.EINVAL, errno.EBADF))
 
+Terminate: TypeAlias = Callable[[socket.socket], Awaitable[tuple[socket.socket, int]]]
+"""Returns a socket with a client's plain text, and the version of its TLS; or raises OSError."""
+
 
 async def serve(
     app: App,
@@ -37,6 +40,7 @@ async def serve(
     on_response: OnResponse | None = None,
     limits: Limits | None = None,
     tls: TlsContext | None = None,
+    terminate: Terminate | None = None,
     with_lifespan: bool = False,
 ) -> None:
     """Serve an ASGI application until `stopping` is set and the requests under way are done.
@@ -54,6 +58,7 @@ async def serve(
         on_response: called for every response, see `OnResponse`.
         limits: the limits for clients.
         tls: the TLS context, see `tls_context`, or a function that returns it for each connection.
+        terminate: has another process speak TLS, in place of `tls`.
         with_lifespan: whether the application has an ASGI start-up and shutdown.
 
     Raises:
@@ -65,7 +70,7 @@ async def serve(
         if tls is not None and current(tls).minimum_version < ssl.TLSVersion.TLSv1_2:
             raise ValueError("the TLS context must refuse what is older than TLS 1.2")
         service = Service(app, limits or Limits(), world.clock, on_error, on_response)
-        server = _Server(service, tls)
+        server = _Server(service, tls, terminate)
         async with lifespan(app) if with_lifespan else nullcontext() as service.state:
             await server.run(sockets, stopping)
     finally:
@@ -89,9 +94,12 @@ def tls_context(certificate_chain: Path, private_key: Path) -> ssl.SSLContext:
 
 
 class _Server:
-    def __init__(self, service: Service, tls: TlsContext | None) -> None:
+    def __init__(
+        self, service: Service, tls: TlsContext | None, terminate: Terminate | None
+    ) -> None:
         self._service = service
         self._tls = tls
+        self._terminate = terminate
         self._poller = Poller()
         self._room = trio.Semaphore(service.limits.connections_max)
 
@@ -160,14 +168,29 @@ class _Server:
             with sock:
                 sock.setblocking(False)
                 transport: SocketTransport | None
-                if self._tls is None:
+                if self._terminate is not None:
+                    transport = await self._hand_over(sock, self._terminate)
+                elif self._tls is None:
                     transport = SocketTransport(sock, self._service.burst, self._poller)
                 else:
                     transport = await self._shake_hands(sock, self._tls)
                 if transport is not None:
-                    await self._connection(sock, address, transport).run()
+                    connection = self._connection(sock, address, transport)
+                    if self._terminate is not None:
+                        sock.close()  # or it would outlive the other process
+                    await connection.run()
         finally:
             self._room.release()
+
+    async def _hand_over(self, sock: socket.socket, terminate: Terminate) -> SocketTransport | None:
+        """Have another process do the TLS handshake; see `_shake_hands`."""
+        with trio.move_on_after(self._service.limits.tls_handshake_timeout_s), suppress(OSError):
+            plain, version = await terminate(sock)
+            plain.setblocking(False)
+            transport = SocketTransport(plain, self._service.burst, self._poller)
+            transport.tls_version = version
+            return transport
+        return None
 
     async def _shake_hands(self, sock: socket.socket, tls: TlsContext) -> SocketTransport | None:
         """Do the TLS handshake; return None if the client fails it or is too slow."""
@@ -189,6 +212,6 @@ class _Server:
             transport,
             client=None if unix else address[:2],
             server=(local, None) if unix else local[:2],
-            scheme="http" if self._tls is None else "https",
+            scheme="https" if transport.tls_version else "http",
             tls_version=transport.tls_version,
         )

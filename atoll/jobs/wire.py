@@ -5,18 +5,54 @@ from __future__ import annotations
 import array
 import os
 import struct
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack, aclosing, suppress
+from pathlib import Path
 from typing import Any, Final
 
 import msgpack
 import trio
+
+from atoll.log import get_logger
+from atoll.world import Stream, World
+from atoll.world.real import SocketStream
 
 FOLDER: Final = "jobs"
 """Has the workers' sockets, below a node's folder `run`."""
 MESSAGE_SIZE_BYTES_MAX: Final = 16 * 2**20
 _HEAD: Final = struct.Struct(">4sI")
 _MAGIC: Final = b"job\x01"
+_ACCEPT_BACK_OFF_S: Final = 0.2
+
+log = get_logger(part="jobs")
+
+
+async def serve_own_user(
+    world: World,
+    path: Path,
+    serve: Callable[[trio.socket.SocketType], Awaitable[None]],
+    nursery: trio.Nursery,
+    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Serve processes of this user in a nursery, for ever. On cancel: no more are accepted."""
+
+    async def serve_one(stream: Stream) -> None:
+        with suppress(OSError), ExitStack() as stack:  # who asked is gone
+            async with aclosing(stream):
+                if not isinstance(stream, SocketStream) or stream.peer_uid() != os.geteuid():
+                    return
+                sock = stack.enter_context(trio.socket.socket(fileno=os.dup(stream.descriptor())))
+            await serve(sock)
+
+    path.parent.mkdir(parents=True, exist_ok=True)
+    async with aclosing(await world.network.listen(str(path))) as listener:
+        task_status.started()
+        while True:
+            try:
+                nursery.start_soon(serve_one, await listener.accept())
+            except OSError as error:  # out of descriptors, until connections end
+                log.warning("a connection is not accepted", reason=str(error))
+                await trio.sleep(_ACCEPT_BACK_OFF_S)
 
 
 async def send_message(

@@ -17,6 +17,8 @@ from pydantic_core import from_json, to_json
 from starlette.requests import ClientDisconnect, Request
 from starlette.types import ASGIApp, Message
 
+from atoll.http.loan import LEND
+
 
 @dataclass(frozen=True, slots=True)
 class Reply:
@@ -72,7 +74,8 @@ class Operations:
             method: of HTTP.
             path: below the service's root, encoded, with its query.
             token: the user's.
-            body: pieces of bytes; anything else is sent as JSON, unless it is None.
+            body: pieces of bytes; or a request with an unread body, whose connection the service
+                may then borrow. Anything else is sent as JSON, unless it is None.
             headers: more of them.
             client: the user's own request, which this one is a part of; the service then sees where
                 it came from.
@@ -102,6 +105,10 @@ class Operations:
             scope |= {name: client.scope[name] for name in ("client", "scheme", "server")}
             told["host"] = client.headers.get("host", "localhost")
             told["x-openstack-request-id"] = client.scope["atoll"]["request_id"]
+        if isinstance(body, Request):
+            if LEND in body.scope:
+                scope[LEND] = body.scope[LEND]
+            body = body.stream()
         scope["headers"] = [
             (name.encode(), value.encode("latin-1")) for name, value in told.items()
         ]

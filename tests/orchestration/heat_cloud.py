@@ -13,7 +13,7 @@ import trio
 sys.path.append(str(Path(__file__).parents[1] / "compute"))  # for rigs
 
 from asgi_client import Answer
-from identity_cloud import IdentityCloud, Person, open_cloud
+from identity_cloud import IdentityCloud, Person, accounts_of, open_cloud
 from rigs import Tap
 
 from atoll.cluster import read_cluster
@@ -161,7 +161,8 @@ def _begin_host(cloud: IdentityCloud, data: Path, guests: Guests, nursery: trio.
     cluster = read_cluster(world.disk, data)
     assert cluster is not None
     id_ = cluster.cluster_id
-    nursery.start_soon(DiskAgent(id_, HOST, Disks(), bus, world.disk, data / "disks").run)
+    keeps = Disks(), bus, world.disk, data / "disks"
+    nursery.start_soon(DiskAgent(id_, HOST, *keeps, store=accounts_of(cloud.engine)).run)
     following = Following(id_, bus, world.disk, data / "guests")
     nursery.start_soon(GuestAgent(id_, HOST, guests, _no_tap, following, bus).run)
 

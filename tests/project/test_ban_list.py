@@ -80,6 +80,7 @@ BANS = (
             "atoll/supervisor/forks.py",
             "atoll/supervisor/held.py",
             "atoll/supervisor/sockets.py",
+            "atoll/control/tls.py",
             "atoll/hosting.py",
             "atoll/http/server.py",
             "atoll/http/transport.py",
