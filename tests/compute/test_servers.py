@@ -9,7 +9,9 @@ import trio
 
 sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
 
-from nova import Nova, nova
+from nova import PATIENCE_S, Nova, nova
+
+from compute.service.sagas import running
 
 
 @pytest.fixture
@@ -177,6 +179,28 @@ async def test_bad_servers_are_refused_with_the_cause(
     told = await cloud.alice.refused(400, "POST", "servers", {"server": {**known, **server}})
     assert reason in told
     assert await cloud.alice.get("servers") == []
+
+
+async def test_many_builds_take_turns_and_none_waits_for_a_slow_one(
+    cloud: Nova, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    began_s, all_wait = [], trio.Event()
+
+    async def plug(*_: object) -> None:
+        began_s.append(trio.current_time())
+        if len(began_s) > running.TURNS:
+            all_wait.set()
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(cloud.compute.neighbours.networks, "plug", plug)
+    monkeypatch.setattr(running, "TURN_S", 1.0)
+    cloud.limits.given["alice"] = {"instances": -1}
+    await cloud.simulate("large", vcpus=64)
+    asked_s, image = trio.current_time(), cloud.shelf.new_image()
+    await cloud.alice.create(imageRef=image.id, flavorRef="42", min_count=running.TURNS + 1)
+    with trio.fail_after(PATIENCE_S):
+        await all_wait.wait()
+    assert began_s[-1] - asked_s >= running.TURN_S
 
 
 async def test_quotas_hold_for_many_at_once(cloud: Nova) -> None:

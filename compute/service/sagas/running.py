@@ -8,7 +8,8 @@ is an event that the server's user sees, with the reason if it failed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 import trio
@@ -33,6 +34,9 @@ HOLD_MS = 30_000
 TRIES_MAX = 12
 """Of a step that cannot be undone, or of an undo. Only deleting goes on for ever."""
 SERVERS_AT_ONCE = 256
+TURNS, TURN_S = 12, 2.0
+"""So many steps work at once, and requests queue for the database behind no more than these. A step
+that outlasts its turn is waiting for a host, and goes on without one."""
 UNEXPLAINED = "The cloud took too long, or made a mistake; its log has more."
 
 log = get_logger()
@@ -140,6 +144,7 @@ class Runner:
         self._holder = holder
         self._nursery = nursery
         self._limiter = trio.CapacityLimiter(SERVERS_AT_ONCE)
+        self._turns = trio.Semaphore(TURNS)
         self._has_news: dict[str, bool] = {}
 
     def start(self, server_id: str) -> None:
@@ -163,18 +168,36 @@ class Runner:
         return {"servers": len(ids)}
 
     async def _drive(self, server_id: str) -> None:
+        write = self._compute.write
         try:
             async with self._limiter:
                 while self._has_news[server_id]:
                     self._has_news[server_id] = False
-                    taken = await self._compute.write(ITSELF, self._take, server_id)
+                    async with self._turn():
+                        taken = await write(ITSELF, self._take, server_id)
                     while taken:
-                        outcome = await self._step(*taken)
-                        taken = await self._compute.write(ITSELF, self._save, taken[0], outcome)
+                        async with self._turn():
+                            outcome = await self._step(*taken)
+                            taken = await write(ITSELF, self._save, taken[0], outcome)
         except Exception as error:
             log.error("the saga of a server goes on later", error, server_id=server_id)
         finally:
             del self._has_news[server_id]
+
+    @asynccontextmanager
+    async def _turn(self) -> AsyncIterator[None]:
+        async def pass_on() -> None:
+            with trio.move_on_after(TURN_S):
+                await is_over.wait()
+            self._turns.release()
+
+        is_over = trio.Event()
+        await self._turns.acquire()
+        self._nursery.start_soon(pass_on)
+        try:
+            yield
+        finally:
+            is_over.set()
 
     def _take(self, work: Work, server_id: str) -> tuple[Ref, Ref] | None:
         """Return the oldest saga of a server and the server, unless another process holds it."""
