@@ -153,7 +153,11 @@ async def with_owners_quotas(compute: Compute, call: Call[Any]) -> Caller:
 
 def links(call: Call[Any], path: str) -> list[Ref]:
     """Return the addresses of something: of this version of the API, and for good."""
-    root = call.url("")
+    return links_below(call.url(""), path)
+
+
+def links_below(root: str, path: str) -> list[Ref]:
+    """Return `links` for one of many things, given the URL of the service."""
     return [
         {"rel": "self", "href": f"{root}{VERSION}/{path}"},
         {"rel": "bookmark", "href": f"{root}/{path}"},

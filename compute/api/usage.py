@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import groupby
 
-from sqlalchemy import ColumnElement, or_
+from sqlalchemy import ColumnElement, or_, select
 
 from atoll.failures import InvalidError
 from atoll.listing import ALL
@@ -60,7 +60,8 @@ async def _find(
         or_(SERVERS.c.deleted_at == "", SERVERS.c.deleted_at > time_of(begin_ms)),
     )
     page = replace(call.page if call.version.minor >= 40 else ALL, sort=(("project_id", False),))
-    rows = await compute.read(ITSELF, servers.list_servers, page, *overlaps, *conditions)
+    wanted = select(SERVERS).where(*overlaps, *conditions)
+    rows = await compute.read(ITSELF, servers.list_servers, page, wanted)
     shown = (_server(row, begin_ms, end_ms) for row in rows)
     period = {"start": moment(max(1, begin_ms)), "stop": moment(end_ms)}
     return [

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
-from sqlalchemy import ColumnElement, Table, case, or_, select
+from sqlalchemy import Select, Table, case, or_, select
 
 from atoll.failures import ConflictError, ForbiddenError
 from atoll.listing import Page
-from atoll.sql.paging import read_page
+from atoll.sql.paging import narrowed
 from compute import model
 from compute.errors import LockedError, ServerMissingError, StateError
 from compute.networks import Asked
@@ -113,15 +113,16 @@ def find_ready(work: Work, server_id: str, action: str, *vm_states: str) -> Ref:
 
 def hostname_of(server: Ref) -> str:
     """Return what a server's guest calls itself: as it was told, or after the server's name."""
+    if server["hostname"]:
+        return str(server["hostname"])
     label = re.sub(r"[^a-z0-9-]", "", re.sub(r"[ _.]", "-", server["name"].lower()))
-    return str(server["hostname"] or label[:63].strip("-") or f"server-{server['id']}")
+    return label[:63].strip("-") or f"server-{server['id']}"
 
 
-def list_servers(work: Work, page: Page, *conditions: ColumnElement[bool]) -> list[Ref]:
-    """Return servers, newest first unless another order is asked for."""
+def list_servers(work: Work, page: Page, query: Select[Any]) -> list[Ref]:
+    """Return a page of servers, newest first unless another order is asked for."""
     page = page if page.sort else replace(page, sort=(("created_at", True),))
-    rows = read_page(work.connection, select(SERVERS).where(*conditions), SERVERS, page)
-    return [dict(row) for row in rows.entries]
+    return work.rows(narrowed(work.connection, query, SERVERS, page).limit(page.limit))
 
 
 def of_project(work: Work, *, gone_since: str) -> list[Ref]:

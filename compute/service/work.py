@@ -84,12 +84,15 @@ class Work:
 
     def rows(self, statement: Select[Any]) -> list[Ref]:
         """Return what a query finds."""
-        return [dict(row) for row in self.connection.execute(statement).mappings()]
+        result = self.connection.execute(statement)
+        names = tuple(result.keys())  # a row's own mapping costs a call for each column
+        return [dict(zip(names, row, strict=True)) for row in result.all()]
 
     def row(self, statement: Select[Any]) -> Ref | None:
         """Return the first thing that a query finds."""
-        found = self.connection.execute(statement).mappings().first()
-        return None if found is None else dict(found)
+        result = self.connection.execute(statement)
+        names, found = result.keys(), result.first()
+        return None if found is None else dict(zip(names, found, strict=True))
 
     def column(self, statement: Select[Any]) -> list[Any]:
         """Return the first column of what a query finds."""

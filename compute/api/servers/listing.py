@@ -79,10 +79,11 @@ _COSTLY = re.compile(r"[\\{]|\(\?|\)[*+?]|\[\[|\(.*\(|(?:[*+?][^*+?]*){3}", re.D
 _PATTERN_LENGTH_MAX = 512
 
 
-async def find_servers(compute: Compute, call: Call[Any]) -> list[Ref]:
-    """Return the servers that a query asks for."""
+async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list[Ref]:
+    """Return the servers that a query asks for, with these columns or with all."""
     caller, query = caller_of(call), call.request.query_params
-    conditions = [*_seen(caller, call), *_conditions(call)]
+    wanted = select(*SERVERS.c[columns]) if columns else select(SERVERS)
+    wanted = wanted.where(*_seen(caller, call), *_conditions(call))
     if not caller.is_admin and any(name in _OF_ADMINS for name, _ in call.page.sort):
         raise ForbiddenError("Only administrators can sort servers by their host.")
     is_told = "sort_dir" in query
@@ -92,11 +93,11 @@ async def find_servers(compute: Compute, call: Call[Any]) -> list[Ref]:
         return []
     patterns = [re.compile(_pattern(query[name])) for name in ("ip", "ip6") if name in query]
     if not patterns:
-        return await compute.read(caller, servers.list_servers, page, *conditions)
+        return await compute.read(caller, servers.list_servers, page, wanted)
     found: list[Ref] = []
     page = replace(page, limit=LISTING.limit_max)
     while len(found) < call.page.limit and (
-        rows := await compute.read(caller, servers.list_servers, page, *conditions)
+        rows := await compute.read(caller, servers.list_servers, page, wanted)
     ):
         ports = await compute.neighbours.networks.ports([row["id"] for row in rows])
         found += [row for row in rows if _has_address(ports.get(row["id"], ()), patterns)]

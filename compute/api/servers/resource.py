@@ -38,8 +38,9 @@ _LARGE = Limits(body_size_bytes_max=256 * 1024)
 
 async def list_servers(compute: Compute, call: Call[None]) -> Json:
     """List servers."""
-    rows = await find_servers(compute, call)
-    return {"servers": [summary(call, row) for row in rows], **next_links(call, "servers", rows)}
+    rows = await find_servers(compute, call, "id", "name")
+    root = call.url("")
+    return {"servers": [summary(root, row) for row in rows], **next_links(call, "servers", rows)}
 
 
 async def list_details(compute: Compute, call: Call[None]) -> Json:

@@ -9,7 +9,7 @@ from typing import Any
 from sqlalchemy import select
 
 from atoll.web import Call
-from compute.api.calls import caller_of, flag, links, since
+from compute.api.calls import caller_of, flag, links_below, since
 from compute.networks import Port
 from compute.service import servers, states, tags
 from compute.service.compute import Compute
@@ -20,9 +20,13 @@ _PROGRESS = frozenset(("ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", 
 ATTRIBUTE = "OS-EXT-SRV-ATTR:"
 
 
-def summary(call: Call[Any], row: Ref) -> Ref:
-    """Return a server in short."""
-    return {"id": row["id"], "name": row["name"], "links": links(call, f"servers/{row['id']}")}
+def summary(root: str, row: Ref) -> Ref:
+    """Return a server in short, given the URL of the service."""
+    return {
+        "id": row["id"],
+        "name": row["name"],
+        "links": links_below(root, f"servers/{row['id']}"),
+    }
 
 
 async def show_one(compute: Compute, call: Call[Any], row: Ref) -> Ref:
@@ -37,9 +41,9 @@ async def show(compute: Compute, call: Call[Any], rows: Sequence[Ref]) -> list[R
     is_extended = call.request.method in ("GET", "HEAD") or call.version.minor >= 75
     with_first_boot = flag(call, "with_first_boot")
     ports = await compute.ports(ids)
-    found = []
+    found, root = [], call.url("")
     for row in await compute.read(caller, _with_parts, rows):
-        shown = _basics(call, row, ports.get(row["id"], ()))
+        shown = _basics(call, root, row, ports.get(row["id"], ()))
         if is_extended:
             shown |= _extensions(call, row, ports.get(row["id"], ()))
         if is_extended and caller.is_admin:
@@ -74,18 +78,18 @@ def _host_status(host: Ref) -> str:
     return "UP" if host["is_up"] else "UNKNOWN"
 
 
-def _basics(call: Call[Any], row: Ref, ports: Sequence[Port]) -> Ref:
+def _basics(call: Call[Any], root: str, row: Ref, ports: Sequence[Port]) -> Ref:
     status = states.status_of(row["vm_state"], row["task_state"])
     is_plain = call.request.method in ("PUT", "POST") and call.version.minor < 75
     shown = {
-        **summary(call, row),
+        **summary(root, row),
         "status": status,
         "tenant_id": row["project_id"],
         "user_id": row["user_id"],
         "metadata": row["metadata"],
         "hostId": host_id(row["project_id"], row["host"]),
-        "image": row["image_id"] and _bookmark(call, "images", row["image_id"]),
-        "flavor": _flavor(call, row["flavor"]),
+        "image": row["image_id"] and _bookmark(root, "images", row["image_id"]),
+        "flavor": _flavor(call, root, row["flavor"]),
         "created": row["created_at"],
         "updated": row["updated_at"],
         "addresses": addresses(ports, is_plain=is_plain),
@@ -158,13 +162,13 @@ def _for_admins(call: Call[Any], row: Ref) -> Ref:
     return named | since(call, 16, host_status=row["host_status"])
 
 
-def _bookmark(call: Call[Any], kind: str, id_: str) -> Ref:
-    return {"id": id_, "links": links(call, f"{kind}/{id_}")[1:]}
+def _bookmark(root: str, kind: str, id_: str) -> Ref:
+    return {"id": id_, "links": links_below(root, f"{kind}/{id_}")[1:]}
 
 
-def _flavor(call: Call[Any], flavor: Ref) -> Ref:
+def _flavor(call: Call[Any], root: str, flavor: Ref) -> Ref:
     if call.version.minor < 47:
-        return _bookmark(call, "flavors", flavor["id"])
+        return _bookmark(root, "flavors", flavor["id"])
     return {
         "original_name": flavor["name"],
         "vcpus": flavor["vcpus"],
