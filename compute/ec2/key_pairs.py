@@ -13,8 +13,8 @@ from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
 from compute.ec2.ids import KEY_PAIR, Id, missing
 from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
-from compute.ec2.public_keys import read_public_key
 from compute.service import key_pairs
+from compute.service.public_keys import read_public_keys
 from compute.service.work import Ref
 
 KEY_PAIRS = Listing(
@@ -101,6 +101,17 @@ async def import_key_pair(account: Account, asked: ImportKeyPair) -> Answer:
     except ValueError as error:
         raise Refusal("InvalidKey.Format", "The public key must be sent in base64.") from error
     return await _keep(account, asked, asked.key_name, read_public_key(data))
+
+
+def read_public_key(data: bytes) -> str:
+    """Return the only key of a file, as OpenSSH writes it; raises Refusal."""
+    try:
+        key, *others = read_public_keys(data)
+        if others:
+            raise ValueError("there must be one key")
+    except ValueError as error:
+        raise Refusal("InvalidKey.Format", f"Key is not in valid format: {error}.") from error
+    return key
 
 
 async def _keep(account: Account, asked: Tagged, name: str, public: str) -> Shown:

@@ -13,8 +13,6 @@ from cryptography.hazmat.primitives.hashes import SHA1, SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from atoll.failures import InvalidError
-
 LIFE = timedelta(days=3650)
 _PRINCIPAL = x509.ObjectIdentifier("1.3.6.1.4.1.311.20.2.3")
 """The user principal name, by which WinRM maps a certificate to an account."""
@@ -61,12 +59,10 @@ def fingerprint(certificate: str) -> str:
     """Return the SHA-1 of a certificate, by which Nova's users know it.
 
     Raises:
-        InvalidError: it is no certificate in PEM.
+        ValueError: it is no certificate in PEM.
     """
     try:
         found = x509.load_pem_x509_certificate(certificate.encode())
     except ValueError as error:
-        raise InvalidError(
-            "Keypair data is invalid: failed to generate X509 fingerprint"
-        ) from error
+        raise ValueError("it is no whole X.509 certificate in PEM") from error
     return found.fingerprint(SHA1()).hex(":")  # noqa: S303 - a name, and no signature

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-from base64 import b64decode
-
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey, generate_private_key
 from cryptography.hazmat.primitives.serialization import (
@@ -20,7 +17,7 @@ from atoll.listing import Page
 from atoll.sql.paging import read_page
 from compute import model
 from compute.errors import MissingError
-from compute.service import certificates
+from compute.service import certificates, public_keys
 from compute.service.work import Ref, Work, count
 
 KEYS = model.key_pairs
@@ -45,21 +42,22 @@ def generate(kind: str = "rsa") -> tuple[str, str]:
     return private.decode(), f"{public.decode()} Generated-by-Atoll"
 
 
-def fingerprint(public_key: str) -> str:
-    """Return the MD5 of a public key, by which Nova's users know it.
+def _read(text: str, kind: str) -> Ref:
+    """Return what is kept of a public key or a certificate.
 
-    Raises:
-        InvalidError: it is none as OpenSSH writes them.
+    Text that guests understand stays as it is: Terraform replaces a key pair that reads otherwise.
     """
-    words = public_key.split(None, 2)
+    text = text.removeprefix("\N{BYTE ORDER MARK}")
     try:
-        kind, blob = words[0].encode(), b64decode(words[1], validate=True)
-        size = int.from_bytes(blob[:4], "big")
-        if blob[4 : 4 + size] != kind or len(blob) <= 4 + size:
-            raise ValueError("the key is of another type than it says")
-    except (IndexError, ValueError) as error:
-        raise InvalidError("Keypair data is invalid: failed to generate fingerprint") from error
-    return hashlib.md5(blob, usedforsecurity=False).digest().hex(":")
+        if kind == "x509":
+            public_keys.check_public(text)
+            return {"public_key": text, "fingerprint": certificates.fingerprint(text)}
+        keys = public_keys.read_public_keys(text.encode())
+    except ValueError as error:
+        raise InvalidError(f"Keypair data is invalid: {error}.") from error
+    lines = "\n".join(keys)
+    kept = text if text.replace("\r\n", "\n").rstrip() == lines else lines
+    return {"public_key": kept, "fingerprint": public_keys.fingerprint(keys[0])}
 
 
 def list_keys(work: Work, user_id: str, page: Page) -> list[Ref]:
@@ -84,6 +82,7 @@ def create(work: Work, user_id: str, name: str, public_key: str, kind: str = "ss
     """Keep a public key, or a certificate ("x509").
 
     Raises:
+        InvalidError: it is neither.
         ConflictError: the user has one of that name.
         QuotaError: the user has as many as they may.
     """
@@ -91,14 +90,12 @@ def create(work: Work, user_id: str, name: str, public_key: str, kind: str = "ss
     if work.row(mine.where(KEYS.c.name == name)):
         raise ConflictError(f"Key pair '{name}' already exists.")
     work.check_quota("key_pairs", 1, count(work, mine))
-    public_key = public_key.removeprefix("\N{BYTE ORDER MARK}")
     row = {
         "id": work.new_id(),
         "user_id": user_id,
         "name": name,
         "kind": kind,
-        "public_key": public_key,
-        "fingerprint": (fingerprint if kind == "ssh" else certificates.fingerprint)(public_key),
+        **_read(public_key, kind),
         "created_at": work.now(),
     }
     work.connection.execute(insert(KEYS).values(row))

@@ -19,9 +19,9 @@ from compute.ec2.errors import Refusal, code_of
 from compute.ec2.forms import Filter, Listed
 from compute.ec2.ids import IMAGE, VOLUME, Id, ShortIds, check_form, kind_of
 from compute.ec2.instances import StartInstances
+from compute.ec2.key_pairs import read_public_key
 from compute.ec2.listing import Listing, narrow, page
 from compute.ec2.model import SCHEMA
-from compute.ec2.public_keys import read_public_key
 from compute.ec2.service import ROUTES
 from net.errors import GroupNotFound
 

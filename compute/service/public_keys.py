@@ -1,0 +1,75 @@
+"""Reads public keys in the formats that programs save them in. Pure.
+
+Sources: "Create a key pair" (Amazon EC2 User Guide), which lists the formats, and RFC 4716.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from base64 import b64decode, b64encode
+from typing import Final
+
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    PublicFormat,
+    load_der_public_key,
+    load_pem_public_key,
+    load_ssh_public_key,
+)
+
+from atoll.edited import decode_text
+
+_SSH2_BEGIN: Final = "---- BEGIN SSH2 PUBLIC KEY ----"
+_SSH2_END: Final = "---- END SSH2 PUBLIC KEY ----"
+_SSH2_HEADER: Final = re.compile(r"^[^:\n]+:.*(?:(?<=\\)\n.*)*\n", re.MULTILINE)
+"""A line such as "Comment: ...", which goes on after a backslash."""
+
+
+def read_public_keys(data: bytes) -> list[str]:
+    """Return the keys of a file, at least one, each as the line that OpenSSH writes.
+
+    Args:
+        data: a file in the format of OpenSSH, of RFC 4716 or PEM, or DER in base64.
+
+    Raises:
+        ValueError: it is none of them, or a key is damaged.
+    """
+    lines = (line.strip() for line in decode_text(data).split("\n"))
+    text = "\n".join(line for line in lines if line and not line.startswith("#"))
+    check_public(text)
+    try:
+        keys = _convert(text).encode(errors="replace").decode().split("\n")
+        for key in keys:
+            load_ssh_public_key(" ".join(key.split()[:2]).encode())
+    except (ValueError, UnsupportedAlgorithm, NotImplementedError) as error:
+        raise ValueError("it is no whole public key of OpenSSH, RFC 4716 or PEM") from error
+    return keys
+
+
+def check_public(text: str) -> None:
+    """Raise ValueError if a file has a private key."""
+    if re.search("BEGIN [A-Z0-9 ]{0,20}PRIVATE KEY|^PuTTY-User-Key-File", text):
+        raise ValueError("it has a private key, which nobody else should have")
+
+
+def fingerprint(key: str) -> str:
+    """Return the MD5 of a key that was read, by which Nova's users know it."""
+    return hashlib.md5(b64decode(key.split()[1]), usedforsecurity=False).digest().hex(":")
+
+
+def _convert(text: str) -> str:
+    """Return a file in the format of OpenSSH."""
+    if text.startswith(_SSH2_BEGIN):
+        inner = text.removeprefix(_SSH2_BEGIN).partition(_SSH2_END)[0].lstrip("\n")
+        blob = b64decode(_SSH2_HEADER.sub("", inner).replace("\n", ""), validate=True)
+        size = int.from_bytes(blob[:4], "big")
+        return f"{blob[4 : 4 + size].decode('ascii')} {b64encode(blob).decode()}"
+    if text.startswith("-----BEGIN"):
+        key = load_pem_public_key(text.encode("ascii"))
+    elif " " in text or "\t" in text:
+        return text
+    else:
+        key = load_der_public_key(b64decode(text.replace("\n", ""), validate=True))
+    return key.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
