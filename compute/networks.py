@@ -99,7 +99,12 @@ class Networks(Protocol):
     """Networks, ports and security groups. Whatever changes them may be repeated."""
 
     async def check(
-        self, project_id: str, asked: Sequence[Asked] | None, groups: Sequence[str]
+        self,
+        project_id: str,
+        asked: Sequence[Asked] | None,
+        groups: Sequence[str],
+        *,
+        is_admin: bool = False,
     ) -> Sequence[Asked]:
         """Return the interfaces that a new server will have.
 
@@ -107,6 +112,7 @@ class Networks(Protocol):
             project_id: of the server.
             asked: interfaces; None for one in the network that the project has.
             groups: names or ids of security groups.
+            is_admin: whether the caller may name the networks of other projects.
 
         Raises:
             Failure: there is no such network, port or group, or the project may not use it.

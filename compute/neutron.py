@@ -29,7 +29,12 @@ class Neutron:
         self._net = net
 
     async def check(
-        self, project_id: str, asked: Sequence[Asked] | None, groups: Sequence[str]
+        self,
+        project_id: str,
+        asked: Sequence[Asked] | None,
+        groups: Sequence[str],
+        *,
+        is_admin: bool = False,
     ) -> Sequence[Asked]:
         """Return the interfaces that a new server will have."""
 
@@ -43,7 +48,9 @@ class Neutron:
                 if one.port_id:
                     guests.check_port(transaction, one.port_id)
                 else:
-                    guests.check_network(transaction, one.network_id, one.address)
+                    guests.check_network(
+                        replace(transaction, is_admin=is_admin), one.network_id, one.address
+                    )
             return asked
 
         return await self._net.write(Caller(project_id, is_admin=False), work)

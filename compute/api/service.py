@@ -127,6 +127,7 @@ def service(
         error_body=error_body,
         schema=SCHEMA,
         microversions=versions.MICROVERSIONS,
+        canonical_path=versions.canonical_path,
         catalog=(CatalogEntry("compute", "nova", VERSION),),
         purge=purge,
         quotas=QUOTAS,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from atoll.web import Call, Json, Microversion, Microversions, Route
 from compute.api.calls import VERSION
 from compute.errors import MissingError
@@ -11,6 +13,8 @@ from compute.service.work import Ref
 MICROVERSIONS = Microversions(
     "compute", Microversion(2, 1), Microversion(2, 96), "x-openstack-nova-api-version"
 )
+_LEGACY = "/v2"
+_ROOT = re.compile(r"^/v2(\.1)?(/[0-9a-f]{32}(?=/|$)|(?=/.))")
 _UPDATED = "2013-07-23T11:33:21Z"
 EXTENSIONS = {
     "NMN": "Multinic",
@@ -55,6 +59,16 @@ EXTENSIONS = {
 """Alias → name, of what was an extension once and is there."""
 
 
+def canonical_path(path: str) -> str:
+    """Return a path below /v2.1. Older clients write /v2, or put their project's id behind it."""
+    return _ROOT.sub(VERSION, path)
+
+
+def _legacy_version(call: Call[None]) -> Ref:
+    own = {"id": "v2.0", "status": "DEPRECATED", "version": "", "min_version": ""}
+    return _version(call) | own | {"links": [{"rel": "self", "href": call.url(f"{_LEGACY}/")}]}
+
+
 def _version(call: Call[None]) -> Ref:
     return {
         "id": "v2.1",
@@ -68,15 +82,22 @@ def _version(call: Call[None]) -> Ref:
 
 async def list_versions(_compute: Compute, call: Call[None]) -> Json:
     """List the versions of the API."""
-    return {"versions": [_version(call)]}
+    return {"versions": [_legacy_version(call), _version(call)]}
 
 
 async def get_version(_compute: Compute, call: Call[None]) -> Json:
     """Show this version of the API."""
-    kind = "application/vnd.openstack.compute+json;version=2.1"
-    return {
-        "version": {**_version(call), "media-types": [{"base": "application/json", "type": kind}]}
-    }
+    return _in_full(_version(call), "2.1")
+
+
+async def get_legacy_version(_compute: Compute, call: Call[None]) -> Json:
+    """Show v2.0, which is another name of microversion 2.1."""
+    return _in_full(_legacy_version(call), "2")
+
+
+def _in_full(version: Ref, number: str) -> Ref:
+    kind = f"application/vnd.openstack.compute+json;version={number}"
+    return {"version": {**version, "media-types": [{"base": "application/json", "type": kind}]}}
 
 
 async def list_extensions(_compute: Compute, call: Call[None]) -> Json:
@@ -107,6 +128,7 @@ def _extension(alias: str) -> Ref:
 
 ROUTES = (
     Route("GET", "/", list_versions, "compute:look"),
+    Route("GET", _LEGACY, get_legacy_version, "compute:look"),
     Route("GET", VERSION, get_version, "compute:look"),
     Route("GET", f"{VERSION}/extensions", list_extensions, "compute:list_extensions"),
     Route("GET", f"{VERSION}/extensions/{{alias}}", get_extension, "compute:list_extensions"),

@@ -216,7 +216,12 @@ class Wires:
         return port_id
 
     async def check(
-        self, _project_id: str, asked: Sequence[Asked] | None, groups: Sequence[str]
+        self,
+        _project_id: str,
+        asked: Sequence[Asked] | None,
+        groups: Sequence[str],
+        *,
+        is_admin: bool = False,
     ) -> Sequence[Asked]:
         await trio.lowlevel.checkpoint()
         for name in groups:

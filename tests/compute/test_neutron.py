@@ -104,6 +104,8 @@ async def test_what_cannot_be_is_refused_before(wired: Wired) -> None:
     with pytest.raises(ConflictError, match="Multiple possible networks"):
         await wired.networks.check("alice", None, ())
     assert await wired.networks.check("carol", None, ()) == []
+    of_alice = [Asked(network_id=wired.network_id)]
+    assert await wired.networks.check("carol", of_alice, (), is_admin=True) == of_alice
 
 
 async def test_a_server_gets_one_more_address_and_loses_it(wired: Wired) -> None:

@@ -10,9 +10,11 @@ from pydantic import ValidationError
 
 sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
 
+from asgi_client import ask
 from nova import Nova, nova
 
 from compute.api.servers.bodies import ServerChanges
+from compute.service.key_pairs import generate
 
 
 @pytest.fixture
@@ -86,6 +88,40 @@ async def test_a_key_pair_that_is_made_opens_what_its_public_half_locks(
     assert await cloud.alice.get("os-keypairs") == []
 
 
+async def test_public_keys_are_kept_as_guests_read_them(cloud: Nova, tmp_path: Path) -> None:
+    async def kept(text: str) -> str:
+        body = {"keypair": {"name": "mine", "public_key": text}}
+        made = await cloud.alice.do("POST", "os-keypairs", body, 200)
+        await cloud.alice.do("DELETE", "os-keypairs/mine")
+        return made["keypair"]["public_key"]
+
+    private, line = generate("ed25519")
+    for text in (line, f"{line}\r\n", f"{line}\n{generate('ed25519')[1]}\n"):
+        assert await kept(text) == text
+    assert await kept(f"\ufeff# mine\r\n  {line}\r\n") == line
+    (tmp_path / "key.pub").write_text(line)
+    of_putty = subprocess.check_output(["ssh-keygen", "-e", "-f", tmp_path / "key.pub"], text=True)
+    assert (await kept(of_putty)).split() == line.split()[:2]
+    certificate = (await cloud.alice.get("os-certificates/root"))["data"]
+    for kind, text, reason in (
+        ("ssh", line[:52], "no whole public key"),
+        ("ssh", f"{line[:52]}\n{line[52:]}", "no whole public key"),
+        ("ssh", f"{line}\n{private}", "private key"),
+        ("x509", certificate + private, "private key"),
+        ("x509", line, "X.509"),
+    ):
+        body = {"keypair": {"name": "mine", "type": kind, "public_key": text}}
+        assert reason in await cloud.alice.at("2.2").refused(400, "POST", "os-keypairs", body)
+
+
+async def test_older_clients_write_other_paths(cloud: Nova) -> None:
+    token = {"x-auth-token": '{"user_id": "u", "project_id": "p", "roles": ["reader"]}'}
+    for root in ("/v2", f"/v2/{'a' * 32}", f"/v2.1/{'a' * 32}"):
+        answer = await ask(cloud.app, "GET", f"{root}/flavors", headers=token)
+        assert answer.json["flavors"] == await cloud.alice.get("flavors")
+    assert (await ask(cloud.app, "GET", "/v2/")).json["version"]["id"] == "v2.0"
+
+
 async def test_servers_of_a_group_stay_apart(cloud: Nova) -> None:
     await cloud.simulate("host1")
     await cloud.simulate("host2")
@@ -103,6 +139,17 @@ async def test_servers_of_a_group_stay_apart(cloud: Nova) -> None:
     group = await cloud.alice.get(f"os-server-groups/{group_id}")
     assert sorted(group["members"]) == sorted(ids)
     await cloud.bob.refused(404, "GET", f"os-server-groups/{group_id}")
+
+
+async def test_a_strangers_server_can_be_avoided_but_not_sought(cloud: Nova) -> None:
+    await cloud.simulate()
+    server = {"name": "web", "flavorRef": "42", "imageRef": cloud.shelf.new_image().id}
+    bobs = await cloud.bob.create(**server)
+    body = {"server": server, "os:scheduler_hints": {"same_host": bobs}}
+    await cloud.alice.refused(400, "POST", "servers", body)
+    body["os:scheduler_hints"] = {"different_host": bobs}
+    made = (await cloud.alice.do("POST", "servers", body))["server"]
+    assert "No valid host" in (await cloud.alice.becomes(made["id"], "ERROR"))["fault"]["message"]
 
 
 async def test_limits_count_what_there_is(cloud: Nova) -> None:

@@ -25,7 +25,7 @@ class Resize(Body):
 class Migrate(Body):
     """Where a server is to go; by default to the best host."""
 
-    host: Annotated[Name | None, Versions(56)] = None
+    host: Name | None = None
 
 
 class MigrateLive(Body):
@@ -76,6 +76,8 @@ async def revert_resize(compute: Compute, call: Call[Any]) -> None:
 async def migrate(compute: Compute, call: Call[Any]) -> None:
     """Stop a server, and start it on another host."""
     host = (asked(call) or Migrate()).host or ""
+    if host and call.version.minor < 56:  # clients send null in every version
+        raise InvalidError("Invalid input for migrate: a host can be named from 2.56 on.")
     await compute.write(caller_of(call), resizing.migrate, call.path["server_id"], host)
 
 

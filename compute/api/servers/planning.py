@@ -42,7 +42,7 @@ async def _plan(compute: Compute, caller: Caller, body: NewServerBody) -> server
     if count > 1 and asked.hostname:
         raise InvalidError("Unable to launch multiple instances with a single hostname.")
     names = [group.name for group in asked.security_groups]
-    interfaces = await _interfaces(compute, project_id, asked, names)
+    interfaces = await _interfaces(compute, caller, asked, names)
     if count > 1 and any(interface.port_id or interface.address for interface in interfaces):
         raise InvalidError("Several servers cannot share a port or a fixed address.")
     if len(disks) + len(interfaces) > DEVICES_MAX:
@@ -82,7 +82,7 @@ def _look_up(work: Work, body: NewServerBody) -> Ref:
     if others:
         raise InvalidError("The request names more than one host.")
     placing.check_place(work, zone, host)
-    for server_id in (*hints.same_host, *hints.different_host):
+    for server_id in hints.same_host:  # one may avoid a stranger's server, but not seek it
         servers.find(work, server_id, or_deleted=True)
     company = {"same_host": hints.same_host, "different_host": hints.different_host}
     return {
@@ -104,9 +104,9 @@ def key_columns(work: Work, name: str | None) -> Ref:
 
 
 async def _interfaces(
-    compute: Compute, project_id: str, asked: NewServer, names: Sequence[str]
+    compute: Compute, caller: Caller, asked: NewServer, names: Sequence[str]
 ) -> Sequence[Asked]:
-    networks = compute.neighbours.networks
+    networks, project_id = compute.neighbours.networks, caller.project_id
     if asked.networks == "none":
         return await networks.check(project_id, [], names)
     if asked.networks == "auto" or not asked.networks:
@@ -130,4 +130,4 @@ async def _interfaces(
                 tag=one.tag,
             )
         )
-    return await networks.check(project_id, wanted, names)
+    return await networks.check(project_id, wanted, names, is_admin=caller.is_admin)

@@ -129,7 +129,8 @@ async def plug_in(compute: Compute, caller: Caller, server_id: str, wanted: Aske
     ready = server_id, "attach_interface", *_FOR_PORTS
     project_id = (await compute.read(caller, servers.find_ready, *ready))["project_id"]
     named = [wanted] if wanted.network_id or wanted.port_id else None
-    checked = await compute.neighbours.networks.check(project_id, named, ())
+    networks = compute.neighbours.networks
+    checked = await networks.check(project_id, named, (), is_admin=caller.is_admin)
     if not checked:
         raise InvalidError("There is no network that the interface could be in.")
     asked = replace(checked[0], tag=wanted.tag)
