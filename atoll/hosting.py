@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from atoll.certificates import Certificates
 from atoll.config import ServerSettings
-from atoll.http import App, Limits, OnResponse, Receive, Scope, Send, serve, tls_context
+from atoll.control.tls import certificates_of, terminate
+from atoll.http import App, Limits, OnResponse, Receive, Scope, Send, serve
 from atoll.http.loan import LEND, lend
 from atoll.log import get_logger
 from atoll.roles import RoleContext
@@ -38,7 +38,8 @@ async def host(
         on_response: called for every response.
         body_bytes_max: limit for request bodies; it applies even if the settings of `http` allow
             more.
-        lends: whether the application may lend connections; see `atoll.http.loan`.
+        lends: whether the application may lend connections; see `atoll.http.loan`. TLS then ends
+            in a process of its own.
 
     Raises:
         RefusedError: the certificate cannot be used.
@@ -51,19 +52,17 @@ async def host(
         body_bytes_max=min(limits.body_bytes_max, body_bytes_max or limits.body_bytes_max),
         stop_timeout_s=min(limits.stop_timeout_s, server.stop_deadline_s),
     )
-    tls = None
-    if server.tls_certificate is not None and server.tls_key is not None:
-        files = server.tls_certificate, server.tls_key
-        tls = Certificates(partial(tls_context, *files), files, context.world.clock)
+    tls = certificates_of(context)
     await serve(
-        _lending(app) if lends and tls is None else app,
+        _lending(app) if lends else app,
         sockets,
         world=context.world,
         stopping=context.stopping,
         on_error=_log_error,
         on_response=on_response,
         limits=limits,
-        tls=tls,
+        tls=None if lends else tls,
+        terminate=partial(terminate, context.data) if lends and tls else None,
     )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from atoll.config import Config
+from atoll.config import Config, ServerSettings
 from atoll.control.addresses import enabled_services, for_administrators, for_agents, listening
 from atoll.control.agents import write_credentials
 from atoll.errors import ConfigError
@@ -30,4 +30,6 @@ def plan(config: Config, services: Mapping[str, tuple[int, str]]) -> Bootstrap:
     for address in more:
         if addresses.count(address) > 1:
             raise ConfigError("control", "admin_listen", f"{address} is for something else, too")
-    return Bootstrap((RoleInstance("control", "control", listen=addresses),))
+    before = ("tls",) if config[ServerSettings].tls_certificate else ()
+    control = RoleInstance("control", "control", after=before, listen=addresses)
+    return Bootstrap((*(RoleInstance(name, name) for name in before), control))

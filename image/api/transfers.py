@@ -1,7 +1,7 @@
 """Operations that move the bytes of images.
 
-The client's connection is lent to a worker. Where it cannot be (with TLS, or for a request from
-within this process), the bytes are passed on as they come.
+The client's connection is lent to a worker. A request from within this process may have none; then
+the bytes are passed on as they come.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any, Final
 
+import trio
 from pydantic import BaseModel, ConfigDict, Field
 from starlette.requests import ClientDisconnect
 from starlette.responses import Response
@@ -101,8 +102,13 @@ async def download_image(images: Images, call: Call[None]) -> Response:
         raise HttpError(416, "The image has no such range.", headers)
     if spans and len(spans) > 1:
         raise InvalidError("An image is read one range at a time.")
-    await images.read(image["id"], 0, min(1, image["size"]))  # while a failure can still be told
+    probe = partial(images.data.jobs.drain, sink=_drop)  # while a failure can still be told
+    await images.cache.send(image, 0, min(1, image["size"]), probe)
     return _Download(images, image, spans[0] if spans else None)
+
+
+async def _drop(_data: bytes | memoryview) -> None:
+    await trio.lowlevel.checkpoint()
 
 
 class _Download(Response):

@@ -7,6 +7,7 @@ import random
 import re
 import signal
 import socket
+import ssl
 from collections.abc import Iterator
 from contextlib import aclosing
 from pathlib import Path
@@ -58,11 +59,32 @@ def cloud(tmp_path_factory: pytest.TempPathFactory, web: WebServer) -> Iterator[
         yield cloud
 
 
-def begin_upload(cloud: ImageCloud, image: Any) -> socket.socket:
-    """Return a connection on which `LARGE` was sent, and is due once more."""
+@pytest.fixture(scope="module")
+def with_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ImageCloud]:
+    folder, authority = tmp_path_factory.mktemp("tls"), trustme.CA()
+    pem = folder / "server.pem"
+    authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
+    authority.cert_pem.write_to_path(folder / "ca.pem")
+    tls = (f"server.tls_certificate={pem}", f"server.tls_key={pem}")
+    with image_cloud(folder / "data", *tls, services="image,dashboard") as cloud:
+        cloud.authority = str(folder / "ca.pem")
+        yield cloud
+
+
+def connect(cloud: ImageCloud) -> socket.socket:
     sock = socket.create_connection(("127.0.0.1", urlsplit(cloud.api).port), timeout=60)
+    if cloud.authority is None:
+        return sock
+    context = ssl.create_default_context(cafile=cloud.authority)
+    return context.wrap_socket(sock, server_hostname="127.0.0.1")
+
+
+def begin_upload(cloud: ImageCloud, image: Any, head: str = "") -> socket.socket:
+    """Return a connection on which `LARGE` was sent, and is due once more."""
+    head = head or f"PUT /image{image['file']} HTTP/1.1\r\nX-Auth-Token: {cloud.token}"
+    sock = connect(cloud)
     sock.sendall(
-        f"PUT /image{image['file']} HTTP/1.1\r\nHost: x\r\nX-Auth-Token: {cloud.token}\r\n"
+        f"{head}\r\nHost: {urlsplit(cloud.api).netloc}\r\n"
         f"Content-Type: application/octet-stream\r\nContent-Length: {2 * len(LARGE)}\r\n"
         "Expect: 100-continue\r\n\r\n".encode()
     )
@@ -71,7 +93,11 @@ def begin_upload(cloud: ImageCloud, image: Any) -> socket.socket:
     return sock
 
 
-def test_bytes_flow_while_the_control_process_stands_still(cloud: ImageCloud) -> None:
+@pytest.mark.parametrize("kind", ["cloud", "with_tls"])
+def test_bytes_flow_while_the_control_process_stands_still(
+    request: pytest.FixtureRequest, kind: str
+) -> None:
+    cloud = request.getfixturevalue(kind)
     image, control = cloud.create(), cloud.pid("control")
     try:
         with begin_upload(cloud, image) as sock:
@@ -87,6 +113,20 @@ def test_bytes_flow_while_the_control_process_stands_still(cloud: ImageCloud) ->
         os.kill(control, signal.SIGCONT)
     assert is_same
     cloud.ask("GET", image["file"], stream=True).close()  # which is no error of the cloud's
+
+
+def test_the_process_that_terminates_tls_keeps_nothing(with_tls: ImageCloud) -> None:
+    cloud, image = with_tls, with_tls.create()
+    with begin_upload(cloud, image):
+        cloud.kill("tls")
+        wait_for(lambda: cloud.show(image)["status"] == "queued")
+    descriptors = Path(f"/proc/{cloud.pid('tls')}/fd")
+    before = len(list(descriptors.iterdir()))
+    for _ in range(3):
+        connect(cloud).close()
+        socket.create_connection(("127.0.0.1", urlsplit(cloud.api).port)).close()
+        assert cloud.ask("PUT", "/v2/images/none/file", data=DISK).status_code == 404
+    wait_for(lambda: len(list(descriptors.iterdir())) <= before)
 
 
 def test_a_client_that_leaves_and_a_worker_that_dies(cloud: ImageCloud) -> None:
@@ -147,32 +187,29 @@ def test_the_catalogue_command(cloud: ImageCloud, web: WebServer, tmp_path: Path
 
 
 @pytest.mark.long
-def test_replication_to_a_cloud_with_tls(cloud: ImageCloud, tmp_path: Path) -> None:
-    authority, pem = trustme.CA(), tmp_path / "server.pem"
-    authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
-    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+def test_replication_to_a_cloud_with_tls(
+    cloud: ImageCloud, with_tls: ImageCloud, tmp_path: Path
+) -> None:
     image = cloud.create(name="twin", tags=["t"], os_hidden=True, **{"a/b": "c"})
     cloud.ask("PUT", image["file"], data=LARGE)
-    tls = (f"server.tls_certificate={pem}", f"server.tls_key={pem}")
-    with image_cloud(tmp_path / "data", *tls) as other:
-        other.authority, file = str(tmp_path / "ca.pem"), tmp_path / "other.env"
-        file.write_text(f"{other.storage.credentials.read_text()}\nOS_CACERT={other.authority}\n")
-        other.create(id=image["id"])  # as a run that broke off leaves it
-        other.ask("POST", f"{image['self']}/parts", json={"size": len(LARGE)})
-        other.ask("PUT", f"{image['self']}/parts/1", data=LARGE[: 2**25])
-        other.kill("control")
-        other.kill("worker-0")
-        assert other.ask("GET", f"{image['self']}/parts").json()["missing"] == [2]
-        for outcome in ("copied", "current"):
-            assert cloud.image("replicate", "--to", file, "twin") == f"twin: {outcome}"
-        cloud.ask("PATCH", image["self"], json=[{"op": "remove", "path": "/a~1b"}], headers=PATCH)
-        cloud.ask("POST", f"{image['self']}/actions/deactivate")
-        cloud.ask("PUT", cloud.create(name="new")["file"], data=DISK)
-        told = cloud.image("replicate", "--to", file, "twin", "new")
-        assert told.splitlines() == ["new: copied", "twin: changed"]
-        copy = other.show(image)
-        assert (copy["status"], copy["tags"], "a/b" in copy) == ("deactivated", ["t"], False)
-        assert other.ask("GET", image["file"]).content == LARGE
+    other, file = with_tls, tmp_path / "other.env"
+    file.write_text(f"{other.storage.credentials.read_text()}\nOS_CACERT={other.authority}\n")
+    other.create(id=image["id"])  # as a run that broke off leaves it
+    other.ask("POST", f"{image['self']}/parts", json={"size": len(LARGE)})
+    other.ask("PUT", f"{image['self']}/parts/1", data=LARGE[: 2**25])
+    other.kill("control")
+    other.kill("worker-0")
+    assert other.ask("GET", f"{image['self']}/parts").json()["missing"] == [2]
+    for outcome in ("copied", "current"):
+        assert cloud.image("replicate", "--to", file, "twin") == f"twin: {outcome}"
+    cloud.ask("PATCH", image["self"], json=[{"op": "remove", "path": "/a~1b"}], headers=PATCH)
+    cloud.ask("POST", f"{image['self']}/actions/deactivate")
+    cloud.ask("PUT", cloud.create(name="new")["file"], data=DISK)
+    told = cloud.image("replicate", "--to", file, "twin", "new")
+    assert told.splitlines() == ["new: copied", "twin: changed"]
+    copy = other.show(image)
+    assert (copy["status"], copy["tags"], "a/b" in copy) == ("deactivated", ["t"], False)
+    assert other.ask("GET", image["file"]).content == LARGE
 
 
 @pytest.mark.long
