@@ -8,14 +8,16 @@ from pydantic import BaseModel, ConfigDict, Field, StringConstraints, model_vali
 
 from atoll.sql import Ref
 
-Name: TypeAlias = Annotated[str, StringConstraints(min_length=1, max_length=80)]
+Name: TypeAlias = Annotated[
+    str, StringConstraints(min_length=1, max_length=80, pattern=r"^[^\x00-\x1f]*$")
+]
 _ECHOED = ("created_at", "updated_at", "self", "schema", "id", "namespace_name")
 
 
 class Body(BaseModel):
     """Part of a request."""
 
-    model_config = ConfigDict(extra="forbid")
+    model_config = ConfigDict(extra="forbid", allow_inf_nan=False)
 
     @model_validator(mode="before")
     @classmethod

@@ -48,7 +48,7 @@ def _show(namespace: Ref, prefix: str = "") -> Ref:
     objects = [
         one
         | {PROPERTIES: {prefix + name: key for name, key in one[PROPERTIES].items()}}
-        | {"required": [prefix + name for name in one["required"]]}
+        | {"required": [prefix + name for name in one.get("required", ())]}
         for one in namespace[OBJECTS]
     ]
     return _summary(namespace) | {PROPERTIES: keys, OBJECTS: objects, TAGS: namespace[TAGS]}

@@ -21,6 +21,7 @@ _TEXTS: Final = {
 }
 _PROCESSOR, _MEMORY = "3", "4"
 """Resource types of CIM."""
+_ENCODING: Final = re.compile(rb"""<\?xml[^>]*encoding=["']([\w.-]+)""")
 _POWERS: Final = {"byte": 0, "kilobytes": 10, "megabytes": 20, "gigabytes": 30, "": 20}
 
 
@@ -78,7 +79,8 @@ def _parse(data: bytes) -> Element:
     parser.EndElementHandler = lambda name: builder.end(local(name))
     parser.CharacterDataHandler = builder.data
     try:
-        parser.Parse(data.lstrip(), True)
+        declared = _ENCODING.match(data := data.lstrip())  # expat has none of East Asia's
+        parser.Parse(data.decode(declared[1].decode()) if declared else data, True)
     except (expat.ExpatError, LookupError, ValueError) as error:
         raise InvalidError(f"The OVA's description is no XML: {error}.") from error
     return builder.close()

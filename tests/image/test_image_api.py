@@ -169,7 +169,7 @@ async def test_metadata_definitions(admin: Person, guest: Person) -> None:
     known = await guest.get(f"{every}/OS::Compute::Watchdog?resource_type=OS::Nova::Flavor")
     assert "reset" in known["properties"]["hw:watchdog_action"]["enum"]
     await admin.do("DELETE", f"{known['self']}/properties/watchdog_action", status=403)
-    for shipped in (await guest.get(every))["namespaces"]:
+    for shipped in (await guest.get(f"{every}?limit=100"))["namespaces"]:
         await admin.do("PUT", shipped["self"], await guest.get(shipped["self"]), 200)
     types = [{"name": "My::Type", "prefix": "my_"}]
     await admin.do("POST", every, {"namespace": "a", "resource_type_associations": types}, 201)
@@ -177,6 +177,8 @@ async def test_metadata_definitions(admin: Person, guest: Person) -> None:
     key = {"name": "size", "title": "Size", "type": "string", "maxLength": 3}
     await admin.do("POST", f"{every}/a/properties", key, 201)
     await admin.do("POST", f"{every}/a/properties", key, 409)
+    for wrong in ({"name": "two\nlines"}, {"minimum": "NaN"}):
+        await admin.do("POST", f"{every}/a/properties", key | wrong, 400)
     await admin.do("POST", f"{every}/a/tags", {"tags": [{"name": "x"}, {"name": "y"}]}, 201)
     await admin.do("PUT", f"{every}/a/tags/x", {"name": "y"}, 409)
     await admin.do("PUT", f"{every}/a", {"namespace": known["namespace"]}, 409)
