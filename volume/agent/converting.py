@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import json
 import os
+import sys
 from pathlib import Path
 
-from atoll.log import get_logger
+from volume.agent import landlock
 from volume.driver.files.program import run
 from volume.driver.interface import DriverError
 
@@ -25,6 +26,7 @@ QEMU_FORMATS = {"qcow2": "qcow2", "vmdk": "vmdk", "vhd": "vpc", "vhdx": "vhdx", 
 """Format of an image → QEMU's name for it; all others are raw."""
 _BASED = frozenset(("qcow2", "vmdk"))
 """Formats that can have a file behind them."""
+_ENVIRONMENT = ("env", "-i", "PATH=/usr/local/bin:/usr/bin:/bin")
 _JAIL = """set -e
 mount -t tmpfs -o mode=755 none /dev
 cd /dev
@@ -37,7 +39,9 @@ exec unshare --root=. --wd=/job -- "$@" 3<&-
 """
 """Builds a root in a mount namespace of its own; descriptor 3 is the folder to work in."""
 
-log = get_logger()
+
+class UnconfinedError(DriverError):
+    """The kernel has no way to confine a program."""
 
 
 async def to_raw(image: Path, disk_format: str, disk: Path, size_bytes_max: int) -> None:
@@ -53,6 +57,8 @@ async def to_raw(image: Path, disk_format: str, disk: Path, size_bytes_max: int)
     words = ("qemu-img", "convert", "-O", "raw", f"json:{json.dumps(source)}", disk.name)
     try:
         await run_confined(*words, folder=image.parent, size_bytes_max=size_bytes_max)
+    except UnconfinedError:
+        raise
     except DriverError as error:
         reason = str(error).rpartition(": ")[2]
         raise DriverError(f"The image cannot be read: {reason}") from error
@@ -70,21 +76,45 @@ async def from_raw(disk: Path, disk_format: str, image: Path) -> None:
 async def run_confined(*words: str, folder: Path, size_bytes_max: int) -> None:
     """Run a program that can reach nothing but a folder; raises DriverError if it fails."""
     is_root = os.geteuid() == 0
-    namespaces = ("unshare", "--net", "--ipc", "--mount", *(() if is_root else ("-r",)))
-    jail: tuple[str, ...] = (*namespaces, "sh", "-c", f"exec 3<.\n{_JAIL}", "sh")
-    try:
-        await run(*jail, "true", folder=folder, deadline_s=DEADLINE_S)
-    except DriverError as error:
-        log.warning("an image is converted without namespaces", reason=str(error))
-        jail = ()
-    rights = ["--no-new-privs", *(["--bounding-set=-all"] if is_root or jail else [])]
+    jail = await _find_jail(folder, is_root=is_root)
+    rights = ["--no-new-privs", *(["--bounding-set=-all"] if is_root or "unshare" in jail else [])]
     if is_root:
         _hand_over(folder)
         rights += [f"--reuid={USER}", f"--regid={USER}", "--clear-groups"]
     limits = ("--core=0", f"--as={MEMORY_BYTES_MAX}", f"--cpu={CPU_S_MAX}")
     sizes = (f"--fsize={size_bytes_max}", f"--nofile={OPEN_FILES_MAX}")
-    command = (*jail, "prlimit", *limits, *sizes, "--", "setpriv", *rights, "--", *words)
+    command = (
+        *_ENVIRONMENT,
+        *jail,
+        "prlimit",
+        *limits,
+        *sizes,
+        "--",
+        "setpriv",
+        *rights,
+        "--",
+        *words,
+    )
     await run(*command, folder=folder, deadline_s=DEADLINE_S)
+
+
+async def _find_jail(folder: Path, *, is_root: bool) -> tuple[str, ...]:
+    """Return the words that confine a program: by namespaces, or else by Landlock."""
+    namespaces = ("unshare", "--net", "--ipc", "--mount", *(() if is_root else ("-r",)))
+    reasons = []
+    for jail in (
+        (*namespaces, "sh", "-c", f"exec 3<.\n{_JAIL}", "sh"),
+        (sys.executable, "-I", "-S", landlock.__file__),
+    ):
+        try:
+            await run(*_ENVIRONMENT, *jail, "true", folder=folder, deadline_s=DEADLINE_S)
+            return jail
+        except DriverError as error:
+            reasons.append(str(error))
+    raise UnconfinedError(
+        "This host takes only raw images: converting others needs namespaces or Landlock "
+        f"({'; '.join(reasons)})."
+    )
 
 
 def _hand_over(folder: Path) -> None:
