@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import AsyncIterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from typing import Any
 from uuid import UUID
 
 from sqlalchemy import Connection
 
 from atoll.failures import InvalidError, NotFoundError
+from atoll.jobs.job import Order
 from atoll.sql import Database, Ref
 from atoll.world import World
 from image.attributes import check_names
@@ -19,11 +19,12 @@ from image.caching import Cache
 from image.data import Data
 from image.importing import Importer
 from image.parts import Parts
+from image.regions import Regions
 from image.service import images, locations, quotas
 from image.service.images import IMAGES, Asker
 from image.service.quotas import Limits
 from image.settings import OWN_STORE, ImageSettings
-from image.stores.own import CONTAINER
+from image.stores.own import CONTAINER, RELAYED
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +39,7 @@ class Images:
         parts: uploads in parts.
         importer: runs imports.
         cache: of this host.
+        regions: that images are copied from.
     """
 
     database: Database
@@ -47,6 +49,7 @@ class Images:
     parts: Parts
     importer: Importer
     cache: Cache
+    regions: Regions
 
     def now(self) -> str:
         """Return the time as the API shows it."""
@@ -89,20 +92,23 @@ class Images:
         found = await self.database.read(locations.ready, [image_id])
         return next(((CONTAINER, one["id"]) for one in found if one["store"] == OWN_STORE), None)
 
-    async def read(self, image_id: str, start: int, stop: int) -> bytes:
-        """Return some bytes of an image, from the cache or from any store.
+    async def relay(self, image_id: str, start: int, stop: int) -> tuple[str, str]:
+        """Copy a range of an image from any store to the service's account, for a host to read.
+
+        Returns:
+            Its container and name. The reader deletes it; else it goes after an hour.
 
         Raises:
             NotFoundError: there is no such image.
             InvalidError: it has no such bytes.
             UnavailableError: no store delivers them.
         """
-        image, data = await self.database.read(IMAGES.get, image_id), bytearray()
+        image, name = await self.database.read(IMAGES.get, image_id), self.new_id()
         if image["size"] is None or not 0 <= start <= stop <= image["size"]:
             raise InvalidError(f"Image {image_id} has no bytes {start} to {stop}.")
 
-        async def keep(piece: bytes | memoryview) -> None:
-            data.extend(piece)
+        async def carry(_job: str, order: Order) -> Order:
+            return await self.data.jobs.run("image.relay", {**order, "name": name})
 
-        await self.cache.send(image, start, stop, partial(self.data.jobs.drain, sink=keep))
-        return bytes(data)
+        await self.cache.send(image, start, stop, carry)
+        return RELAYED, name

@@ -16,7 +16,7 @@ from atoll.web.errors import explain
 
 PROPERTIES_MAX: Final = 128
 TAGS_MAX: Final = 128
-_UUID: Final = r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$"
+ID_PATTERN: Final = r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$"
 _NUMBER_MAX: Final = 2**31 - 1
 
 DiskFormat: TypeAlias = Literal[
@@ -54,7 +54,7 @@ class Attributes(BaseModel):
     model_config = ConfigDict(extra="allow", strict=True)
     __pydantic_extra__: dict[str, Property] = Field(init=False)
 
-    id: Annotated[str, StringConstraints(pattern=_UUID)] = ""
+    id: Annotated[str, StringConstraints(pattern=ID_PATTERN)] = ""
     name: Text | None = None
     owner: Annotated[str, StringConstraints(max_length=64)] | None = None
     visibility: Visibility = "shared"

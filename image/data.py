@@ -12,7 +12,7 @@ After a crash before the third, `clean` finds the silent location and removes it
 from __future__ import annotations
 
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeAlias
@@ -24,23 +24,29 @@ from atoll.failures import Failure, UnavailableError
 from atoll.jobs.asking import Jobs
 from atoll.jobs.job import Order
 from atoll.log import get_logger
-from atoll.object_store import Account
+from atoll.object_store import PARTS_MAX, Account
 from atoll.reconciler import Report
 from atoll.sql import Database, DatabaseError, Ref
 from atoll.together import together
 from atoll.world import World, wall_s
+from image.jobs.intake import check_size
 from image.service import images, locations, quotas, uploads
 from image.service.images import IMAGES, SAVING, UPLOADING, Asker
 from image.service.locations import State
 from image.service.quotas import Limits
 from image.settings import CACHE, OWN_STORE, ImageSettings
+from image.stores.own import CONTAINER, RELAYED, Part
 from image.times import iso
 
 CLEANUP_DEADLINE_S: Final = 30.0
 RENEWAL_INTERVAL_S: Final = 5.0
+RELAYED_KEEP_S: Final = 3600.0
+PART_SIZE_BYTES: Final = 32 * 2**20
+"""Unless a client chooses, or the image needs larger ones."""
 
 Carry: TypeAlias = Callable[[str, Order], Awaitable[Order]]
 """Runs a job on the bytes of a client, and returns its result."""
+StorePart: TypeAlias = Callable[[Part], Awaitable[None]]
 
 log = get_logger(part="image")
 
@@ -92,13 +98,59 @@ class Data:
         return {"locations": names, "size": image["size"], **hashed}
 
     async def upload(self, asker: Asker, image_id: str, chunks: AsyncIterable[bytes]) -> None:
-        """Take in a disk from another service; see `receive`.
+        """Take in a small disk that this process has; see `receive`."""
+        await self._receive_disk(asker, image_id, partial(self.jobs.feed, chunks=chunks))
 
-        It is never taken for an archive, whatever a guest has written to its first sector.
+    async def copy_object(self, asker: Asker, image_id: str, bucket: str, name: str) -> None:
+        """Take in a disk from a bucket of the asker's project; see `receive`."""
+        path = (asker.project_id, bucket, name)
+        await self._receive_disk(asker, image_id, self.jobs.run, object=path)
+
+    async def assemble(
+        self, asker: Asker, image_id: str, size_bytes: int, store_part: StorePart
+    ) -> None:
+        """Take in a disk whose host writes it to the object store; see `receive`.
+
+        A part that comes late is refused there, because the upload has ended.
         """
+
+        async def join(name: str, job: str, order: Order) -> Order:
+            multipart = self.account.multipart(CONTAINER, name)
+            upload_id = await multipart.begin()
+            step = max(PART_SIZE_BYTES, -(-size_bytes // PARTS_MAX))
+            for number, at in enumerate(range(0, size_bytes, step), 1):
+                await store_part(Part(name, upload_id, number, at, min(at + step, size_bytes)))
+            await multipart.complete(upload_id)
+            stored = {"locations": [(OWN_STORE, name)], "size": size_bytes}
+            return await self.jobs.run(job, {**order, "stored": stored})
+
+        async def carry(job: str, order: Order) -> Order:
+            check_size(size_bytes, order["size_max"])
+            store, name = order["target"]
+            if store == OWN_STORE:
+                return await join(name, job, {**order, "target": None})
+            async with self._scratch(image_id) as name:
+                return await join(name, job, order)
+
+        await self._receive_disk(asker, image_id, carry, size=size_bytes)
+
+    async def _receive_disk(
+        self, asker: Asker, image_id: str, carry: Carry, **told: object
+    ) -> None:
+        """It is never taken for an archive, whatever a guest has written to its first sector."""
         image = await self.database.read(images.get_own, asker, image_id)
-        carry = partial(self.jobs.feed, chunks=chunks)
-        await self.receive(image, carry, {"unpacked_max": 0}, self.settings.default_store)
+        await self.receive(image, carry, {**told, "unpacked_max": 0}, self.settings.default_store)
+
+    @asynccontextmanager
+    async def _scratch(self, image_id: str) -> AsyncIterator[str]:
+        """Yield a name in the object store, whose bytes are removed afterwards."""
+        location = self.new_location(image_id, OWN_STORE)
+        await self.database.write(locations.add, location, self.now())
+        try:
+            async with self._writing(location):
+                yield location["id"]
+        finally:
+            await self._abandon(location)
 
     async def receive(self, image: Ref, carry: Carry, told: Order, store: str) -> None:
         """Take in the bytes of an image. On cancel: it is queued again, and its bytes are removed.
@@ -152,14 +204,10 @@ class Data:
 
         On cancel, and after an error: the location is removed.
         """
-
-        def renew(connection: Connection, now: str) -> bool:
-            return locations.move(connection, location["id"], State.WRITING, State.WRITING, now)
-
         target = (location["store"], location["id"])
         size_max = min(room_bytes, self.settings.size_bytes_max)
         async with self.undoing(location):
-            async with self.holding(renew):
+            async with self._writing(location):
                 taken = await carry("image.take", {**order, "target": target, "size_max": size_max})
             await self.database.write(settle, taken, self.now())
         return taken
@@ -170,10 +218,19 @@ class Data:
         try:
             yield
         except BaseException:
-            with trio.move_on_after(CLEANUP_DEADLINE_S, shield=True), suppress(DatabaseError):
-                await self.database.write(uploads.abandon, location, self.now())
-                await self.remove(location["image_id"])
+            await self._abandon(location)
             raise
+
+    async def _abandon(self, location: Ref) -> None:
+        with trio.move_on_after(CLEANUP_DEADLINE_S, shield=True), suppress(DatabaseError):
+            await self.database.write(uploads.abandon, location, self.now())
+            await self.remove(location["image_id"])
+
+    def _writing(self, location: Ref) -> AbstractAsyncContextManager[None]:
+        def renew(connection: Connection, now: str) -> bool:
+            return locations.move(connection, location["id"], State.WRITING, State.WRITING, now)
+
+        return self.holding(renew)
 
     @asynccontextmanager
     async def holding(self, renew: Callable[[Connection, str], bool]) -> AsyncIterator[None]:
@@ -224,4 +281,8 @@ class Data:
     async def clean(self) -> Report:
         """Give up uploads that died with their process or were forgotten, and remove garbage."""
         lost = await self.database.write(uploads.expire, self.settings.staged_keep_s, self.now())
-        return {"uploads_given_up": lost, "removals_waiting": await self.remove()}
+        waiting = await self.remove()
+        for piece in await self.account.list(RELAYED) if self.settings.stores else ():
+            if piece.modified_s < wall_s(self.world.clock) - RELAYED_KEEP_S:  # its host died
+                await self.account.delete(RELAYED, piece.name)
+        return {"uploads_given_up": lost, "removals_waiting": waiting}

@@ -17,6 +17,7 @@ from atoll.log import get_logger
 from atoll.reconciler import Duties, Report
 from atoll.sql import DatabaseError, Ref
 from image.data import Data
+from image.regions import Original, Regions
 from image.service import builds, locations, quotas, tasks, uploads
 from image.service.images import IMAGES
 from image.service.locations import LOCATIONS, State
@@ -35,8 +36,9 @@ log = get_logger(part="image")
 class Importer:
     """Runs the tasks that nobody holds, a few at a time, in a nursery of the service."""
 
-    def __init__(self, data: Data, duties: Duties, nursery: trio.Nursery) -> None:
+    def __init__(self, data: Data, regions: Regions, duties: Duties, nursery: trio.Nursery) -> None:
         self._data = data
+        self._regions = regions
         self._duties = duties
         self._nursery = nursery
         self._running = 0
@@ -69,7 +71,8 @@ class Importer:
             return UnavailableError(f"The import was interrupted {ATTEMPTS_MAX} times.")
         try:
             with trio.move_on_after(DEADLINE_S):
-                await _Import(self._data, task, await self._data.limits(task["owner"])).run()
+                limits = await self._data.limits(task["owner"])
+                await _Import(self._data, self._regions, task, limits).run()
                 return None
         except Failure as failure:
             return failure
@@ -82,13 +85,16 @@ class Importer:
 class _Import:
     """One attempt at a task."""
 
-    def __init__(self, data: Data, task: Ref, limits: Limits) -> None:
+    def __init__(self, data: Data, regions: Regions, task: Ref, limits: Limits) -> None:
         self._data = data
         self._database = data.database
+        self._regions = regions
         self._task = task
         self._limits = limits
         self._plan = Plan(**task["plan"])
         self._algorithm = self._plan.algorithm or data.settings.hash_algorithm
+        self._original = Original(**self._plan.original) if self._plan.original else None
+        self._copied: Ref = {}
         self._taken: Order = {}
         self._kept: list[str] = []
         self._failed: dict[str, str] = {}
@@ -109,12 +115,19 @@ class _Import:
         return tasks.hold(connection, self._task, now)
 
     def _judge(self, image: Ref) -> Ref:
+        if self._original:
+            image = self._regions.merge(self._original, image, self._copied)
         size_bytes_max = self._data.settings.size_bytes_max
         return uploads.judge(image, self._taken, self._algorithm, size_bytes_max)
 
     async def _bring(self, image: Ref) -> tuple[Ref, Order]:
         """Return a staged location with the image's bytes, and what they are."""
         data, plan = self._data, self._plan
+        if self._original:
+            self._copied, source = await self._regions.find(self._original)
+            image = self._regions.merge(self._original, image, self._copied)
+            order = {**data.inspection(image, self._algorithm), **source}
+            return await self._write(OWN_STORE, order, quotas.STAGE)
         order = {**data.inspection(image, self._algorithm), "expected": plan.expected}
         order["size_max"] = data.settings.size_bytes_max
         if plan.method == tasks.WEB:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
 
 from sqlalchemy import Connection
 
@@ -11,15 +10,12 @@ from atoll.failures import ConflictError, InvalidError, TooLargeError
 from atoll.jobs.job import Order
 from atoll.object_store import PARTS_MAX
 from atoll.sql import Ref
-from image.data import Carry, Data
+from image.data import PART_SIZE_BYTES, Carry, Data
 from image.service import locations, uploads
 from image.service.images import UPLOADING, WHOLE_CLOUD
 from image.service.locations import State
 from image.settings import OWN_STORE
 from image.stores.own import CONTAINER
-
-PART_SIZE_BYTES: Final = 32 * 2**20
-"""Unless the client chooses, or the image needs larger ones."""
 
 
 @dataclass(frozen=True, slots=True)

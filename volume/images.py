@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
@@ -15,8 +15,9 @@ from atoll.failures import ForbiddenError, InvalidError, NotFoundError
 from atoll.web import ServiceContext
 from image.asking import Images as ImageService
 from image.attributes import READ_ONLY, RESERVED
+from image.data import StorePart
 from image.model import images as image_table
-from image.service import ACTIVE
+from image.service import ACTIVE, Asker
 from volume.errors import MissingError
 from volume.wanted import GIB
 
@@ -35,6 +36,7 @@ class Image:
     Attributes:
         id: of the image.
         size_bytes: of its bytes, in whatever format.
+        disk_size_bytes: of the disk that it stands for.
         size_gib_min: that a volume must have.
         facts: what volumes show of it: name, formats, checksum, properties.
         place: container and name of its bytes in the store, if they lie there.
@@ -45,6 +47,7 @@ class Image:
 
     id: str
     size_bytes: int
+    disk_size_bytes: int = 0
     size_gib_min: int = 0
     facts: Mapping[str, Any] = field(default_factory=dict)
     place: tuple[str, str] | None = None
@@ -84,14 +87,16 @@ class Images(Protocol):
     async def get(self, project_id: str, image_id: str) -> Image:
         """Return an image that a project sees, and that can be used."""
 
-    async def read(self, image_id: str, start: int, stop: int) -> bytes:
-        """Return some of its bytes."""
+    async def relay(self, image_id: str, start: int, stop: int) -> tuple[str, str]:
+        """Copy some of its bytes to the store; return their container and name."""
 
     async def create(self, project_id: str, attributes: Mapping[str, Any]) -> str:
         """Begin an image of a project's; return its id."""
 
-    async def write(self, project_id: str, image_id: str, chunks: AsyncIterator[bytes]) -> None:
-        """Bring the bytes of an image."""
+    async def write(
+        self, project_id: str, image_id: str, size_bytes: int, store_part: StorePart
+    ) -> None:
+        """Have a host store the bytes of an image, part by part."""
 
     async def abandon(self, project_id: str, image_id: str) -> None:
         """Delete an image, unless it has got its bytes or is protected."""
@@ -124,12 +129,12 @@ class StoredImages:
         own = {name: found[name] for name in _SHOWN if found[name] is not None}
         facts = {**inherited(found), **own, "image_id": image_id, "image_name": found["name"] or ""}
         is_wrapped = found["container_format"] in ("compressed", "ova")
+        disk_size_bytes = found["virtual_size"] or found["size"]
         return Image(
             id=image_id,
             size_bytes=found["size"],
-            size_gib_min=max(
-                found["min_disk"], -(-(found["virtual_size"] or found["size"]) // GIB)
-            ),
+            disk_size_bytes=disk_size_bytes,
+            size_gib_min=max(found["min_disk"], -(-disk_size_bytes // GIB)),
             facts={name: str(value) for name, value in facts.items()},
             place=await self._images.place(image_id),
             digest=found["os_hash_value"] and (found["os_hash_algo"], found["os_hash_value"]),
@@ -137,17 +142,20 @@ class StoredImages:
             is_wrapped=is_wrapped,
         )
 
-    async def read(self, image_id: str, start: int, stop: int) -> bytes:
-        """Return some of its bytes."""
-        return await self._images.read(image_id, start, stop)
+    async def relay(self, image_id: str, start: int, stop: int) -> tuple[str, str]:
+        """Copy some of its bytes to the store; return their container and name."""
+        return await self._images.relay(image_id, start, stop)
 
     async def create(self, project_id: str, attributes: Mapping[str, Any]) -> str:
         """Begin an image of a project's."""
         return str((await self._images.create(project_id, attributes))["id"])
 
-    async def write(self, project_id: str, image_id: str, chunks: AsyncIterator[bytes]) -> None:
-        """Bring the bytes of an image."""
-        await self._images.upload(project_id, image_id, chunks)
+    async def write(
+        self, project_id: str, image_id: str, size_bytes: int, store_part: StorePart
+    ) -> None:
+        """Have a host store the bytes of an image, part by part."""
+        asker = Asker(project_id, is_admin=False)
+        await self._images.data.assemble(asker, image_id, size_bytes, store_part)
 
     async def abandon(self, project_id: str, image_id: str) -> None:
         """Delete an image, unless it has got its bytes or is protected."""

@@ -32,6 +32,11 @@ class VolumeSettings:
     file_format: str = setting(
         "raw", "The format of the disks that the driver `files` makes.", choices=("raw", "qcow2")
     )
+    bases_bytes_max: int = setting(
+        256 * 2**30,
+        "The sum of the disk sizes of the images that one pool keeps ready to be cloned.",
+        low=0,
+    )
     rehearsal_interval_s: int = setting(
         7 * 24 * 3600,
         "Each backup is restored to a scratch volume and verified soon after it is made, and again "

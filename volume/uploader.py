@@ -1,9 +1,8 @@
-"""Carries the image files that back ends pack to the service of images."""
+"""Has back ends store the image files that they pack; no byte passes this process."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from functools import partial
 
 import trio
 
@@ -11,16 +10,16 @@ from atoll.bus import Bus
 from atoll.failures import Failure, UnavailableError
 from atoll.log import get_logger
 from atoll.sql.database import DatabaseError
+from image.stores.own import Part
 from volume.images import Images
 from volume.model import uploads
-from volume.pieces import PIECE_SIZE_BYTES, unpack
 from volume.service import uploading
 from volume.service.work import ITSELF, Ref, Work
 from volume.tables import Tables
 from volume.wanted import address_of
 
 RENEWAL_S = 5.0
-READ_DEADLINE_S = 20.0
+PART_DEADLINE_S = 60.0
 
 log = get_logger()
 
@@ -38,8 +37,8 @@ async def carry(tables: Tables, images: Images, bus: Bus, upload: Ref) -> None:
             nursery.start_soon(renew)
             try:
                 size_bytes = await tables.until(lambda work: _packed(work, upload["id"]))
-                async with aclosing(_pieces(bus, upload, size_bytes)) as pieces:
-                    await images.write(upload["project_id"], upload["id"], pieces)
+                store = partial(_store_part, bus, upload)
+                await images.write(upload["project_id"], upload["id"], size_bytes, store)
                 await tables.write(ITSELF, uploading.end, upload)
             except Failure as error:
                 await _fail(tables, images, upload, str(error))
@@ -66,9 +65,6 @@ def _packed(work: Work, image_id: str) -> int | None:
     return upload["size_bytes"] or None
 
 
-async def _pieces(bus: Bus, upload: Ref, size_bytes: int) -> AsyncGenerator[bytes, None]:
-    address = address_of(upload["host"])
-    for start in range(0, size_bytes, PIECE_SIZE_BYTES):
-        stop = min(start + PIECE_SIZE_BYTES, size_bytes)
-        question = {"ask": "piece", "image_id": upload["id"], "start": start, "stop": stop}
-        yield unpack(await bus.call(address, question, deadline_s=READ_DEADLINE_S))
+async def _store_part(bus: Bus, upload: Ref, part: Part) -> None:
+    question = {"ask": "part", "image_id": upload["id"], "part": part._asdict()}
+    await bus.call(address_of(upload["host"]), question, deadline_s=PART_DEADLINE_S)

@@ -126,6 +126,7 @@ class Volumes(Tables):
         identity: knows projects and their quotas.
         images: what volumes can be made of.
         bus: leads to agents.
+        bases_bytes_max: the limit of each pool's bases.
     """
 
     def __init__(self, cloud: str, context: ServiceContext, nursery: trio.Nursery) -> None:
@@ -136,6 +137,7 @@ class Volumes(Tables):
         self.bus = context.bus
         self._cloud, self._epoch = cloud, context.epoch
         self._settings = context.config[VolumeSettings]
+        self.bases_bytes_max = self._settings.bases_bytes_max
         self._nursery = nursery
         self._opened_ms = wall_ms(context.world.clock)
 
@@ -169,12 +171,16 @@ class Volumes(Tables):
         return {"begun": begun}
 
     async def keep_bases(self) -> DutyReport:
-        """Make the bases that images ask for, and delete those of deleted images."""
+        """Make the bases that images ask for; delete those of deleted images, and the surplus."""
         there = await self.read(ITSELF, bases.listed)
         image_ids = {base["image_id"] for base in there}
         gone = image_ids - await self.images.existing(image_ids)
-        for base in there:
-            if base["image_id"] in gone:
+        for image_id in gone:
+            await self.write(ITSELF, bases.evict, image_id)
+        there = [base for base in there if base["image_id"] not in gone]
+        if bases.surplus(there, self.bases_bytes_max):
+            pinned = {image.id for image in await self.images.wanting_base(())}
+            for base in bases.surplus(there, self.bases_bytes_max, pinned):
                 await self.write(ITSELF, bases.delete, base)
         waiting = await self.images.wanting_base(image_ids)
         for image in waiting:

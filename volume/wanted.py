@@ -222,7 +222,7 @@ class Forget(_Order):
 
 
 class Pack(_Order):
-    """Write a disk that is not served to an image file, which control then reads."""
+    """Write a disk that is not served to an image file, which is then stored part by part."""
 
     verb: Literal["pack"] = "pack"
     disk_id: Id

@@ -5,8 +5,7 @@ What is yet to be copied is in the table of facts, so a copy that a crash interr
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Mapping
-from contextlib import aclosing
+from collections.abc import Mapping
 from functools import partial
 from typing import Final
 from uuid import UUID
@@ -96,8 +95,7 @@ async def _copy(ec2: Ec2, project_id: str, image_id: str, place: str) -> str:
         return "waiting"
     if status == QUEUED:
         try:
-            async with aclosing(_read(ec2.store.project(project_id), bucket, name)) as chunks:
-                await ec2.images.data.upload(asker, image_id, chunks)
+            await ec2.images.data.copy_object(asker, image_id, bucket, name)
         except (ConflictError, UnavailableError):
             raise
         except Failure as failure:
@@ -111,9 +109,3 @@ def _end(project_id: str, image_id: str, problem: str, connection: Connection) -
     records.forget(connection, [image_id], Fact.SOURCE)
     if problem:
         records.note(connection, project_id, Fact.PROBLEM, {image_id: problem})
-
-
-async def _read(buckets: Buckets, bucket: str, name: str) -> AsyncGenerator[bytes]:
-    async with buckets.read(bucket, name) as opened:
-        async for chunk in opened.chunks:
-            yield bytes(chunk)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from dataclasses import asdict
 from typing import Any, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
@@ -14,7 +16,9 @@ from atoll.web import Call, Json, Route
 from image.api.calls import IMAGE, asker_of, own_image, page_links, protections_of, stores_of
 from image.api.listing import read_page
 from image.asking import Images
+from image.attributes import ID_PATTERN
 from image.checksums import read_checksum
+from image.regions import Original
 from image.service import locations, tasks, uploads
 from image.service.tasks import TASKS, Plan
 from image.times import earlier
@@ -22,15 +26,24 @@ from image.web import check_url
 
 IMAGE_IMPORT, LOCATION_IMPORT, IMPORT = TYPES = ("api_image_import", "location_import", "import")
 _INTERNAL: Final = ("plan", "attempts", "number")
+_PARAMETERS: Final = {
+    tasks.DIRECT: ("checksum",),
+    tasks.WEB: ("checksum", "uri"),
+    tasks.COPY: (),
+    tasks.REGION: ("glance_image_id", "glance_region", "glance_service_interface"),
+}
 
 
 class Method(BaseModel):
     """Where the bytes come from. `checksum`, such as "sha256:HEX", is what they must have."""
 
     model_config = ConfigDict(extra="forbid")
-    name: Literal["glance-direct", "web-download", "copy-image"]
+    name: Literal["glance-direct", "web-download", "copy-image", "glance-download"]
     uri: str = Field(default="", max_length=4096)
     checksum: str = ""
+    glance_image_id: str = ""
+    glance_region: str = Field(default="", max_length=255)
+    glance_service_interface: str = Field(default="", max_length=255)
 
 
 class Import(BaseModel):
@@ -73,7 +86,7 @@ def new_task(images: Images, call: Call[Any], image_id: str, kind: str, told: Re
 
 
 async def import_image(images: Images, call: Call[Import]) -> None:
-    """Import an image: what is staged, what a URL names, or a copy from another store."""
+    """Import an image: what is staged, what a URL names, or a copy from a store or a region."""
     image, body, method = await own_image(images, call), call.body, call.body.method
     stores = stores_of(images, call, body.stores or ())
     if body.all_stores:
@@ -83,8 +96,9 @@ async def import_image(images: Images, call: Call[Import]) -> None:
         stores = [one for one in images.settings.writable_stores if one not in held]
     if method.name == tasks.WEB:
         check_url(method.uri, images.settings)
-    elif method.uri or (method.checksum and method.name == tasks.COPY):
-        raise InvalidError(f"{method.name} takes no {'uri' if method.uri else 'checksum'}.")
+    for name, value in method:
+        if value and name not in ("name", *_PARAMETERS[method.name]):
+            raise InvalidError(f"{method.name} takes no {name}.")
     if method.name == tasks.DIRECT:
         await images.parts.check_whole(image)
     plan = Plan(
@@ -93,9 +107,26 @@ async def import_image(images: Images, call: Call[Import]) -> None:
         must_succeed=body.all_stores_must_succeed is not False,
         url=method.uri,
         expected=read_checksum(method.checksum),
+        original=asdict(_original(images, call)) if method.name == tasks.REGION else None,
     )
     told = {"import_req": body.model_dump(exclude_unset=True), "backend": stores}
     await _begin(images, call, image, new_task(images, call, image["id"], IMAGE_IMPORT, told), plan)
+
+
+def _original(images: Images, call: Call[Import]) -> Original:
+    method, request = call.body.method, call.request
+    if not re.fullmatch(ID_PATTERN, method.glance_image_id):
+        raise InvalidError("The remote image id does not look like a UUID.")
+    if not method.glance_region:
+        raise InvalidError(f"{method.name} needs a glance_region.")
+    return Original(
+        image_id=method.glance_image_id,
+        region=method.glance_region,
+        interface=method.glance_service_interface or "public",
+        sealed_token=images.regions.seal(request.headers.get("x-auth-token", "")),
+        roles=sorted(call.caller.roles),
+        knows_administrators=request.scope["atoll"].get("knows_administrators", True),
+    )
 
 
 async def add_location(images: Images, call: Call[NewLocation]) -> Json:

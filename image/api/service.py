@@ -7,9 +7,11 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final
 
+from atoll.cluster import secret_of
 from atoll.control.agents import host_name
 from atoll.jobs.asking import Jobs
 from atoll.jobs.job import Site
+from atoll.sealer import Sealer
 from atoll.together import together
 from atoll.web import CatalogEntry, Duty, Problem, Service, ServiceContext
 from identity.service.identity import Identity
@@ -29,6 +31,7 @@ from image.asking import Images
 from image.data import Data
 from image.model import SCHEMA
 from image.parts import Parts
+from image.regions import Regions
 from image.service import quotas
 from image.service.images import purge
 from image.service.metadefs import load_shipped
@@ -95,10 +98,14 @@ async def open_images(context: ServiceContext) -> AsyncIterator[Images]:
         limits=partial(context.service(Identity).quotas, KIND),
     )
     await database.write(load_shipped, data.now())
+    sealer = Sealer(secret_of(context.data, world), "atoll tokens of image imports", world.random)
+    places = (one for one in context.catalog if one.type == KIND)
+    own_urls = {url for one in places for url in (one.url, one.public_url, one.admin_url)}
+    regions = Regions(data, context.operations, sealer, own_urls)
     async with together() as nursery:
-        importer = importing.Importer(data, context.duties, nursery)
+        importer = importing.Importer(data, regions, context.duties, nursery)
         cached = caching.Cache(data, context.duties)
-        yield Images(database, world, settings, data, Parts(data), importer, cached)
+        yield Images(database, world, settings, data, Parts(data), importer, cached, regions)
         nursery.cancel_scope.cancel()
 
 

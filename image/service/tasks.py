@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from sqlalchemy import Connection, delete, update
 
@@ -24,7 +24,12 @@ from image.settings import CACHE
 from image.times import earlier
 
 PENDING, PROCESSING, SUCCESS, FAILURE = STATUSES = ("pending", "processing", "success", "failure")
-DIRECT, WEB, COPY = METHODS = ("glance-direct", "web-download", "copy-image")
+DIRECT, WEB, COPY, REGION = METHODS = (
+    "glance-direct",
+    "web-download",
+    "copy-image",
+    "glance-download",
+)
 LOCATION: Final = "location"
 """The bytes are inspected, and stay on their web server."""
 KEEP_S: Final = 48 * 3600
@@ -45,6 +50,7 @@ class Plan:
         expected: algorithm → hash that it must have.
         algorithm: of its `os_hash_value`, if not the cloud's.
         is_build: whether it replaces older builds of its entry in the catalogue.
+        original: the `image.regions.Original` that it copies.
     """
 
     method: str
@@ -54,6 +60,7 @@ class Plan:
     expected: Mapping[str, str] = field(default_factory=dict)
     algorithm: str = ""
     is_build: bool = False
+    original: Mapping[str, Any] | None = None
 
 
 def begin(connection: Connection, asker: Asker, task: Ref, plan: Plan, limits: Limits) -> Ref:

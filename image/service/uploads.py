@@ -40,6 +40,15 @@ def is_disk(image: Ref) -> bool:
     return image["disk_format"] not in _OPAQUE and image["container_format"] != "docker"
 
 
+def _refuse_signed(image: Ref) -> None:
+    """Whoever signs an image takes its being active for proof that the signature is right."""
+    if image.get("img_signature"):
+        raise InvalidError(
+            "Signature verification failed: this cloud has no key manager. "
+            "Remove the property img_signature, and import with a checksum."
+        )
+
+
 def claim(connection: Connection, location: Ref, status: str, limits: Limits, now: str) -> int:
     """Have the bytes of an image come to a new location; return how many the quota allows.
 
@@ -50,6 +59,7 @@ def claim(connection: Connection, location: Ref, status: str, limits: Limits, no
     image = IMAGES.get(connection, location["image_id"])
     if image["status"] != QUEUED:
         raise ConflictError(f"An image that is {image['status']} takes no data.")
+    _refuse_signed(image)
     locations.add(connection, location, now)
     images.put(connection, image["id"], status=status, data=location["id"], updated_at=now)
     quotas.check(connection, limits, image["owner"], quotas.UPLOADS)
@@ -75,6 +85,7 @@ def judge(image: Ref, taken: Mapping[str, Any], algorithm: str, size_bytes_max: 
         InvalidError: they are another format than it says: they would be opened as that.
         TooLargeError: the disk that they stand for is too large.
     """
+    _refuse_signed(image)
     found = Content(**taken["content"])
     said = image["disk_format"] or found.disk_format
     is_plain = found.disk_format in ("raw", "iso") and said in ("raw", *_OPAQUE)

@@ -201,8 +201,10 @@ async def aws_cloud(data: Path) -> AsyncIterator[AwsCloud]:
         guests = SimulatedDriver(boot_s=0.05, answer_s=0.02)
         agent = Agent(cluster.cluster_id, HOST, guests, no_tap, following, net.bus)
         nursery.start_soon(agent.run)
-        memory = data / "epoch"
-        keeper = VolumeAgent(cluster.cluster_id, HOST, disks, net.bus, world.disk, memory)
+        memory, store = data / "epoch", cloud.apps["ec2"].state.store
+        keeper = VolumeAgent(
+            cluster.cluster_id, HOST, disks, net.bus, world.disk, memory, store=store
+        )
         nursery.start_soon(keeper.run)
         with trio.fail_after(PATIENCE_S):
             while not await cloud.apps["volume"].state.read(ITSELF, has_hosts):

@@ -66,6 +66,6 @@ async def with_hosts(open_compute: Any, context: Any) -> AsyncIterator[Any]:
             door = Door(world, str(data / f"door-{name}"))
             nursery.start_soon(Agent(compute.cloud, name, guests, no_tap, following, bus, door).run)
             keeps = disks.on_another_host(), bus, world.disk, data / f"disks-{name}"
-            nursery.start_soon(VolumeAgent(compute.cloud, name, *keeps).run)
+            nursery.start_soon(VolumeAgent(compute.cloud, name, *keeps, store=context.store).run)
         yield compute
         nursery.cancel_scope.cancel()

@@ -1,6 +1,8 @@
 """Imports, several stores, the cache and the catalogue."""
 
 import hashlib
+import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -8,12 +10,16 @@ import pytest
 from disk_images import converted
 from identity_cloud import IdentityCloud, Person, open_cloud
 from image_calls import DATA, bring, create, ended, nothing_is_left, until, upload
+from store_contract import pieces
 from web_server import WebServer
 
-from atoll.failures import InvalidError, UnavailableError
+from atoll.failures import ConflictError, InvalidError, UnavailableError
+from atoll.world import wall_s
 from image.api import SERVICE
 from image.catalog import Entry, read_catalog
+from image.service.images import WHOLE_CLOUD
 from image.settings import ImageSettings
+from image.stores.own import CONTAINER, Part
 from image.web import check_url
 
 DIRECT, COPY = {"name": "glance-direct"}, {"name": "copy-image"}
@@ -47,6 +53,90 @@ async def test_web_download(cloud: IdentityCloud, guest: Person, web: WebServer)
         image = await create(guest)
         assert await bring(guest, image, download(web.put("moved", url))) == ""
         assert ((await guest.ask("GET", image["file"])).body, web.cuts) == (DATA, 0)
+
+
+def from_region(region: str, image: Any) -> dict[str, str]:
+    return {"name": "glance-download", "glance_region": region, "glance_image_id": image["id"]}
+
+
+async def test_a_copy_of_what_the_user_may_download(
+    cloud: IdentityCloud, admin: Person, guest: Person
+) -> None:
+    region = (await cloud.admin.get("/v3/regions"))["regions"][0]["id"]
+    image = await create(guest, disk_format="iso")
+    secret, public = await create(admin), await create(admin, visibility="public", hw_a="1", b="2")
+    assert "not active" in await bring(guest, image, from_region(region, public))
+    for one in (secret, public):
+        await upload(admin, one)
+    assert "answered 404" in await bring(guest, image, from_region(region, secret))
+    assert "no public endpoint" in await bring(guest, image, from_region("none", public))
+    assert await bring(guest, image, from_region(region, public)) == ""
+    shown = await guest.get(image["self"])
+    assert (shown["disk_format"], shown["hw_a"], "b" in shown) == ("raw", "1", False)
+    assert (await guest.ask("GET", image["file"])).body == DATA
+
+
+async def test_a_copy_from_another_region(
+    cloud: IdentityCloud, guest: Person, web: WebServer
+) -> None:
+    (service,) = (await cloud.admin.get("/v3/services?type=image"))["services"]
+    endpoint = {"service_id": service["id"], "interface": "public", "region_id": "far"}
+    await cloud.admin.do("POST", "/v3/regions", {"region": {"id": "far"}}, 201)
+    await cloud.admin.do("POST", "/v3/endpoints", {"endpoint": endpoint | {"url": web.url}}, 201)
+    image = await create(guest)
+    far = {"status": "active", "size": len(DATA), "os_hash_algo": "sha256", "os_hash_value": SHA256}
+    web.files[image["file"]] = web.put("mirror", DATA)
+    for told, reason in (
+        ([], "not active"),
+        (far | {"hw_a": 1}, "hw_a"),
+        (far | {"os_hash_value": "0" * 64}, "checksum is wrong"),
+        (far, ""),
+    ):
+        web.files[image["self"]] = json.dumps(told).encode()
+        assert reason in await bring(guest, image, from_region("far", image))
+    assert (await guest.ask("GET", image["file"])).body == DATA
+    assert (web.tokens[image["file"]], web.tokens["/mirror"]) == (guest.token, None)
+
+
+async def test_a_signature_is_not_taken_on_trust(guest: Person, web: WebServer) -> None:
+    image = await create(guest, img_signature="c2lnbmVk")
+    assert (await upload(guest, image)).status == 400
+    assert "no key manager" in await bring(guest, image, download(web.put("disk", DATA)))
+
+
+async def test_a_disk_from_a_host_goes_to_the_default_store(
+    cloud: IdentityCloud, admin: Person
+) -> None:
+    state, image = cloud.apps["image"].state, await create(admin)
+    data = replace(state.data, settings=replace(state.settings, default_store="folder"))
+    asked: list[Part] = []
+
+    async def store_part(part: Part) -> None:
+        multipart = data.account.multipart(CONTAINER, part.name)
+        await multipart.write(part.upload_id, part.number, pieces(DATA[part.start : part.stop]))
+
+    async def stay_silent(part: Part) -> None:
+        asked.append(part)
+        raise UnavailableError("The host does not answer.")
+
+    with pytest.raises(UnavailableError):
+        await data.assemble(WHOLE_CLOUD, image["id"], len(DATA), stay_silent)
+    with pytest.raises(ConflictError):
+        await store_part(asked[0])
+    await nothing_is_left(cloud)
+    await data.assemble(WHOLE_CLOUD, image["id"], len(DATA), store_part)
+    assert (await admin.get(image["self"]))["stores"] == "folder"
+    assert await data.account.list(CONTAINER) == []
+
+    container, name = await state.relay(image["id"], 5, 50)  # to a host that dies
+    (piece,) = await data.account.list(container)
+    cloud.clock.ahead_s = piece.modified_s - wall_s(data.world.clock)  # the store has its own
+    await data.clean()
+    async with data.account.read(container, name) as opened:
+        assert b"".join([bytes(chunk) async for chunk in opened.chunks]) == DATA[5:50]
+    cloud.clock.ahead_s += 7200
+    await data.clean()
+    assert await data.account.list(container) == []
 
 
 async def test_a_task_makes_an_image(admin: Person, guest: Person, web: WebServer) -> None:

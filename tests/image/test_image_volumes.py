@@ -42,6 +42,7 @@ def test_formats_become_volumes(tmp_path: Path, web: WebServer) -> None:
     stores = f'image.stores={{folder={{kind="file", folder="{tmp_path}/folder"}}}}'
     with image_cloud(tmp_path / "data", stores, services="image,volume", **web.rules) as cloud:
         for data, store in (
+            (DISK, "store"),
             (DISK, "folder"),
             (zstd.compress(DISK), "store"),
             (lzma.compress(converted("qcow2")), "folder"),
@@ -55,4 +56,5 @@ def test_formats_become_volumes(tmp_path: Path, web: WebServer) -> None:
             cloud.ask("POST", f"{image['self']}/import", json={"method": method, "stores": [store]})
             volume = volume_of(cloud, image)
             assert volume["status"] == "available", (cloud.show(image), cloud.errors[-3000:])
+            assert cloud.ask("DELETE", image["self"]).ok
             compare(cloud, volume, disk)

@@ -11,6 +11,7 @@ class WebServer(ThreadingHTTPServer):
     """Serves `files`; one that is text is a redirect.
 
     Attributes:
+        tokens: path → the token that it was last asked with.
         cuts: how many answers end after half their body.
         has_ranges: whether it obeys Range.
         is_open: while it is not set, bodies wait.
@@ -21,6 +22,7 @@ class WebServer(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.files: dict[str, bytes | str] = {}
         self.asked: list[str] = []
+        self.tokens: dict[str, str | None] = {}
         self.cuts = 0
         self.has_ranges = True
         self.is_open = threading.Event()
@@ -52,6 +54,7 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         server, body, status, headers = self.server, b"", 404, {}
         server.asked.append(self.path)
+        server.tokens[self.path] = self.headers["X-Auth-Token"]
         found = server.files.get(self.path)
         if isinstance(found, str):
             status, headers = 302, {"Location": found}

@@ -163,7 +163,7 @@ class Cinder:
         images, project_id = self.volumes.images, self.admin.project_id
         formats = {"disk_format": "raw", "container_format": "bare"}
         image_id = await images.create(project_id, {**formats, **more})
-        await images.write(project_id, image_id, pieces(content))
+        await self.cloud.apps["image"].state.upload(project_id, image_id, pieces(content))
         return image_id
 
 

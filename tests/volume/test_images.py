@@ -1,19 +1,20 @@
 """Images become bases and volumes, and volumes become images."""
 
 import gzip
+import socket
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
-from cinder import Beginning, Cinder, Place, pieces
+from cinder import HOST, Beginning, Cinder, Place, pieces
 from disk_rigs import MIB, new_id
 
 from atoll.failures import Failure
 from atoll.world import real_world
 from volume import model
-from volume.agent.converting import run_confined
+from volume.agent.converting import UnconfinedError, run_confined, to_raw
 from volume.agent.imaging import Imaging
 from volume.driver.interface import DriverError
 from volume.service import bases, uploading
@@ -44,6 +45,28 @@ async def test_an_image_is_converted_once_and_its_base_goes_with_it(cloud: Cinde
     await cloud.volumes.keep_bases()
     await cloud.rest()
     assert [one.begins for one in disks.values()] == [STORY] * 3
+
+
+async def test_bases_are_a_cache_with_a_limit(cloud: Cinder) -> None:
+    admin, cloud.volumes.bases_bytes_max = cloud.admin, 3 * len(STORY)
+
+    async def cached() -> set[str]:
+        await cloud.rest()
+        await cloud.volumes.keep_bases()
+        return {one["image_id"] for one in await admin.get("image-bases")}
+
+    pinned = await cloud.image(STORY, atoll_base="true")
+    first, second, third = [await cloud.image(STORY) for _ in range(3)]
+    for image_id in (pinned, first, second, first, third):
+        cloud.cloud.clock.ahead_s += 1
+        asked = {"image_base": {"image_id": image_id, "host": HOST}}
+        await admin.do("POST", "image-bases", asked, 202)
+    assert await cached() == {pinned, first, third}
+    cloud.volumes.bases_bytes_max = 0
+    assert await cached() == {pinned, third}
+    await admin.do("DELETE", f"image-bases/{third}", status=202)
+    assert await cached() == {pinned}
+    assert len(cloud.driver.disks) == 1
 
 
 async def test_a_conversion_that_failed_tells_why_and_is_tried_again(cloud: Cinder) -> None:
@@ -147,3 +170,26 @@ async def test_a_conversion_sees_its_folder_alone(tmp_path: Path) -> None:
     assert set((folder / "seen").read_text().split()) <= {"bin", "job", "lib", "lib64", "usr"}
     with pytest.raises(DriverError):
         await run_confined("truncate", "-s", "2M", "large", folder=folder, size_bytes_max=MIB)
+
+
+@pytest.mark.sandbox
+@pytest.mark.parametrize("has_namespaces", [True, False])
+async def test_a_conversion_reaches_no_file_and_no_network(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_namespaces: bool
+) -> None:
+    if not has_namespaces:
+        monkeypatch.setattr("volume.agent.converting._JAIL", "exit 1")
+    (folder := tmp_path / "job").mkdir()
+    (tmp_path / "other").write_bytes(STORY * 32)
+    tmp_path.chmod(0o755)
+    await trio.run_process(["qemu-img", "convert", "-O", "qcow2", "../other", "image"], cwd=folder)
+    try:
+        await to_raw(folder / "image", "qcow2", folder / "disk", MIB)
+    except UnconfinedError as error:
+        pytest.skip(str(error))
+    assert (folder / "disk").read_bytes() == STORY * 32
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        for line in ("cat ../other", f": </dev/tcp/127.0.0.1/{server.getsockname()[1]}"):
+            await trio.run_process(["bash", "-c", line], cwd=folder)
+            with pytest.raises(DriverError):
+                await run_confined("bash", "-c", line, folder=folder, size_bytes_max=MIB)

@@ -19,11 +19,11 @@ from atoll.log import get_logger, log_level
 from atoll.object_store import ObjectStore
 from atoll.world import Disk as Files
 from atoll.world import DiskError, World, read_file, real_world
+from image.stores.own import Part
 from volume import wanted
 from volume.agent.archives import Archives
 from volume.agent.imaging import Imaging
 from volume.driver.interface import Driver, DriverError
-from volume.pieces import pack
 from volume.settings import ZONE
 from volume.wanted import CHANGED, REPORTS, Answer, Order, Outcome, Report, Room, address_of, due
 
@@ -175,6 +175,8 @@ class Agent:
             if isinstance(order, wanted.DiskOrder):
                 async with self._quick:  # not cancelled: the store would go on with it unseen
                     outcome = Outcome(order=order, uri=await self._change(order))
+            elif isinstance(order, wanted.Import) and await self._imaging.adopt(order):
+                outcome = Outcome(order=order)
             else:
                 is_image = isinstance(order, wanted.Import | wanted.Pack | wanted.Discard)
                 with scope:
@@ -233,9 +235,9 @@ class Agent:
                     return dict(await self._driver.find())
                 case {"ask": "log", "level": str(level)}:
                     return {"level": log_level(level)}
-                case {"ask": "piece", "image_id": str(id_), "start": int(at), "stop": int(stop)}:
-                    data = await self._imaging.read_packed(str(UUID(id_)), at, stop)
-                    return {**pack(data), "size_bytes": stop - at}
+                case {"ask": "part", "image_id": str(id_), "part": dict(part)}:
+                    await self._imaging.store_part(str(UUID(id_)), Part(**part))
+                    return {}
         except _EXPECTED as error:
             raise UnavailableError(str(error)) from error
         raise InvalidError("This is no question for a back end.")

@@ -1,29 +1,32 @@
 """Makes disks of images, and image files of disks.
 
-A raw image streams into its disk. Any other one is fetched into a scratch folder and inspected, so
-that one that names other files is refused before `qemu-img` opens it.
+A disk reads through to a raw image where its driver can; else the image streams into it. Any other
+image is fetched into a scratch folder and inspected, so that one that names other files is refused
+before `qemu-img` opens it.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import trio
 
 from atoll.bus import Bus
-from atoll.object_store import ObjectStore
+from atoll.object_store import Account, ObjectStore
 from atoll.world import World
 from image.content import HEAD_SIZE_BYTES, Content, examine_file, look_into, unwrap
+from image.stores.own import CONTAINER, SERVICE, Part
+from storage.volume.model import Origin
 from volume.agent.converting import QEMU_FORMATS, from_raw, to_raw
 from volume.driver.blocks import Blocks, copy, create_file, open_file, write_sparse
-from volume.driver.interface import Driver, DriverError, check_fit
-from volume.pieces import PIECE_SIZE_BYTES, unpack
+from volume.driver.interface import Adopting, Driver, DriverError, check_fit
 from volume.wanted import BYTES, Import, Pack
 
 READ_DEADLINE_S = 60.0
+PIECE_SIZE_BYTES = 4 * 2**20
 _MIB = 2**20
 _PACKED = ".packed"
 
@@ -41,6 +44,14 @@ class Imaging:
             if not name.endswith(_PACKED):
                 self._remove(folder / name)
 
+    async def adopt(self, order: Import) -> bool:
+        """Make a disk of an image if that needs no copy, and tell whether. Raises as `take`."""
+        if not (order.is_raw and order.place and isinstance(self._driver, Adopting)):
+            return False
+        origin = Origin(SERVICE, *order.place)
+        await self._driver.adopt(order.disk_id, await self._measure_raw(order), origin)
+        return True
+
     async def take(self, order: Import) -> None:
         """Make a disk of an image. On cancel: there is none.
 
@@ -48,8 +59,7 @@ class Imaging:
             DriverError, Failure: the image is damaged, unsafe, too large, or cannot be read.
         """
         if order.is_raw:
-            _check_plain(await self._read(order, 0, HEAD_SIZE_BYTES))
-            size_bytes = _disk_size(order.image_size_bytes, order)
+            size_bytes = await self._measure_raw(order)
             async with self._driver.filling(order.disk_id, size_bytes) as target:
                 await self._fetch(order, target)
             return
@@ -76,16 +86,24 @@ class Imaging:
             self._files.rename(image, self._packed(order.image_id))
         return self._packed(order.image_id).stat().st_size
 
-    async def read_packed(self, image_id: str, start: int, stop: int) -> bytes:
-        """Return some bytes of such a file; nothing if they are a hole."""
+    async def store_part(self, image_id: str, part: Part) -> None:
+        """Write a range of such a file to the store. On cancel: it is there whole, or not."""
+
+        async def pieces(packed: Blocks) -> AsyncIterator[bytes]:
+            for at in range(part.start, part.stop, _MIB):
+                yield bytes(await packed.read(at, min(_MIB, part.stop - at)))
+
         with open_file(self._packed(image_id), self._world) as packed:
-            if await packed.extents(start, stop - start) == [(stop - start, True)]:
-                return b""
-            return bytes(await packed.read(start, stop - start))
+            multipart = self._account.multipart(CONTAINER, part.name)
+            await multipart.write(part.upload_id, part.number, pieces(packed))
 
     async def discard(self, image_id: str) -> None:
         """Remove such a file."""
         await self._world.threads.run(self._files.unlink, self._packed(image_id))
+
+    async def _measure_raw(self, order: Import) -> int:
+        _check_plain(await self._read(order, 0, HEAD_SIZE_BYTES))
+        return _disk_size(order.image_size_bytes, order)
 
     async def _convert(self, order: Import, folder: Path) -> Path:
         """Return a raw file with the content of an image."""
@@ -119,18 +137,30 @@ class Imaging:
             raise DriverError("The image's bytes do not have its hash any more.")
 
     async def _read(self, order: Import, start: int, size_bytes: int) -> bytes:
-        """Return a piece of an image: from the store, or through control from any other place."""
+        """Return a piece of an image. From other stores, a worker of control's host relays it."""
         stop = min(start + size_bytes, order.image_size_bytes)
-        if self._store and order.place:
-            async with self._store.service("image").read(*order.place, start, stop) as opened:
-                data = b"".join([bytes(chunk) async for chunk in opened.chunks])
+        if order.place:
+            data = await self._read_object(*order.place, start, stop)
         else:
             question = {"image_id": order.image_id, "start": start, "stop": stop}
-            data = unpack(await self._bus.call(BYTES, question, deadline_s=READ_DEADLINE_S))
+            told = await self._bus.call(BYTES, question, deadline_s=READ_DEADLINE_S)
+            container, name = told["place"]
+            data = await self._read_object(container, name, 0, None)
+            await self._account.delete(container, name)
         if start + len(data) != stop:
-            told = f"{start + len(data)} of {order.image_size_bytes}"
-            raise DriverError(f"The image ended after {told} bytes.")
+            came = f"{start + len(data)} of {order.image_size_bytes}"
+            raise DriverError(f"The image ended after {came} bytes.")
         return data
+
+    async def _read_object(self, container: str, name: str, start: int, stop: int | None) -> bytes:
+        async with self._account.read(container, name, start, stop) as opened:
+            return b"".join([bytes(chunk) async for chunk in opened.chunks])
+
+    @property
+    def _account(self) -> Account:
+        if self._store is None:
+            raise DriverError("This host does not reach the store, which has the images.")
+        return self._store.service(SERVICE)
 
     @contextmanager
     def _scratch(self, name: str) -> Iterator[Path]:

@@ -15,7 +15,7 @@ from volume.api.volumes import ONE
 from volume.errors import MissingError
 from volume.images import inherited
 from volume.service import bases, types, uploading, volumes
-from volume.service.work import Ref, Work
+from volume.service.work import Ref, Work, timestamp
 from volume.volumes import Volumes
 from volume.wanted import DiskFormat
 
@@ -38,9 +38,10 @@ class ImageKey(Closed):
 
 
 class NewBase(Closed):
-    """The image that is to be converted."""
+    """The image that is to be converted; an administrator may say for which host."""
 
     image_id: Id
+    host: Name | None = None
 
 
 async def upload(state: Volumes, call: Call[Any]) -> Json:
@@ -103,7 +104,24 @@ async def create_base(state: Volumes, call: Call[Any]) -> Json:
     """Convert an image now, so that its first volume is a clone, too."""
     caller = caller_of(call)
     image = await state.images.get(caller.project_id, told(call).image_id)
-    return {"image_base": _show(await state.write(caller, bases.prepare, image))}
+    if (host := told(call).host or "") and not caller.is_admin:
+        raise ForbiddenError("Only an administrator chooses a host.")
+    return {"image_base": _show(await state.write(caller, bases.prepare, image, host))}
+
+
+async def list_bases(state: Volumes, call: Call[None]) -> Json:
+    """List the images that each pool keeps ready to be cloned."""
+    shown = [
+        _show(one)
+        | {"pool": one["pool"], "size": one["size_bytes"], "used_at": timestamp(one["used_ms"])}
+        for one in await state.read(caller_of(call), bases.listed)
+    ]
+    return {"image_bases": shown, "size_max": state.bases_bytes_max}
+
+
+async def delete_bases(state: Volumes, call: Call[None]) -> None:
+    """Delete the bases of an image; its volumes stay."""
+    await state.write(caller_of(call), bases.evict, call.path["image_id"])
 
 
 async def get_bases(state: Volumes, call: Call[None]) -> Json:
@@ -122,5 +140,7 @@ ROUTES = (
     operation(
         "POST image-bases", create_base, "create_volume", enclosed("image_base", NewBase), 202
     ),
+    operation("GET image-bases", list_bases, "list_services"),
+    operation("DELETE image-bases/{image_id}", delete_bases, "update_service", status=202),
     operation("GET image-bases/{image_id}", get_bases, "get_volume"),
 )

@@ -32,7 +32,6 @@ from volume.api import (
 from volume.api.backends import managing, pools, services
 from volume.api.types import access, encryption, qos, types
 from volume.model import SCHEMA
-from volume.pieces import PIECE_SIZE_BYTES, pack
 from volume.service import backups as backup_service
 from volume.service import snapshots as snapshot_service
 from volume.service import volumes as volume_service
@@ -155,12 +154,11 @@ async def hear(state: Volumes, message: Message) -> Body:
     return (await state.hear(report)).model_dump(mode="json")
 
 
-async def read_image(state: Volumes, message: Message) -> Body:
-    """Hand an agent some bytes of an image."""
+async def relay_image(state: Volumes, message: Message) -> Body:
+    """Bring some bytes of an image into the store, where an agent can read them."""
     told = message.body
     start, stop = int(told["start"]), int(told["stop"])
-    stop = min(stop, start + PIECE_SIZE_BYTES)
-    return pack(await state.images.read(str(told["image_id"]), start, stop))
+    return {"place": await state.images.relay(str(told["image_id"]), start, stop)}
 
 
 async def purge(state: Volumes, project_id: str) -> None:
@@ -205,7 +203,7 @@ SERVICE: Service[Volumes] = Service(
     catalog=(CatalogEntry(quotas.KIND, "cinder", "/v3/$(project_id)s", aliases=("volumev3",)),),
     purge=purge,
     quotas=QUOTAS,
-    agents={REPORTS: hear, BYTES: read_image},
+    agents={REPORTS: hear, BYTES: relay_image},
     duties=(
         Duty("end_states", Volumes.end_states, interval_s=ENDING_INTERVAL_S),
         Duty("keep_bases", Volumes.keep_bases, interval_s=BASES_INTERVAL_S),

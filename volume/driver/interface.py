@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
-from storage.volume.model import Limits
+from storage.volume.model import Limits, Origin
 from volume.driver.blocks import Blocks
 from volume.wanted import Open, Room
 
@@ -68,6 +68,14 @@ class Driver(Protocol):
 
     async def revive(self) -> None:
         """Serve again the exports whose process has died."""
+
+
+@runtime_checkable
+class Adopting(Protocol):
+    """A driver whose disks can read through to objects of the store."""
+
+    async def adopt(self, disk_id: str, size_bytes: int, origin: Origin) -> None:
+        """Have a disk that begins with the bytes of an object, at once whatever its size."""
 
 
 def check_fit(source_bytes: int, size_bytes: int) -> None:

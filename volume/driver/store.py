@@ -19,7 +19,7 @@ from storage.volume.errors import (
     UnreachableError,
     VolumeError,
 )
-from storage.volume.model import Limits, Mode
+from storage.volume.model import Limits, Mode, Origin
 from storage.volume.nbd.client import ExportError, open_export
 from volume.driver.blocks import Blocks
 from volume.driver.interface import DriverError, check_fit
@@ -87,6 +87,11 @@ class StoreDriver:
         """Have a disk of zeroes."""
         with suppress(_ExistsError):
             await _ask(self._client.create, disk_id, size_bytes)
+
+    async def adopt(self, disk_id: str, size_bytes: int, origin: Origin) -> None:
+        """Have a disk that reads through to an object."""
+        with suppress(_ExistsError):
+            await _ask(self._client.create, disk_id, size_bytes, origin=origin)
 
     async def clone(self, disk_id: str, size_bytes: int, source_id: str) -> None:
         """Have a disk that shares its blocks with another one."""

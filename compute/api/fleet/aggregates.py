@@ -117,17 +117,12 @@ async def set_labels(compute: Compute, call: Call[Any]) -> Json:
 
 
 async def cache_images(compute: Compute, call: Call[Any]) -> None:
-    """Have images ready to be cloned. That is in the store, so for all hosts at once."""
-    await get_aggregate(compute, call)
+    """Have images ready to be cloned on the hosts of an aggregate."""
+    row = await compute.read(caller_of(call), aggregates.get, call.path["aggregate_id"])
     for image in asked(call):
-        await forward(
-            compute,
-            call,
-            "volume",
-            "POST",
-            "image-bases",
-            body={"image_base": {"image_id": image.id}},
-        )
+        for host in row["hosts"] or [None]:
+            body = {"image_base": {"image_id": image.id, "host": host}}
+            await forward(compute, call, "volume", "POST", "image-bases", body=body)
 
 
 _ALL, _ONE, _CHANGE = "os-aggregates", "os-aggregates/{aggregate_id}", "update_aggregates"
