@@ -149,7 +149,9 @@ class Volumes(Tables):
         """Take note of what a back end's agent tells, and return what it is to do."""
         if report.cloud != self._cloud:
             raise UnavailableError(f"This is the cloud {self._cloud}.")
-        due = await self.write(ITSELF, settling.hear, report, self._epoch)
+        due = None if report.outcomes else await self.read(ITSELF, settling.answer, report)
+        if due is None:
+            due = await self.write(ITSELF, settling.hear, report, self._epoch)
         return Answer(cloud=self._cloud, epoch=self._epoch, orders=due)
 
     async def end_states(self) -> DutyReport:

@@ -17,6 +17,7 @@ from disk_images import DESCRIPTION, DISK, archive, converted, ova
 
 from atoll.failures import InvalidError, TooLargeError
 from image.content import Content, Sample, examine, examine_file, look_into, unwrap
+from image.content.ovf import read_description
 
 VHD = ("vpc", "-o", "force_size=on")
 FIXED_VHD = ("vpc", "-o", "force_size=on,subformat=fixed")
@@ -163,3 +164,8 @@ def test_a_damaged_header_causes_no_other_error(how: tuple[str]) -> None:
         head = changed(converted(*how)[: 2**18], at, "4s", chance.randbytes(4))
         with suppress(InvalidError):
             examine(Sample(head, head[-1024:], chance.choice((2**18, 2**62))))
+
+
+def test_a_description_in_the_encoding_that_it_declares() -> None:
+    text = DESCRIPTION.replace('"1.0"', '"1.0" encoding="Shift_JIS"').replace("büro", "表")
+    assert read_description(text.encode("shift_jis"))["ovf_name"] == "表"

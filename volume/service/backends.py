@@ -19,10 +19,14 @@ SILENCE_MS_MAX = 20_000
 """A back end that was not heard of for so long is down."""
 
 
+def facts(report: Report) -> dict[str, Any]:
+    """Return what a report says of its back end."""
+    return report.model_dump(include={"cluster", "zone", "is_default"}) | report.room.model_dump()
+
+
 def hear(work: Work, report: Report) -> None:
     """Take note of how a back end is."""
-    told = report.model_dump(include={"cluster", "zone", "is_default"})
-    values = {**told, **report.room.model_dump(), "heard_ms": work.now_ms}
+    values = {**facts(report), "heard_ms": work.now_ms}
     if not change(work, report.name, **values):
         work.add(hosts, name=report.name, **values)
 

@@ -29,7 +29,20 @@ RETRY_MS = 5000
 """After which a cleanup that failed is tried again."""
 ORDERS_MAX = 1000
 """Of one answer."""
+FRESH_MS = 3900
+"""Just less than the time between the reports of an agent that nobody wakes."""
 _RESTING = ("available", "in-use", "maintenance", "error", "error_deleting")
+
+
+def answer(work: Work, report: Report) -> dict[str, Order] | None:
+    """Do as `hear` without a write, if a report without outcomes has no news either."""
+    known = backends.known(work).get(report.name)
+    if not known or not 0 <= work.now_ms - known.heard_ms < FRESH_MS:
+        return None
+    has_news = any(getattr(known, name) != one for name, one in backends.facts(report).items())
+    own = _own(orders.ready(work), report.name)
+    needs_lease = any(isinstance(order, Forget) for order in own.values())
+    return None if has_news or needs_lease else own
 
 
 def hear(work: Work, report: Report, epoch: int) -> dict[str, Order]:
@@ -51,7 +64,11 @@ def hear(work: Work, report: Report, epoch: int) -> dict[str, Order]:
         groups.settle(work)
         work.woken |= {row["host"] for row in ready}
     work.woken.discard(report.name)
-    own = [row for row in ready if row["host"] == report.name]
+    return _own(ready, report.name)
+
+
+def _own(ready: list[Ref], name: str) -> dict[str, Order]:
+    own = [row for row in ready if row["host"] == name]
     return {row["id"]: row["order"] for row in own[:ORDERS_MAX]}
 
 

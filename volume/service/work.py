@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import cache
 from typing import Any, TypeAlias
 from uuid import UUID
 
-from sqlalchemy import Connection, Select, Table, delete, insert, select, update
+from sqlalchemy import Connection, Select, Table, bindparam, delete, insert, select, update
 
 from atoll.sql import notify
 from atoll.world import Random
@@ -83,11 +84,14 @@ class Work:
 
     def where(self, table: Table, /, **values: Any) -> list[Ref]:
         """Return the rows that have some values, whoever they belong to."""
-        return self.rows(select(table).filter_by(**values))
+        if None in values.values():  # SQL has other words for that
+            return self.rows(select(table).filter_by(**values))
+        found = self.connection.execute(_having(table, *values), values)
+        return [dict(row) for row in found.mappings()]
 
     def find(self, table: Table, id_: str) -> Ref | None:
         """Return the row of an id, whoever it belongs to."""
-        return self.row(select(table).where(table.c.id == id_)) if id_ else None
+        return next(iter(self.where(table, id=id_)), None) if id_ else None
 
     def get(self, table: Table, id_: str, kind: str) -> Ref:
         """Return the row of an id that the caller sees.
@@ -132,3 +136,9 @@ class Work:
         """Wake the hosts if something changed for them, once this is committed."""
         if self.woken:
             notify(self.connection, CHANGED, {"hosts": sorted(self.woken)})
+
+
+@cache
+def _having(table: Table, *names: str) -> Select[Any]:
+    """Return a query by some columns. To build one takes longer than to run it."""
+    return select(table).where(*(table.c[name] == bindparam(name) for name in names))
