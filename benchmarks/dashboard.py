@@ -24,7 +24,8 @@ from benchmarks.report import Row, compare, ratio_row, value_row
 
 _TESTS = ("dashboard", "chassis", "compute", "cloud", "identity", "storage")
 THINGS = 1000
-LOADS = 20
+LOADS = 50
+IDLE_SHARE = 0.03
 _PAINT = """new Promise((tell) => new PerformanceObserver((seen) => {
   seen.getEntriesByName("first-contentful-paint").forEach((one) => tell(one.startTime));
 }).observe({ type: "paint", buffered: true }))"""
@@ -145,7 +146,12 @@ async def _have_servers(cloud: Any, number: int) -> None:
         await compute.do(
             "POST", "/v2.1/servers", {"server": {**asked, "min_count": 50, "max_count": 50}}, 202
         )
-    with trio.fail_after(600):
-        while (await compute.get("/v2.1/servers?status=BUILD&limit=1"))["servers"]:
+        with trio.fail_after(600):
+            while (await compute.get("/v2.1/servers?status=BUILD&limit=1"))["servers"]:
+                await trio.sleep(0.3)
+    with trio.move_on_after(120):  # until metering has counted them, which is no cost of a page
+        before_s = 0.0
+        while time.process_time() - before_s > IDLE_SHARE:
+            before_s = time.process_time()
             await trio.sleep(1)
     assert not (await compute.get("/v2.1/servers?status=ERROR&limit=1"))["servers"]

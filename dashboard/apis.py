@@ -22,12 +22,15 @@ ROOTS: Final[Mapping[str, tuple[str, ...]]] = {
     "identity": ("v3",),
     "image": ("v2",),
     "network": ("v2.0",),
+    "load-balancer": ("v2", "lbaas"),
     "volume": ("v3", "{project_id}"),
     "compute": ("v2.1",),
     "metering": ("v1",),
     "orchestration": ("v1", "{project_id}"),
 }
 """Service → the path of its API. `{project_id}` is that of the token."""
+VERSIONS: Final = {"compute": {"openstack-api-version": "compute 2.47"}}
+"""From this microversion on, a server has its size in it, also if the flavor is gone."""
 
 RECEIPT: Final = "openstack-auth-receipt"
 PASSED_ON: Final = ("retry-after", RECEIPT)
@@ -93,7 +96,11 @@ async def ask(
         f"{path}?{urlencode(question.query, doseq=True)}",
         token=token,
         body=question.body,
-        headers={"content-type": media_type, **question.headers},
+        headers={
+            "content-type": media_type,
+            **VERSIONS.get(question.service, {}),
+            **question.headers,
+        },
         client=request,
         knows_administrators=request.scope["atoll"].get("knows_administrators", True),
     )

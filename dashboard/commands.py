@@ -1,8 +1,8 @@
 """The commands that do the same as a form, ready to be pasted into a shell.
 
 A pattern names fields of the form: `{name}` is a value, `{name:json}` the same as a string of JSON,
-and `{--image image}` an option that is left out while its field is empty. The script keeps them up
-to date while the user types.
+`{--image image}` an option that is left out while its field is empty, and `{server:ticked}` the
+ticked rows. The script keeps them up to date while the user types and ticks.
 """
 
 from __future__ import annotations
@@ -15,20 +15,25 @@ from typing import Final
 
 from markupsafe import Markup
 
-_FIELD: Final = re.compile(r"( \\\n  )?\{(--[\w-]+ )?(\w+)(:json)?\}")
+_FIELD: Final = re.compile(r"( \\\n  )?\{(--[\w-]+ )?(\w+)(:json|:ticked)?\}")
 _CLIENTS: Final = {"openstack": "OpenStack", "aws": "S3", "heat_template_version:": "Template"}
 
 
-def command(pattern: str, values: Mapping[str, object]) -> Markup:
-    """Return a command, or a template of a stack, as a figure."""
+def command(pattern: str, values: Mapping[str, object], button: str = "") -> Markup:
+    """Return a command, or a template of a stack, as a figure; it may be that of a button."""
     program = pattern.partition(" ")[0]
     client = _CLIENTS.get(program, program.capitalize())
     pattern = re.sub(r" (?=\{?--)", r" \\\n  ", pattern)  # a line for each option
     pieces: list[str] = []
     end = 0
     for found in _FIELD.finditer(pattern):
-        space, option, name, as_json = found.groups("")
-        value = str(values[name])
+        space, option, name, form = found.groups("")
+        pieces.append(pattern[end : found.start()])
+        end = found.end()
+        if form == ":ticked":
+            pieces.append(Markup('<var data-ticked="{}">{}</var>').format(name, name.upper()))
+            continue
+        value, as_json = str(values[name]), form == ":json"
         text = json.dumps(value, ensure_ascii=False) if as_json else value
         ways = ["json"] if as_json else []
         if client != "Template":
@@ -38,10 +43,11 @@ def command(pattern: str, values: Mapping[str, object]) -> Markup:
         )
         if option:
             told = Markup("<span{}>{}</span>").format("" if value else " hidden", told)
-        pieces += [pattern[end : found.start()], told]
-        end = found.end()
-    html = Markup('<figure class="code"><figcaption>{}</figcaption><pre>{}</pre></figure>')
-    return html.format(client, Markup().join([*pieces, pattern[end:]]))
+        pieces.append(told)
+    html = Markup('<figure class="code"{}><figcaption>{}</figcaption><pre>{}</pre></figure>')
+    return html.format(
+        button and " data-button", button or client, Markup().join([*pieces, pattern[end:]])
+    )
 
 
 def template(kind: str, **properties: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from dashboard.apis import Query
 from dashboard.telling import called, count
 from dashboard.visit import View, Visit
 
@@ -25,12 +26,14 @@ class Deletion:
         path: service and path of their list in its API.
         text: what goes with one, and what stays.
         done: the message afterwards.
+        query: of the request that deletes one.
     """
 
     thing: str
     path: tuple[str, ...]
     text: str
     done: str = "Deleted"
+    query: Query | None = None
 
     async def __call__(self, visit: Visit) -> View | str:
         """Ask, or delete."""
@@ -38,5 +41,5 @@ class Deletion:
         if ids and not visit.text("sure"):
             names = [called(await visit.one(*self.path, one)) for one in ids]
             return question(names, self.thing, self.text)
-        await visit.each(ids, lambda one: visit.ask("DELETE", *self.path, one))
+        await visit.each(ids, lambda one: visit.ask("DELETE", *self.path, one, query=self.query))
         return self.done if ids else ""

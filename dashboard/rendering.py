@@ -80,6 +80,7 @@ class Templates:
             "has_site_style": SITE_STYLE in self.files,
             "icon": _icon,
             "memory": telling.memory,
+            "money": telling.money,
             "time": partial(_time, clock),
             "plain": telling.plain,
             "server_state": telling.server_state,

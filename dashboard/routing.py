@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, TypeAlias
+from urllib.parse import urlencode
 
 from starlette.datastructures import QueryParams
 from starlette.requests import Request
@@ -89,7 +90,6 @@ async def serve(visit: Visit, path: str, show: Show, actions: Mapping[str, Act])
         return redirect(request, path_of(request).lstrip("/") + query)
     if isinstance(found, Response):
         return found
-    found.facts["projects"] = await visit.all("identity", "auth", "projects")
     status = UNPROCESSABLE if visit.complaints else HTTPStatus.OK
     return respond(request, render(visit, found), status)
 
@@ -134,7 +134,8 @@ def _ask_to_sign_in(request: Request) -> Response:
         raise HttpError(401, "Your session has ended. Sign in again.")
     came = path_of(request).lstrip("/") if request.method == "GET" else ""
     query = request.url.query if came else ""
-    return redirect(request, address("sign-in", next=came + (query and f"?{query}")))
+    # By `next`, also an empty one, the script knows that nothing was done.
+    return redirect(request, "sign-in?" + urlencode({"next": came + (query and f"?{query}")}))
 
 
 def show_error(dashboard: Dashboard, request: Request, problem: Problem) -> Response:

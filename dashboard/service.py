@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing, asynccontextmanager
 from itertools import chain
+from typing import TYPE_CHECKING, cast
 
 from atoll.cluster import secret_of
 from atoll.config import ServerSettings
@@ -14,10 +15,10 @@ from atoll.web import Problem, Service, ServiceContext
 from dashboard import extensions
 from dashboard.menu import PLACES
 from dashboard.pages import access, files, images, overview, search, sign_in, stacks, usage, volumes
-from dashboard.pages.networks import addresses, networks, reach, rules
+from dashboard.pages.networks import addresses, balancers, networks, reach, rules
 from dashboard.pages.objects import buckets, details, folders, transfers
 from dashboard.pages.operator import audit, hosts, nodes, users
-from dashboard.pages.servers import listing, new, tabs
+from dashboard.pages.servers import consoles, listing, new, tabs
 from dashboard.rendering import Templates
 from dashboard.routing import show_error
 from dashboard.session import Sessions
@@ -26,10 +27,13 @@ from dashboard.store.connections import Store
 from dashboard.visit import Dashboard
 from identity.service.identity import Identity
 
+if TYPE_CHECKING:
+    from compute.console.service import Consoles
+
 _SUBJECTS = (
     *(sign_in, overview, search, files, extensions),
-    *(listing, new, tabs, volumes, images),
-    *(reach, networks, addresses, rules),
+    *(listing, new, tabs, consoles, volumes, images),
+    *(reach, networks, addresses, rules, balancers),
     *(buckets, folders, details, transfers),
     *(stacks, usage, access),
     *(nodes, hosts, users, audit),
@@ -53,6 +57,7 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
         yield Dashboard(
             context.operations,
             store,
+            cast("Consoles | None", context.others.get("console")),
             Sessions(secret_of(context.data, world), world),
             Templates(world.clock, site, added.folders),
             added,

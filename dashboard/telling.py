@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
 SPACE: Final = "\N{NO-BREAK SPACE}"
@@ -76,6 +77,17 @@ _SPANS: Final = (
     ("hour", 3600),
     ("minute", 60),
 )
+_SIGNS: Final = {"EUR": "€", "GBP": "£", "USD": "$"}
+_PLAIN_WORDS: Final = {
+    "ec2 create credential": "create S3 key",
+    "ec2 delete credential": "delete S3 key",
+    "flavor": "size",
+    "floatingip": "public address",
+    "key pair": "key",
+    "loadbalancer": "balancer",
+    "security group rule": "access rule",
+    "security group": "rule group",
+}
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB", "PB")
 
 
@@ -109,6 +121,11 @@ def memory(mib: int) -> str:
     return f"{mib}{SPACE}MB" if mib % 1024 else f"{mib // 1024}{SPACE}GB"
 
 
+def money(currency: str, amount: float | Decimal) -> str:
+    """Return an amount of money: "€ 1,204.50", "CHF 3.00"."""
+    return f"{_SIGNS.get(currency, currency)}{SPACE}{amount:,.2f}"
+
+
 def count(number: int, thing: str) -> str:
     """Return a number of things: "1 server", "1,204 servers"."""
     ending = "" if number == 1 else "es" if thing.endswith("s") else "s"
@@ -128,7 +145,9 @@ def names(things: Iterable[Mapping[str, Any]]) -> dict[str, str]:
 
 def words(name: str) -> str:
     """Return a name of an API as words: "compute:stop_server" is "Stop server"."""
-    return re.sub(r"_|(?<=[a-z])(?=[A-Z])", " ", name.rpartition(":")[2]).capitalize()
+    told = re.sub(r"_|(?<=[a-z])(?=[A-Z])", " ", name.rpartition(":")[2]).lower()
+    told = re.sub("|".join(_PLAIN_WORDS), lambda found: _PLAIN_WORDS[found[0]], told)
+    return told[:1].upper() + told[1:]
 
 
 def duration(seconds: float) -> str:

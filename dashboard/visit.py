@@ -29,6 +29,7 @@ from dashboard.store.s3 import Bucket
 from dashboard.store.swift import Account
 
 if TYPE_CHECKING:
+    from compute.console.service import Consoles
     from dashboard.extensions import Extensions
 
 UNDO_S: Final = 10.0
@@ -62,6 +63,7 @@ class Dashboard:
     Attributes:
         operations: of the services beside it.
         store: the object store.
+        consoles: of servers, where that service runs.
         sessions: who is signed in.
         templates: make the pages.
         extensions: what other packages add.
@@ -73,6 +75,7 @@ class Dashboard:
 
     operations: Operations
     store: Store
+    consoles: Consoles | None
     sessions: Sessions
     templates: Templates
     extensions: Extensions
@@ -100,7 +103,7 @@ class Dashboard:
             "place": current(places, path),
             "done": done.removeprefix(_DONE) if done.startswith(_DONE) else "",
             "typed": QueryParams(),
-            **dict.fromkeys(("projects", "complaints", "panels", "buttons"), ()),
+            **dict.fromkeys(("complaints", "panels", "buttons"), ()),
         }
 
 

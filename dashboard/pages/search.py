@@ -44,6 +44,13 @@ SOURCES: Final = (
     Source("network", "network", ("network", "networks"), "networks/list"),
     Source("globe", "address", ("network", "floatingips"), "networks/addresses"),
     Source("lock", "group", ("network", "security-groups"), "networks/rules", has_page=True),
+    Source(
+        "network",
+        "balancer",
+        ("load-balancer", "loadbalancers"),
+        "networks/balancers",
+        has_page=True,
+    ),
     Source("bucket", "bucket", (), "objects", has_page=True),
     Source("stack", "stack", ("orchestration", "stacks"), "stacks", has_page=True),
     Source("key", "key", ("compute", "os-keypairs"), "access"),

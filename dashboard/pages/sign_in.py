@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -17,12 +18,13 @@ from dashboard.addresses import redirect
 from dashboard.apis import RECEIPT, Question, ask
 from dashboard.origin import check_origin
 from dashboard.responses import UNPROCESSABLE, respond
-from dashboard.routing import read_form, route
+from dashboard.routing import page, read_form, route
 from dashboard.session import Session
 from dashboard.telling import parse_time
-from dashboard.visit import Dashboard, Visit
+from dashboard.visit import Dashboard, View, Visit
 
 DOMAIN: Final = "Default"
+KEY_LENGTH_MAX: Final = 64
 _NEXT: Final = re.compile(r"[a-z][\w%/.-]*(\?[\w%=&+./~-]*)?", re.ASCII)
 """An address of a page here, and of no other site."""
 _WEB: Final = ("http://", "https://")
@@ -52,10 +54,28 @@ async def sign_in(dashboard: Dashboard, call: Call[None]) -> Response:
             "" if is_half else _complaint(error),
             hidden if is_half or receipt else "",
         )
-    after = typed.get("next", "")
-    response = redirect(request, after if _NEXT.fullmatch(after) else "")
+    response, key = redirect(request, _next(typed)), typed.get("key", "")[:KEY_LENGTH_MAX]
+    dashboard.sessions.write(request, response, replace(session, browser_key=key))
+    return response
+
+
+async def resume_session(dashboard: Dashboard, call: Call[None]) -> Response:
+    """Go on with a session from another network, if the browser shows its key."""
+    request = call.request
+    check_origin(request)
+    session = dashboard.sessions.resume(request, (await read_form(request)).get("key", ""))
+    if session is None:
+        raise HttpError(401, "Your session has ended. Sign in again.")
+    if dashboard.sessions.read(request):  # so its token was revoked, or it has been resumed
+        return Response(status_code=HTTPStatus.NO_CONTENT)
+    response = Response(status_code=HTTPStatus.CREATED)
     dashboard.sessions.write(request, response, session)
     return response
+
+
+def _next(typed: QueryParams) -> str:
+    after = typed.get("next", "")
+    return after if _NEXT.fullmatch(after) else ""
 
 
 def _form(
@@ -70,7 +90,7 @@ def _form(
         **dashboard.frame(request, None),
         "user": typed.get("user", ""),
         "domain": typed.get("domain", "") or DOMAIN,
-        "next": typed.get("next", ""),
+        "next": _next(typed),
         "complaint": complaint,
         "receipt": receipt,
     }
@@ -161,6 +181,11 @@ def _session(answer: Reply) -> Session:
     )
 
 
+async def list_own_projects(visit: Visit) -> View:
+    """Show the projects that the user can work in; the script puts them into the menu."""
+    return View("projects.html", projects=await visit.all("identity", "auth", "projects"))
+
+
 async def change_project(visit: Visit) -> Response:
     """Work in another project from now on."""
     project_id = (await read_form(visit.request)).get("project", "")
@@ -170,7 +195,7 @@ async def change_project(visit: Visit) -> Response:
         if error.status == HTTPStatus.UNAUTHORIZED:
             raise HttpError(403, "You have no role in this project.") from error
         raise
-    response = visit.go()
+    response, session = visit.go(), replace(session, browser_key=visit.session.browser_key)
     visit.dashboard.sessions.write(visit.request, response, session)
     return response
 
@@ -187,6 +212,8 @@ async def sign_out(visit: Visit) -> Response:
 ROUTES = (
     Route("GET", "/sign-in", show_sign_in, "dashboard:look", is_change=False),
     Route("POST", "/sign-in", sign_in, "dashboard:look", is_change=False),
+    Route("POST", "/resume", resume_session, "dashboard:look", is_change=False),
+    *page("/projects", list_own_projects),
     route("POST", "/project", change_project),
     route("POST", "/sign-out", sign_out),
 )

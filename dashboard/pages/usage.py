@@ -19,13 +19,14 @@ from starlette.responses import Response
 from atoll.web import HttpError
 from dashboard.responses import HEADERS
 from dashboard.routing import page, route
-from dashboard.telling import parse_time
-from dashboard.visit import View, Visit
+from dashboard.telling import money, parse_time
+from dashboard.visit import Thing, View, Visit
 from metering.settings import MeteringSettings
 from metering.sources import BUILT_IN, Meter
 from metering.spreadsheets import as_text
 
 DAY_S: Final = 86_400
+MONTH_HOURS: Final = 730
 GROUPS: Final = ("original_resource_id", "display_name")
 
 
@@ -116,7 +117,32 @@ async def find_cost(visit: Visit) -> Cost | None:
     settings, month = visit.dashboard.config[MeteringSettings], _months(visit.now_s)[0]
     if not visit.has("metering") or not any(settings.prices.values()):
         return None
-    return cost_of(await find_usage(visit, month), month, visit.now_s, settings.currency)
+    used = [Used(id=type_, name=kind.label, kind=kind) for type_, kind in KINDS.items()]
+    for one in used:  # each stands for all things of its kind, which metering adds up far faster
+        for metric, meter in BUILT_IN[one.id].meters.items():
+            if price := Decimal(str(settings.prices.get(metric, 0))):
+                for _, days in await _sums(visit, one.id, metric, period_of(month), ["project_id"]):
+                    for day, hours in days.items():
+                        one.days[day] += _paid(hours, meter) * price
+    return cost_of(used, month, visit.now_s, settings.currency)
+
+
+def monthly_prices(visit: Visit, sizes: Sequence[Thing]) -> Mapping[str, str]:
+    """Return what a server of each flavor costs while it runs; nothing where that is free."""
+    settings, meters = visit.dashboard.config[MeteringSettings], BUILT_IN["instance"].meters
+
+    def hourly(size: Thing) -> float:
+        had = {
+            "instance": 1,
+            "vcpus": size["vcpus"],
+            "memory": size["ram"],
+            "disk.root.size": size["disk"],
+        }
+        return sum(float(_paid(had[one], meters[one])) * settings.prices.get(one, 0) for one in had)
+
+    if not visit.has("metering") or not any(map(hourly, sizes)):
+        return {}
+    return {one["id"]: money(settings.currency, hourly(one) * MONTH_HOURS) for one in sizes}
 
 
 async def show_usage(visit: Visit) -> View:
@@ -170,7 +196,7 @@ async def find_usage(visit: Visit, month: str) -> list[Used]:
             price = Decimal(str(prices.get(metric, 0)))
             if not price and metric != kind.metric:
                 continue
-            for group, days in await _sums(visit, type_, metric, period):
+            for group, days in await _sums(visit, type_, metric, period, GROUPS):
                 id_, amount = group["original_resource_id"], _paid(sum(days.values()), meter)
                 name = "All buckets" if type_ == "swift_account" else group["display_name"] or id_
                 one = found.get(id_) or Used(id=id_, name=name, kind=kind)
@@ -195,15 +221,15 @@ def _paid(amount: float, meter: Meter) -> Decimal:
 
 
 async def _sums(
-    visit: Visit, type_: str, metric: str, period: Mapping[str, str]
+    visit: Visit, type_: str, metric: str, period: Mapping[str, str], groups: Sequence[str]
 ) -> Iterator[tuple[Mapping[str, Any], Mapping[int, float]]]:
-    """Return what each thing of a type had of a metric, times hours, by the day of the month."""
+    """Return what groups of things had of a metric, times hours, by the day of the month."""
     body = {
         "operations": ["aggregate", "sum", ["metric", metric, "sum"]],
         "resource_type": type_,
         "search": {"=": {"project_id": visit.session.project_id}},
     }
-    query = {**period, "granularity": str(DAY_S), "needed_overlap": "0", "groupby": GROUPS}
+    query = {**period, "granularity": str(DAY_S), "fill": "0", "groupby": groups}
     try:
         found = await visit.ask("POST", "metering", "aggregates", query=query, body=body)
     except HttpError as error:

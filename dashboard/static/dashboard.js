@@ -1,9 +1,11 @@
 // What pages do more quickly, or more comfortably, with a script. All of them work without it.
 
+const ROOT = new URL("..", import.meta.url);
 const ICONS = new URL("icons.svg", import.meta.url);
 const TOAST_MS = 6000;
 const TYPING_MS = 200;
-const ROWS_MAX = 3000; // of a list that scrolls; the first ones leave the page
+const PAGES_MAX = 8; // of a list that scrolls; the others leave the document
+const NEAR_PX = 800;
 const ELEMENTS = { "atoll-upload": "upload.js", "atoll-graph": "graph.js" }; // loaded where they are used
 const CLOCK = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit" });
 const DAY = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "long" });
@@ -19,6 +21,28 @@ function build(html) {
 }
 
 const icon = (name) => `<svg class="i" aria-hidden="true"><use href="${ICONS}#${name}"/></svg>`;
+
+/** Show this browser's key, so that its session holds in another network too; see session.py. */
+function resume() {
+  const body = new URLSearchParams({ key: localStorage.getItem("key") });
+  return fetch(`${ROOT}resume`, { method: "POST", body, headers: { accept: "application/json" } });
+}
+
+/** Fetch something of the dashboard, also if the browser has moved to another network. */
+export async function request(to, options) {
+  const response = await fetch(to, options);
+  const isUnknown = response.status === 401 || response.url.startsWith(`${ROOT}sign-in?next=`);
+  return isUnknown && (await resume()).ok ? fetch(to, options) : response;
+}
+
+/** Sign in with this browser's key. If it has only moved, lead on without asking. */
+async function offerKey(field) {
+  const known = localStorage.getItem("key");
+  field.value = known ?? crypto.getRandomValues(new Uint32Array(4)).join("-");
+  localStorage.setItem("key", field.value);
+  const answer = known && (await resume().catch(() => null));
+  if (answer?.status === 201) location.replace(ROOT + field.form.next.value);
+}
 
 /** Return a page that has arrived, with addresses that hold wherever its parts are put. */
 async function read(response) {
@@ -39,7 +63,7 @@ function whileTyping(form, query, use) {
     clearTimeout(latest);
     const mine = (latest = setTimeout(async () => {
       if (!form.isConnected) return;
-      const page = await fetch(`${form.action}?${new URLSearchParams(query())}`).then(read).catch(() => null);
+      const page = await request(`${form.action}?${new URLSearchParams(query())}`).then(read).catch(() => null);
       if (page && mine === latest && form.isConnected) use(page);
     }, TYPING_MS));
   });
@@ -62,6 +86,8 @@ function beginPage() {
   follow(document.querySelector("[data-live]"));
   document.querySelectorAll("form[data-summary]").forEach(summarize);
   document.querySelectorAll("a[rel=next]").forEach(scrollOn);
+  document.querySelectorAll("#browser-key").forEach(offerKey);
+  document.querySelectorAll("a[data-part]").forEach(fillMenu);
   keepRail(document.getElementById("rail"));
   const toast = document.querySelector(".toasts");
   if (toast) {
@@ -104,6 +130,18 @@ function addCopyButton(figure) {
   figure.append(button);
 }
 
+/** When a menu opens, put a part of the page that its link leads to in the place of the link. */
+function fillMenu(link) {
+  const fill = async () => {
+    const part = (await request(link.href).then(read).catch(() => null))?.getElementById(link.dataset.part);
+    if (!part) return;
+    const focused = link.matches(":focus") && part.firstElementChild;
+    link.replaceWith(...part.children);
+    if (focused) focused.focus();
+  };
+  link.closest("[popover]").addEventListener("toggle", fill, { once: true });
+}
+
 /** Remember whether the menu is narrow. */
 function keepRail(rail) {
   if (!rail) return;
@@ -124,6 +162,11 @@ function follow(list) {
     if (document.hidden || signal.aborted) return;
     source = new EventSource(list.dataset.live);
     source.onopen = () => document.querySelectorAll("[data-when-live]").forEach((one) => (one.hidden = false));
+    source.onerror = async ({ target }) => {
+      if (target.readyState !== EventSource.CLOSED) return; // the browser tries again by itself
+      document.querySelectorAll("[data-when-live]").forEach((one) => (one.hidden = true));
+      if ((await resume().catch(() => null))?.status === 201) change();
+    };
     source.onmessage = (event) => update(list, JSON.parse(event.data));
   };
   document.addEventListener("visibilitychange", change, { signal });
@@ -147,6 +190,9 @@ function update(list, { id, html }) {
   if (old) {
     const ticked = new Set([...old.querySelectorAll(":checked")].map((one) => one.value));
     now.querySelectorAll("[type=checkbox]").forEach((one) => (one.checked = ticked.has(one.value)));
+    const folds = old.querySelectorAll("details");
+    now.querySelectorAll("details").forEach((one, at) => (one.open = folds[at]?.open));
+    if (old.dataset.page) now.dataset.page = old.dataset.page;
     const focused = old.contains(document.activeElement) && nameOf(document.activeElement);
     old.replaceWith(now);
     if (focused) controls(now).find((one) => nameOf(one) === focused)?.focus({ preventScroll: true });
@@ -154,30 +200,58 @@ function update(list, { id, html }) {
     list.prepend(now);
   }
   if (now.matches("tr")) now.classList.add("fresh");
+  now.querySelectorAll("form").forEach(fillTicked);
   begin(now);
 }
 
-/** Add the next rows of a list when its end comes near. */
-function scrollOn(link) {
-  const rows = document.querySelector("main tbody");
-  const back = build('<p><a class="btn" href="">Back to the first ones</a></p>');
-  const add = async (seen) => {
-    if (!seen.at(-1).isIntersecting) return;
-    watcher.disconnect();
-    const page = await fetch(link.href).then(read).catch(() => null);
-    if (!page?.querySelector(".side")) return; // the link stays, and leads to the reason
-    begin(page.body);
-    rows.append(...page.querySelectorAll("main tbody tr"));
-    const passed = [...rows.children].slice(0, -ROWS_MAX).filter((row) => !row.querySelector(":checked"));
-    passed.forEach((row) => row.remove());
-    if (passed.length) rows.closest("table").before(back);
-    const next = page.querySelector("a[rel=next]");
-    if (!next) return link.parentElement.remove();
-    link.href = next.href;
-    watcher.observe(link);
+/** Keep those pages of a list in the document that are near the screen, and all ticked rows. */
+function scrollOn(next) {
+  const body = document.querySelector("main tbody");
+  const back = build('<p hidden><a class="btn" rel="prev">Show the ones before</a></p>').firstChild;
+  const addresses = [location.href, next.href];
+  const pageOf = (row) => Number(row.dataset.page ?? 0);
+  const keyOf = (row) => row.querySelector("[type=checkbox]")?.value;
+  let [first, last] = [0, 0];
+
+  const put = (number, rows) => {
+    const ticked = new Set([...body.querySelectorAll(":checked")].map((one) => one.value));
+    const come = new Set(rows.map(keyOf).filter(Boolean));
+    for (const row of [...body.rows]) {
+      const isFar = pageOf(row) < first || pageOf(row) > last;
+      if (come.has(keyOf(row)) || (isFar && !ticked.has(keyOf(row)))) row.remove();
+    }
+    const following = [...body.rows].find((row) => pageOf(row) > number) ?? null;
+    for (const row of rows) {
+      row.dataset.page = number;
+      if (ticked.has(keyOf(row))) row.querySelector("[type=checkbox]").checked = true;
+      body.insertBefore(row, following);
+    }
   };
-  const watcher = new IntersectionObserver(add, { rootMargin: "800px" });
-  watcher.observe(link);
+  const turn = async (seen) => {
+    const link = seen.find((one) => one.isIntersecting)?.target;
+    if (!link) return;
+    watcher.disconnect();
+    const number = link === next ? last + 1 : first - 1;
+    const page = await request(link.href).then(read).catch(() => null);
+    if (!page?.querySelector(".side") || !body.isConnected) return; // the link stays, and leads to the reason
+    begin(page.body);
+    if (link === next) addresses[number + 1] = page.querySelector("a[rel=next]")?.href;
+    [first, last] = link === next ? [Math.max(first, number - PAGES_MAX + 1), number] : [number, Math.min(last, number + PAGES_MAX - 1)];
+    const anchor = [...body.rows].find((row) => Math.abs(pageOf(row) - number) === 1 && pageOf(row) >= first);
+    const top = anchor?.getBoundingClientRect().top;
+    put(number, [...page.querySelectorAll("main tbody tr")]);
+    for (const [one, to] of [[back, addresses[first - 1]], [next, addresses[last + 1]]]) {
+      one.parentElement.hidden = !to;
+      one.href = to ?? "";
+    }
+    if (anchor?.isConnected) scrollBy(0, anchor.getBoundingClientRect().top - top);
+    watcher.observe(link);
+    // Where few rows pass a filter, both ends are near, and would push each other out for ever.
+    if (body.offsetHeight > innerHeight + 2 * NEAR_PX) watcher.observe(link === next ? back : next);
+  };
+  const watcher = new IntersectionObserver(turn, { rootMargin: `${NEAR_PX}px` });
+  body.closest("table").before(back.parentElement);
+  watcher.observe(next);
 }
 
 // Forms
@@ -188,7 +262,7 @@ async function send(form, submitter) {
   const to = submitter?.hasAttribute("formaction") ? submitter.formAction : form.getAttribute("action");
   form.setAttribute("aria-busy", "true");
   try {
-    await show(await fetch(to, { method: "POST", body: new URLSearchParams(new FormData(form, submitter)) }));
+    await show(await request(to, { method: "POST", body: new URLSearchParams(new FormData(form, submitter)) }));
   } catch {
     complain("The cloud did not answer", "It may have done it all the same: look before you try again.");
   }
@@ -213,7 +287,7 @@ async function show(response) {
 async function showAgain(done) {
   const address = new URL(location);
   if (done) address.searchParams.set("done", done);
-  await show(await fetch(address));
+  await show(await request(address));
 }
 
 function ask(question) {
@@ -256,16 +330,25 @@ function summarize(form) {
   });
 }
 
+const quoted = (text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'"'"'`)}'`);
+
+/** Put the ticked rows of a form into its commands. Names of the store travel percent-encoded. */
+function fillTicked(form) {
+  const ticks = [...form.querySelectorAll("tbody :checked")];
+  for (const one of form.querySelectorAll("var[data-ticked]")) {
+    const own = ticks.filter((tick) => (tick.dataset.encoded ?? tick.name) === one.dataset.ticked);
+    const values = own.map((tick) => (tick.dataset.encoded ? decodeURIComponent(tick.value) : tick.value));
+    one.textContent = values.map(quoted).join(" ") || one.dataset.ticked.toUpperCase();
+  }
+}
+
 /** Put what a field has into the commands of its form; see commands.py. */
 function fillCommands(field) {
   let value = field.value || field.placeholder || "";
   if (field.type === "datetime-local" && value.length === 16) value += ":00";
   for (const one of field.form?.querySelectorAll(`var[data-field="${CSS.escape(field.name)}"]`) ?? []) {
-    let text = one.dataset.as.includes("json") ? JSON.stringify(value) : value;
-    if (one.dataset.as.includes("shell") && !/^[\w@%+=:,./-]+$/.test(text)) {
-      text = `'${text.replaceAll("'", `'"'"'`)}'`;
-    }
-    one.textContent = text;
+    const text = one.dataset.as.includes("json") ? JSON.stringify(value) : value;
+    one.textContent = one.dataset.as.includes("shell") ? quoted(text) : text;
     if (one.parentElement.matches("span")) one.parentElement.hidden = !value;
   }
 }
@@ -322,9 +405,10 @@ document.addEventListener("uploaded", async ({ detail: { done, failure } }) => {
   if (failure) complain("Not all of it was uploaded", failure);
 });
 document.addEventListener("change", ({ target }) => {
-  if (!("all" in target.dataset)) return;
-  const ticks = target.closest("table").querySelectorAll("tbody [type=checkbox]");
+  if (!target.matches(".tick input")) return;
+  const ticks = "all" in target.dataset ? target.closest("table").querySelectorAll("tbody [type=checkbox]") : [];
   ticks.forEach((one) => (one.checked = target.checked));
+  fillTicked(target.form);
 });
 document.addEventListener("keydown", (event) => {
   const field = document.querySelector(".find input");

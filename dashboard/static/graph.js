@@ -1,5 +1,7 @@
 // <atoll-graph>: a server's load, measured while its page is open.
 
+const { request } = await import(`./dashboard.js${new URL(import.meta.url).search}`);
+
 const INTERVAL_MS = 2000;
 const KEPT_S = 600;
 
@@ -43,7 +45,7 @@ class Graph extends HTMLElement {
   async measure(from) {
     let reason = "The cloud does not answer";
     try {
-      const response = await fetch(from, { headers: { accept: "application/json" } });
+      const response = await request(from, { headers: { accept: "application/json" } });
       if (response.ok) return await response.json();
       reason = await response.text();
     } catch {} // the next try comes in a moment

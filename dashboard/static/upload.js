@@ -3,6 +3,8 @@
 // While the network is away, an upload waits. If the page is closed, the browser remembers what was
 // begun, and the same files go on from there.
 
+const { request } = await import(`./dashboard.js${new URL(import.meta.url).search}`);
+
 const MIB = 2 ** 20;
 const BATCH_BYTES = 8 * MIB;
 const BATCH_FILES = 100;
@@ -93,13 +95,13 @@ class Job {
   /** Send a request until the cloud answers, and return its JSON. */
   async post(path, body, query = {}) {
     const { signal } = this.stopping;
-    const request = { method: "POST", signal, headers: { accept: "application/json" } };
-    request.body = body instanceof Blob ? body : JSON.stringify(body);
+    const options = { method: "POST", signal, headers: { accept: "application/json" } };
+    options.body = body instanceof Blob ? body : JSON.stringify(body);
     for (let tries = 0; ; tries += navigator.onLine) {
       let status = 503;
       let text = "The cloud does not answer.";
       try {
-        const response = await fetch(`${this.to}${path}?${new URLSearchParams(query)}`, request);
+        const response = await request(`${this.to}${path}?${new URLSearchParams(query)}`, options);
         [text, status] = [await response.text(), response.status];
       } catch {
         signal.throwIfAborted();

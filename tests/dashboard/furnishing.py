@@ -34,6 +34,10 @@ async def furnish(cloud: DashboardCloud, mark: str = "") -> Browser:
         server = await form.press("Create server", name=name + mark, network=network)
         await server.becomes("Running")
     await (await get("networks/addresses")).press("Get address", port=f"web-1{mark}")
+    balancer = await (await get("networks/balancers")).press(
+        "Create balancer", name=f"door{mark}", network="private"
+    )
+    await balancer.press("Add server", address=f"web-1{mark}")
     volume = await (await get("volumes")).press("Create volume", name=f"db-data{mark}", size="20")
     volume = await volume.becomes("Not attached")
     await volume.press("Take snapshot", name=f"before-import{mark}")

@@ -39,7 +39,7 @@ def of_servers(walk: Walk) -> None:
     take(walk, "overview")
     walk.go("New server")
     walk.page.get_by_role("radio", name="Debian 13").check()
-    walk.sees("--image 'Debian 13'")
+    walk.page.wait_for_selector("#summary:has-text('Debian 13')")
     take(walk, "new-server", 390)
     walk.go("Servers", "web-1")
     walk.sees("of 1 busy")

@@ -57,6 +57,33 @@ async def test_a_session_is_its_browsers_alone_and_ends(small: DashboardCloud) -
     assert (await browser.get("objects")).title == "Sign in to Atoll"
 
 
+async def test_a_copied_cookie_opens_nothing_elsewhere(small: DashboardCloud) -> None:
+    away = {"x-forwarded-for": "192.0.2.7", "sec-fetch-site": "same-origin"}
+    for key in ("", "its-own"):
+        browser = small.browser()
+        await browser.submit("sign-in", user="demo", password=small.password, key=key)
+        await browser.submit("project", project="demo")
+        assert (await browser.send("GET", "objects", b"", away)).status == 303
+        for guess in (b"", b"key=", b"key=%C3%A4"):
+            assert (await browser.send("POST", "resume", guess, away)).status == 401
+    resumed = await browser.send("POST", "resume", b"key=its-own", away)
+    away["cookie"] = resumed.headers["set-cookie"].partition(";")[0]
+    for named, status in (("192.0.2.8", 200), ("192.0.2.7, 198.51.100.1", 303), ("nonsense", 303)):
+        answer = await browser.send("GET", "objects", b"", {**away, "x-forwarded-for": named})
+        assert answer.status == status, named
+
+
+async def test_a_console_is_opened_by_our_own_page_alone(cloud: DashboardCloud) -> None:
+    server_id, browser = await cloud.new_server("web"), await cloud.signed_in()
+    assert "token" not in (await browser.get(f"servers/{server_id}/console")).html
+    path = f"console/serial?server={server_id}"
+    assert "frame-ancestors 'self'" in (await browser.get(path)).headers["content-security-policy"]
+    foreign = {"upgrade": "websocket", "origin": "http://127.0.0.1:8080"}
+    assert (await browser.send("GET", path, b"", foreign)).status == 403
+    assert (await cloud.browser().get(path)).title == "Sign in to Atoll"
+    assert (await browser.get("console/other")).status == 404
+
+
 async def test_the_cookie_is_kept_from_scripts_and_from_plain_http(small: DashboardCloud) -> None:
     browser = small.browser()
     body = f"user=demo&password={small.password}".encode()

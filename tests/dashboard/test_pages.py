@@ -42,11 +42,11 @@ async def test_a_server_from_the_form_to_its_end(cloud: DashboardCloud) -> None:
     (await get("servers/new")).says("There is no image yet")
     await cloud.new_image("Debian 13")
     form = (await get("servers/new")).says(
-        "openstack server create server-1 \\ --image 'Debian 13'"
+        "openstack server create server-1 \\ --image 'Debian 13'", "About € 14.60 a month"
     )
     page = await (await form.press("Create server", name="web")).becomes("Running")
     page.says("Server created", "Debian 13", "2 GB")
-    (await get("")).says("1 of 1 running", "Servers 1 of 10", "Memory 2 of 50", "EUR 0.00")
+    (await get("")).says("1 of 1 running", "Servers 1 of 10", "Memory 2 of 50", "€ 0.00")
     assert json.loads((await get(page.url.partition("?")[0] + "/load")).html)["memory_mib"] == 2048
     page = await (await page.press("Resize server")).becomes("Keep new size")
     page = await (await page.press("Keep new size")).becomes("Running")
@@ -143,6 +143,19 @@ async def test_networks_addresses_and_rules(cloud: DashboardCloud) -> None:
     assert address not in (await page.delete(address)).text
 
 
+async def test_balancers(cloud: DashboardCloud) -> None:
+    await cloud.new_server("web")
+    get = (await cloud.signed_in()).get
+    page = await (await get("networks")).follow("Balancers")
+    page = await page.press("Create balancer", name="front", port="0", status=422)
+    page = await page.says("No balancers yet").press("Create balancer", port="8080")
+    page.says("HTTP on port 8080", "No servers behind it", "no host with a running network agent")
+    page = await (await page.press("Add server")).says(", port 8080").press("Get address")
+    (await get("networks/addresses")).says("front")
+    page = (await page.press("Remove web")).says("No servers behind it")
+    (await page.delete()).says("No balancers yet")
+
+
 async def test_keys_and_stacks(cloud: DashboardCloud) -> None:
     get = (await cloud.signed_in()).get
     (await (await get("access")).press("Add key", name="laptop")).says("PRIVATE KEY")
@@ -202,6 +215,9 @@ async def test_users_quotas_hosts_and_audit(cloud: DashboardCloud) -> None:
     assert (await mira.submit("operator/users/projects", do="create", name="mine")).status == 403
     await (await get("operator/audit?refused=true")).becomes("Create project: refused, 403")
     (await mira.get("")).says("Nothing was changed yet")
+    await (await mira.get("images")).upload({"own.qcow2": QCOW2})
+    server = await (await mira.get("servers/new")).says("A new one").press("Create server")
+    await server.becomes("give it a public address")
     project = (await project.press("Give role", user="demo", role="reader")).says("demo reader")
     assert "demo reader" not in (await (await project.press("Remove reader")).press("Remove")).text
     await users.press("Disable", "admin", 422)
@@ -235,7 +251,7 @@ async def test_another_project(small: DashboardCloud) -> None:
     await admin.do("PUT", f"/v3/projects/{work['id']}/users/{user['id']}/roles/{role['id']}")
     browser = await small.signed_in()
     assert "Project: demo" in (await browser.get("")).text
-    page = await browser.submit("project", project=work["id"])
+    page = await (await browser.get("projects")).press("work")
     assert "Project: work" in page.text
     assert (await browser.submit("project", project="nothing")).status in (403, 404)
 

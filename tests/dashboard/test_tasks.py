@@ -71,7 +71,7 @@ def test_servers(walk: Walk) -> None:
 def test_volumes(walk: Walk) -> None:
     walk.go("Volumes")
     walk.fill("Name", "it's")
-    walk.unfold("The same as a command")
+    walk.unfold("The same as a command", "#form-create")
     walk.use(walk.page.get_by_role("button", name="Copy").first)
     assert (
         walk.page.evaluate("navigator.clipboard.readText()")
@@ -128,6 +128,9 @@ def test_networks(walk: Walk) -> None:
     walk.press("Create network")
     walk.tick("office")
     walk.press("Delete", "Delete office")
+    walk.go("Balancers")
+    walk.fill("Name", "front")
+    walk.press("Create balancer", "Add server", "Remove db-1", "Delete", "Delete front")
     walk.go("Access rules", "web")
     walk.press("Add rule")
     walk.sees("HTTPS (port 443)")

@@ -14,6 +14,17 @@ from walking import CloudApart, Walk, cloud_apart
 pytestmark = pytest.mark.slow
 
 Begin = Callable[..., Walk]
+_SCROLL = """async ([name, step]) => {
+  const end = Date.now() + 300000;
+  let most = 0;
+  while (!document.querySelector(`[value="${name}"]`) && Date.now() < end) {
+    scrollBy(0, step);
+    await new Promise((go) => setTimeout(go, 100));
+    most = Math.max(most, document.querySelector("tbody").rows.length);
+  }
+  return most;
+}"""
+"""Scrolls until a row is there, and returns how many rows the document had at most."""
 
 
 @pytest.fixture(scope="module")
@@ -40,6 +51,7 @@ def test_a_server_by_keyboard_on_a_page_that_is_never_loaded_again(begin: Begin)
     walk.use(walk.page.get_by_role("radio", name="Debian 13"), "Space")
     walk.fill("Name", "web")
     walk.page.evaluate("window.isTheSame = true")
+    walk.unfold("The same as a command")
     walk.sees("openstack server create web")
     walk.press("Create server")
     walk.sees("of 1 busy")
@@ -50,6 +62,7 @@ def test_a_server_by_keyboard_on_a_page_that_is_never_loaded_again(begin: Begin)
     walk.page.keyboard.press("Enter")
     walk.page.wait_for_selector("tbody .state.off")
     walk.tick("web")
+    assert walk.page.text_content("[data-ticked]") == walk.page.get_attribute("tbody tr", "id")
     walk.press("Delete", "Delete web")
     walk.sees("Start your first server")
     assert walk.page.evaluate("window.isTheSame"), "forms were sent by the script"
@@ -122,6 +135,39 @@ def test_an_image_goes_on_after_a_closed_lid(
         walk.page.wait_for_selector(f"tr:has-text('{name}') .state.ok")
         (image,) = there.run(there.cloud.api("image").get, f"/v2/images?name={name}")["images"]
         assert image["os_hash_value"] == hashlib.new(image["os_hash_algo"], data).hexdigest()
+
+
+@pytest.mark.long
+def test_a_million_names_scroll_both_ways(begin: Begin, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def entries(*_: object, marker: str, limit: str, **__: str) -> list[dict[str, object]]:
+        facts = {"bytes": 1, "content_type": "", "last_modified": "2026-01-01"}
+        numbers = range(int(marker or -1) + 1, 10**6)[: int(limit)]
+        return [{"name": f"{one:06}", **facts} for one in numbers]
+
+    def scroll_to(name: str, step: int) -> list[str]:
+        assert walk.page.evaluate(_SCROLL, [name, step]) <= 801
+        return walk.page.locator("tbody a").all_text_contents()
+
+    walk = begin()
+    monkeypatch.setattr("dashboard.store.swift.Account.entries", entries)
+    walk.open("objects/million?after=997999")
+    walk.tick("998003")
+    ticked, *names = scroll_to("999999", 10**6)
+    assert (ticked, names) == ("998003", [str(one) for one in range(int(names[0]), 10**6)])
+    assert scroll_to("998000", -(10**6)) == [str(one) for one in range(998_000, 998_800)]
+    assert walk.page.locator("tbody :checked").get_attribute("value") == "998003"
+
+
+def test_a_session_follows_its_browser_to_another_network(begin: Begin) -> None:
+    walk = begin()
+    walk.page.set_extra_http_headers({"x-forwarded-for": "192.0.2.1"})
+    walk.page.goto(f"{walk.url}objects", wait_until="commit")
+    walk.sees("New bucket")
+    walk.page.wait_for_selector("atoll-search:defined")
+    walk.fill("Name", "moved")
+    walk.page.set_extra_http_headers({"x-forwarded-for": "198.51.100.1"})
+    walk.press("Create bucket")
+    walk.sees("Nothing here yet")
 
 
 def test_without_script_on_a_telephone(begin: Begin) -> None:

@@ -103,10 +103,15 @@ def real_store(data: Path, *flags: str) -> Iterator[tuple[RunningCloud, str, Any
     cloud = RunningCloud(data)
     try:
         cloud.start("--services", "identity,admin,dashboard", "--workers", "1", *flags)
-        (url,) = re.findall(r"^Browse +(\S+)$", cloud.screen, re.MULTILINE)
-        yield cloud, f"{url}/", first_passwords(secret_of(cloud.folder.root, real_world()))
+        yield cloud, *entrance(cloud)
     finally:
         cloud.end()
+
+
+def entrance(cloud: RunningCloud) -> tuple[str, Any]:
+    """Return the address that a cloud's start screen has for browsers, and its first passwords."""
+    (url,) = re.findall(r"^Browse +(\S+)$", cloud.screen, re.MULTILINE)
+    return f"{url}/", first_passwords(secret_of(cloud.folder.root, real_world()))
 
 
 class Walk:
@@ -187,8 +192,8 @@ class Walk:
         for label in labels:
             self.use(self.page.get_by_role("button", name=label, exact=True).last)
 
-    def unfold(self, title: str) -> None:
-        self.use(self.page.locator("summary", has_text=title).first)
+    def unfold(self, title: str, within: str = "main") -> None:
+        self.use(self.page.locator(f"{within} summary", has_text=title).first)
 
     def tick(self, name: str) -> None:
         self.use(self.page.get_by_label(f"Select {name}", exact=True).first, "Space")

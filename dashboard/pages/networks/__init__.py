@@ -1,1 +1,1 @@
-"""Networks: their map, their list, public addresses, and access rules."""
+"""Networks: their map, their list, public addresses, access rules, and balancers."""

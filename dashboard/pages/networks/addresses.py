@@ -8,7 +8,7 @@ from typing import Final
 from dashboard.pages.networks.networks import own, server_ports
 from dashboard.questions import Deletion
 from dashboard.routing import page
-from dashboard.telling import names
+from dashboard.telling import called, names
 from dashboard.visit import View, Visit
 
 ADDRESSES: Final = ("network", "floatingips")
@@ -23,6 +23,10 @@ async def list_addresses(visit: Visit) -> View:
     return View(
         "networks/addresses.html",
         addresses=sorted(found, key=lambda one: int(ip_address(one["floating_ip_address"]))),
+        balancers={
+            one["vip_port_id"]: called(one)
+            for one in await visit.all("load-balancer", "loadbalancers")
+        },
         outside=names(await visit.all("network", "networks", **{"router:external": "true"})),
         ports=names(await server_ports(visit)),
     )

@@ -22,6 +22,9 @@ STRANGER: Final = "198.51.100.1"
 _WORDS: Final = {
     f"from {STRANGER}": "from anywhere",
     STRANGER: "the internet",
+    "Router router ": "The router ",
+    "an ingress rule for": "a rule that lets in",
+    "an egress rule for": "a rule that lets out",
     "floating IP": "public address",
     "security group": "group",
     "the port a": "the server a",

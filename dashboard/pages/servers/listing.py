@@ -19,6 +19,7 @@ POWER: Final[Mapping[str, tuple[Thing, str]]] = {
     "start": ({"os-start": None}, "Starting"),
     "stop": ({"os-stop": None}, "Stopping"),
     "restart": ({"reboot": {"type": "SOFT"}}, "Restarting"),
+    "reset": ({"reboot": {"type": "HARD"}}, "Starting"),
     "unpause": ({"unpause": None}, "Resuming"),
     "resume": ({"resume": None}, "Resuming"),
     "keep": ({"confirmResize": None}, "New size kept"),
@@ -68,19 +69,10 @@ async def list_servers(visit: Visit) -> View:
 
 
 async def with_names(visit: Visit, servers: Sequence[Thing]) -> list[Thing]:
-    """Return servers with their flavors in full, and with the names of their images."""
-    if not servers:
-        return []
-    sizes = {one["id"]: one for one in await visit.all("compute", "flavors", "detail")}
-    images = names(await visit.all("image", "images"))
+    """Return servers with the names of their images as `system`."""
+    images = names(await visit.all("image", "images")) if servers else {}
     return [
-        {
-            "fault": None,
-            "security_groups": (),
-            **one,
-            "size": sizes.get(one["flavor"]["id"]),
-            "system": images.get(one["image"]["id"]) if one["image"] else None,
-        }
+        {"fault": None, **one, "system": one["image"] and images.get(one["image"]["id"])}
         for one in servers
     ]
 

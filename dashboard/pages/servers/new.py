@@ -11,6 +11,7 @@ from starlette.datastructures import QueryParams
 from starlette.responses import Response
 
 from dashboard.pages.networks.networks import find_networks
+from dashboard.pages.usage import monthly_prices
 from dashboard.routing import page
 from dashboard.telling import called, next_name
 from dashboard.visit import Thing, View, Visit
@@ -132,7 +133,13 @@ async def show_new_server(visit: Visit) -> View:
         "script": wish.boot and "boot.sh",
         "disk": (wish.volume and f"uuid={wish.volume['id']},source_type=volume") or "",
     }
-    return View("servers/new.html", there=there, wish=wish, values=values)
+    return View(
+        "servers/new.html",
+        there=there,
+        wish=wish,
+        values=values,
+        prices=monthly_prices(visit, there.sizes),
+    )
 
 
 def _called(thing: Thing | None, others: Sequence[Thing]) -> str:
@@ -161,8 +168,8 @@ def _body(typed: Mapping[str, str]) -> Mapping[str, object]:
     }
     if key := typed.get("key"):
         server["key_name"] = key
-    if network := typed.get("network"):
-        server["networks"] = [{"uuid": network}]
+    network = typed.get("network")
+    server["networks"] = [{"uuid": network}] if network else "auto"
     if rules := typed.get("rules"):
         server["security_groups"] = [{"name": rules}]
     if volume := typed.get("volume"):

@@ -3,24 +3,18 @@
 from __future__ import annotations
 
 from typing import Any, Final
-from urllib.parse import urlsplit
 
 from starlette.responses import JSONResponse, Response
 
-from atoll.web import HttpError
 from dashboard.pages.networks.addresses import get_address
 from dashboard.pages.networks.rules import lets_in
-from dashboard.pages.servers.listing import POWER_ACTIONS, with_names
+from dashboard.pages.servers.listing import POWER_ACTIONS
 from dashboard.responses import HEADERS
 from dashboard.routing import page, route
 from dashboard.telling import plain
 from dashboard.visit import Thing, View, Visit, optional
 
 SERVER: Final = "/servers/{server_id}"
-CONSOLES: Final = {
-    "terminal": {"protocol": "serial", "type": "serial"},
-    "screen": {"protocol": "vnc", "type": "novnc"},
-}
 LAST_LINES: Final = 15
 BOOT_LINES: Final = 2000
 
@@ -31,7 +25,9 @@ def _path(visit: Visit) -> tuple[str, ...]:
 
 async def _find(visit: Visit) -> Thing:
     found = await visit.get(*_path(visit), query={"with_first_boot": "true"})
-    return (await with_names(visit, [found["server"]]))[0]
+    server = {"fault": None, "security_groups": (), **found["server"]}
+    image = server["image"] and await optional(visit.get("image", "images", server["image"]["id"]))
+    return {**server, "system": image}
 
 
 async def _action(visit: Visit, name: str, /, **arguments: object) -> Any:
@@ -85,21 +81,14 @@ async def _make_image(visit: Visit) -> Response:
 
 
 async def show_console(visit: Visit) -> View:
-    """Show a server's serial terminal or its screen, which compute serves, in a frame."""
+    """Show a server's serial terminal or its screen in a frame, which `consoles.py` serves."""
     kind = "screen" if visit.query.get("kind") == "screen" else "terminal"
-    view = View("servers/console.html", server=await _find(visit), kind=kind, url="", reason="")
-    if visit.is_following or not visit.has("console"):  # each question makes another ticket
-        return view
-    body, version = {"remote_console": CONSOLES[kind]}, {"openstack-api-version": "compute 2.6"}
-    try:
-        made = await visit.ask("POST", *_path(visit), "remote-consoles", body=body, headers=version)
-    except HttpError as error:
-        view.facts["reason"] = str(error)
-        return view
-    url = urlsplit(made["remote_console"]["url"])
-    # Consoles are served beside the dashboard, wherever a proxy has put the two.
-    view.facts["url"] = f"../console/{url.path.rpartition('/')[2]}?{url.query}"
-    return view
+    consoles, lack = visit.dashboard.consoles, ""
+    if consoles is None:
+        lack = "This cloud does not run the service console."
+    elif "xterm.js" not in consoles.files:
+        lack = "noVNC and xterm.js are missing. The operator runs tools/servers.sh --console."
+    return View("servers/console.html", server=await _find(visit), kind=kind, lack=lack)
 
 
 async def show_disks(visit: Visit) -> View:

@@ -1,0 +1,79 @@
+"""The console service's pages and WebSockets, for the frame on a server's page.
+
+Here the session opens them, so that a console's token stands in no page, URL or log. The token is
+still asked of Nova, which decides who may have one.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import trio
+from starlette.datastructures import URL, QueryParams
+from starlette.responses import Response
+
+from atoll.failures import ConflictError, UnavailableError
+from atoll.web import HttpError
+from atoll.world import Stream
+from dashboard.origin import check_origin
+from dashboard.routing import route
+from dashboard.visit import Visit
+
+if TYPE_CHECKING:
+    from compute.console.service import Consoles
+
+TYPES: Final = {"serial": "serial", "vnc": "novnc"}
+"""Protocol → Nova's type of console."""
+_FILE: Final = ("{first}", "{second}", "{third}", "{fourth}", "{fifth}", "{sixth}")
+
+
+def _consoles(visit: Visit) -> Consoles:
+    if visit.dashboard.consoles is None:
+        raise HttpError(404, "The service console does not run in this cloud.")
+    return visit.dashboard.consoles
+
+
+async def open_console(visit: Visit) -> Response:
+    """Show the console `serial` or `vnc` of `server`; as a WebSocket, carry its bytes."""
+    page = _consoles(visit).send(f"{visit.path['protocol']}.html")
+    if visit.request.headers.get("upgrade", "").lower() != "websocket":
+        page.headers["content-security-policy"] += "; frame-ancestors 'self'"
+        return page
+    from compute.console.websocket import Upgrade  # a cloud without servers does without
+
+    check_origin(visit.request)  # browsers let any site open a WebSocket
+    return Upgrade(visit.request, partial(_connect, visit))
+
+
+async def _connect(visit: Visit, user: Stream) -> None:
+    """Have a user at a console; the text of a `Failure` is shown to them."""
+    from compute.driver.interface import Console
+
+    protocol, proxy = visit.path["protocol"], _consoles(visit).proxy
+    path = "compute", "servers", visit.query.get("server", ""), "remote-consoles"
+    body = {"remote_console": {"protocol": protocol, "type": TYPES[protocol]}}
+    try:
+        url = (await visit.ask("POST", *path, body=body))["remote_console"]["url"]
+    except HttpError as error:
+        raise ConflictError(str(error)) from error
+    access = proxy.check(QueryParams(URL(url).query)["token"], Console(protocol))
+    if access is None:
+        raise UnavailableError("The console's token has ended already. Load the page again.")
+    with trio.move_on_after(max(0, visit.session.expires_s - visit.now_s)):
+        return await proxy.connect(access, user)
+    raise ConflictError("Your session has ended. Sign in again.")
+
+
+async def get_console_file(visit: Visit) -> Response:
+    """Return a script or a style sheet of the consoles."""
+    return _consoles(visit).send("/".join(visit.path.values()))
+
+
+ROUTES = (
+    route("GET", "/console/{protocol}", open_console),
+    *(
+        route("GET", "/".join(("/console/static", *_FILE[: depth + 1])), get_console_file)
+        for depth in range(len(_FILE))
+    ),
+)
