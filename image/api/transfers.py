@@ -35,6 +35,7 @@ from image.stores.own import PART_SIZE_BYTES_MAX
 from storage.swift import ranges
 
 DEADLINE_S: Final = 24 * 3600.0
+FORM: Final = "multipart/form-data"
 
 log = get_logger(part="image")
 
@@ -51,7 +52,7 @@ async def upload_image(images: Images, call: Call[None]) -> None:
     """Upload the bytes of an image."""
     image = await own_image(images, call)
     try:
-        await images.data.receive(image, *_incoming(images, call), stores_of(images, call)[0])
+        await images.data.receive(image, *_incoming(images, call, FORM), stores_of(images, call)[0])
     except GoneError as error:
         raise HttpError(410, str(error)) from error
 
@@ -155,13 +156,15 @@ async def _lend(images: Images, scope: Scope, sent_bytes: int, job: str, order: 
     return result
 
 
-def _incoming(images: Images, call: Call[None]) -> tuple[Carry, Order]:
+def _incoming(images: Images, call: Call[None], *media_types: str) -> tuple[Carry, Order]:
     """Return what brings the body of a request, and what its headers say of it."""
-    check_media_type(call, BINARY)
+    check_media_type(call, BINARY, *media_types)
     headers = call.request.headers
     size = headers.get("x-openstack-image-size") or headers.get("content-length")
     expected = {"md5": _md5(headers["content-md5"])} if "content-md5" in headers else {}
-    told = {"size": _number(size, "The size") if size else None, "expected": expected}
+    told: Order = {"size": _number(size, "The size") if size else None, "expected": expected}
+    if headers["content-type"].lower().startswith(FORM):
+        told = {"form": headers["content-type"], "expected": expected}
     if LEND in call.request.scope:
         return partial(_lend, images, call.request.scope, 0), told
     return partial(images.data.jobs.feed, chunks=_body(call)), told

@@ -9,6 +9,7 @@ from typing import Final
 from atoll.edited import decode_text
 from atoll.failures import InvalidError
 from atoll.jobs.job import Order, Peer, Sink, Site
+from image.jobs.form import Form
 from image.jobs.intake import Consumer, Intake, check_sums
 from image.jobs.reading import read_stored
 from image.stores.interface import Chunks
@@ -19,18 +20,20 @@ TEXT_SIZE_BYTES_MAX: Final = 2**20
 
 
 async def take(site: Site, order: Order, peer: Peer | None = None) -> Order:
-    """Take in an image; return its `size`, `sums` and `content`.
+    """Take in an image; return its `size`, `sums`, `content` and `file_name`.
 
     The bytes come from the peer, from `url` with `credentials`, from `object` (a project, a bucket
     and a name), or from `stored` (see `read_stored`). The order has `size_max`, and may have:
     `target`, a store and a name to write to; `size`, as announced; `algorithms` to hash with;
-    `expected` hashes; and `unpacked_max`, to have them inspected.
+    `expected` hashes; `unpacked_max`, to have them inspected; and `form`, the Content-Type of a
+    form that they come in.
     """
     size_bytes, expected = order.get("size"), order.get("expected", {})
     intake = Intake(site.world.threads, order["size_max"], size_bytes)
     algorithms = {*order.get("algorithms", ()), *expected}
     consumers: list[Consumer] = []
     source = partial(_bring, site, order) if peer is None else peer.receive
+    form = Form(order.get("form", ""), source)
     wants_md5 = "md5" in algorithms
 
     async def write(chunks: Chunks) -> None:
@@ -44,14 +47,20 @@ async def take(site: Site, order: Order, peer: Peer | None = None) -> Order:
             algorithms.discard("md5")
     if "unpacked_max" in order:
         consumers.append(partial(intake.inspect, order["unpacked_max"]))
-    await intake.run(source, [*consumers, *(partial(intake.digest, one) for one in algorithms)])
+    consumers += [partial(intake.digest, one) for one in algorithms]
+    await intake.run(form.read if "form" in order else source, consumers)
     if wants_md5 and "md5" not in intake.sums:  # they came slowly, or were many and not announced
         again = Intake(site.world.threads, intake.size_bytes, sums=intake.sums)
         written = partial(store.read, order["target"][1], 0, intake.size_bytes)
         await again.run(written, [partial(again.digest, "md5")])
     check_sums(intake.sums, expected)
     content = None if intake.content is None else asdict(intake.content)
-    return {"size": intake.size_bytes, "sums": intake.sums, "content": content}
+    return {
+        "size": intake.size_bytes,
+        "sums": intake.sums,
+        "content": content,
+        "file_name": form.file_name,
+    }
 
 
 async def _bring(site: Site, order: Order, sink: Sink) -> None:

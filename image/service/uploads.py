@@ -103,6 +103,7 @@ def judge(image: Ref, taken: Mapping[str, Any], algorithm: str, size_bytes_max: 
     own = properties_of(image)
     offered = list(found.properties.items())[: max(0, PROPERTIES_MAX - len(own))]
     return {
+        "name": (taken["file_name"][:255] or None) if image["name"] is None else image["name"],
         "disk_format": said,
         "container_format": container,
         "size": taken["size"],

@@ -16,12 +16,11 @@ LEFT_OUT = {
 }
 """Tests that are not run → why."""
 SKIPPED = {
-    "glance-download": "`atoll image replicate` brings images to other clouds",
     "No image_remote service": "one control process answers",
     "show_multiple_locations": "the older way to set locations takes a client's word for hashes",
     "do_secure_hash is enabled": "a location is always hashed",
     "2030527": "tempest itself has switched it off",
-    "Nova is not available": "formats and dependencies are tested with servers; none run here",
+    "Nova is not available": "tests/compute/test_tempest_images.py runs these",
 }
 """What tempest says of tests that it skips → why that is so."""
 
@@ -70,6 +69,6 @@ def test_tempest(tmp_path: Path, web: WebServer, monkeypatch: pytest.MonkeyPatch
             *("run", "--serial", "--exclude-regex", "|".join(LEFT_OUT)),
             TEMPEST_CONFIG_DIR=str(tmp_path),
         )
-    assert int(re.findall(r"Passed: (\d+)", report)[0]) >= 77, report
+    assert int(re.findall(r"Passed: (\d+)", report)[0]) >= 81, report
     reasons = re.findall(r"SKIPPED: (.*)", report)
     assert [one for one in reasons if not any(known in one for known in SKIPPED)] == []

@@ -71,6 +71,17 @@ async def test_the_bytes_say_what_an_image_is(cloud: IdentityCloud, guest: Perso
     assert (await guest.get(image["self"]))["container_format"] == "bare"
 
 
+async def test_a_form_with_one_file(guest: Person) -> None:
+    image, kind = await create(guest), {"Content-Type": "multipart/form-data; boundary=x"}
+    field = b'--x\r\nContent-Disposition: form-data; name="a"%b\r\n\r\n%b\r\n'
+    other, file = field % (b"", b"text"), field % ('; filename="büro"'.encode(), DATA)
+    for wrong in (file, other + b"--x--", 2 * file + b"--x--"):
+        assert (await guest.ask("PUT", image["file"], wrong, kind)).status == 400
+    assert (await guest.ask("PUT", image["file"], other + file + b"--x--", kind)).status == 204
+    assert (await guest.get(image["self"]))["name"] == "büro"
+    assert (await guest.ask("GET", image["file"])).body == DATA
+
+
 async def test_ranges_and_no_bytes(guest: Person) -> None:
     image, empty = await create(guest), await create(guest)
     await upload(guest, image)

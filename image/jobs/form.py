@@ -1,0 +1,58 @@
+"""An image that comes as the one file of a form, as browsers without script send it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from atoll.failures import InvalidError
+from atoll.http.form import FormError, FormReader, PartBegins, PartData, form_boundary
+from atoll.jobs.job import Sink
+from image.jobs.intake import Source
+
+
+@dataclass(slots=True)
+class Form:
+    """A form that is being read.
+
+    Attributes:
+        content_type: of the request, with the boundary.
+        body: of the request.
+        file_name: on the user's machine, once the file has begun.
+    """
+
+    content_type: str
+    body: Source
+    file_name: str = ""
+
+    async def read(self, sink: Sink) -> None:
+        """Pass the file on. On cancel: an unknown part was read.
+
+        Raises:
+            InvalidError: the form is damaged, or has not exactly one file.
+        """
+        is_in_file = False
+
+        async def take(data: bytes | memoryview) -> None:
+            nonlocal is_in_file
+            for event in reader.feed(bytes(data)):
+                if isinstance(event, PartBegins):
+                    is_in_file = self._begin(event)
+                elif isinstance(event, PartData) and is_in_file:
+                    await sink(event.data)
+
+        try:
+            reader = FormReader(form_boundary(self.content_type.encode("latin-1")) or b"")
+            await self.body(take)
+            reader.close()
+        except FormError as error:
+            raise InvalidError(f"The form cannot be read: {error}.") from error
+        if not self.file_name:
+            raise InvalidError("Choose a file first.")
+
+    def _begin(self, part: PartBegins) -> bool:
+        if not part.filename:
+            return False
+        if self.file_name:
+            raise InvalidError("An image is one file; the form has more.")
+        self.file_name = part.filename.replace("%22", '"')  # as browsers write it
+        return True
