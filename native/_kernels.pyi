@@ -31,6 +31,7 @@ class _Library:
     VOLUME_START: int
     VOLUME_NOTE: int
     VOLUME_FILES: int
+    VOLUME_SYNC_ENTRIES: int
     VOLUME_SERVE_BYTES: int
     VOLUME_IDLE: int
     VOLUME_OTHER: int

@@ -31,6 +31,8 @@ BLOCKS_MAX: Final = lib.VOLUME_PAGE_WORDS**lib.VOLUME_HEIGHT
 SEGMENTS_MAX: Final = 1 << 24
 SEGMENT_SHIFT: Final = 40
 SERVE_BYTES: Final = lib.VOLUME_SERVE_BYTES
+INLINE_SYNC_ENTRIES: Final = lib.VOLUME_SYNC_ENTRIES
+"""The event loop never waits for the sync of more."""
 SUM_BITS: Final = 27
 """Of a place, for the block's checksum. What is above them counts on with the blocks."""
 HEIGHT: Final = lib.VOLUME_HEIGHT
@@ -317,7 +319,7 @@ class Outcome(IntEnum):
     """The client is gone."""
 
     FAILED = lib.VOLUME_FAILED
-    """A write to the log failed; the log must take nothing any more. Else as `OTHER`."""
+    """A write or sync failed; the log must take nothing any more. Else as `OTHER`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -331,6 +333,15 @@ class Tail:
     index: int
     blocks: int
     lag: int
+    may_sync: bool
+
+
+class Syncs(NamedTuple):
+    """How many entries of the tail native code has synced, in how many syncs, and the slowest."""
+
+    entries: int
+    times: int
+    slowest_s: float
 
 
 class Front:
@@ -372,7 +383,7 @@ class Front:
         """
         front = self._front
         front.map, front.size_bytes, front.files = page_map._map, size_bytes, files.table
-        front.log = -1
+        front.log, front.may_sync = -1, bool(tail and tail.may_sync)
         if tail:
             front.log, front.key, front.data_offset = tail.descriptor, tail.key, tail.data_offset
             front.segment, front.block = tail.at
@@ -391,6 +402,13 @@ class Front:
         """Return the cookies of the requests that wait for a flush, and forget them."""
         count, self._front.flush_count = self._front.flush_count, 0
         return struct.unpack(f">{count}Q", ffi.buffer(self._front.flushes, 8 * count))
+
+    def take_syncs(self) -> Syncs:
+        """Return the syncs that were made, and forget them."""
+        front = self._front
+        syncs = Syncs(front.synced, front.sync_count, front.sync_us_max / 1e6)
+        front.sync_count = front.sync_us_max = 0
+        return syncs
 
     def take_received(self) -> bytes:
         """Return what was received and not served, and forget it."""

@@ -127,11 +127,12 @@ size_t volume_map_store(int level, struct volume_map *map, uint32_t segment, uin
 void volume_map_shrink(struct volume_map *map);
 
 /*
- * The fast way to serve NBD: volume_serve answers what needs neither the disk nor a decision, for a
+ * The fast way to serve NBD: volume_serve answers what is quick and needs no decision, for a
  * moment, and leaves the rest to its caller. It is the only function here that does I/O.
  */
 enum {
     VOLUME_FLUSHES = 256,          /* of one call */
+    VOLUME_SYNC_ENTRIES = 64,      /* a flush of more is always left to the caller */
     VOLUME_FILES = 4096,           /* a file lies at its segment's number modulo this */
     VOLUME_SERVE_BYTES = 1 << 22   /* of each of the two buffers, which have more room for heads */
 };
@@ -141,7 +142,7 @@ enum volume_outcome {
     VOLUME_OTHER,   /* `received` begins with what the caller has to do */
     VOLUME_BLOCKED, /* the client takes no more answers for now; the caller sends the rest of `out` */
     VOLUME_GONE,    /* the client is gone */
-    VOLUME_FAILED   /* a write failed: the log must take nothing any more; else as VOLUME_OTHER */
+    VOLUME_FAILED   /* a write or sync failed: the log must take no more; else as VOLUME_OTHER */
 };
 
 struct volume_file {
@@ -167,6 +168,10 @@ struct volume_front {
     size_t received_length, out_length;
     uint64_t flushes[VOLUME_FLUSHES]; /* cookies, as they came, that the caller answers after a flush */
     size_t flush_count;
+    int may_sync;                /* whether a sync of `log` is a flush, and may be waited for here */
+    uint32_t synced, sync_count; /* `index` at the last of these syncs, and how many there were */
+    int64_t sync_us_max;
+    int is_brisk; /* whether the last request came so soon that it pays to stay awake for the next */
 };
 
 int volume_serve(int level, struct volume_front *front, int budget_us);

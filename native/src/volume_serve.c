@@ -1,7 +1,8 @@
 /*
  * Reads and writes of one NBD client, as fast as they come. Only what is simple is done here: whole
- * blocks that are in the system's cache, and writes that the open segment has room for. All else is
- * left to Python, where the protocol and the volume are written out in full.
+ * blocks that are in the system's cache, and writes that the open segment has room for; and small
+ * flushes, if the caller allows. All else is left to Python, where the protocol and the volume are
+ * written out in full.
  */
 #define _GNU_SOURCE
 #include <endian.h>
@@ -27,7 +28,9 @@ enum {
     FUA = 1,
     WRITES_MAX = 64, /* of a group */
     BLOCKS_MAX = VOLUME_SERVE_BYTES / VOLUME_BLOCK_BYTES,
-    WAIT_US = 100
+    WAIT_US = 100,
+    SPIN_US = 60,
+    SYNC_BUDGETS = 4 /* a client whose flushes are answered here has the disk to itself */
 };
 
 struct request {
@@ -269,10 +272,11 @@ static int send_answers(struct volume_front *front)
     return errno == EAGAIN ? VOLUME_BLOCKED : VOLUME_GONE;
 }
 
-/* Waits a moment for more bytes. */
+/* Waits a moment for more bytes. Waking this process would cost a busy client more than its request. */
 static int receive(struct volume_front *front, int64_t stop_us)
 {
     size_t room = VOLUME_SERVE_BYTES + REQUEST_BYTES - front->received_length;
+    int64_t sleep_us = now_us() + SPIN_US;
     for (;;) {
         ssize_t got = recv(front->socket, front->received + front->received_length, room, MSG_DONTWAIT);
         if (got > 0) {
@@ -281,16 +285,44 @@ static int receive(struct volume_front *front, int64_t stop_us)
         }
         if (got == 0 || (errno != EAGAIN && errno != EINTR))
             return -1;
+        if (now_us() >= stop_us)
+            return 0;
         struct pollfd ready = {front->socket, POLLIN, 0};
         struct timespec wait = {0, WAIT_US * 1000};
-        if (now_us() >= stop_us || ppoll(&ready, 1, &wait, NULL) <= 0)
+        int count = 0;
+        while (front->is_brisk && !count && now_us() < sleep_us)
+            count = poll(&ready, 1, 0);
+        if (!count)
+            count = ppoll(&ready, 1, &wait, NULL);
+        front->is_brisk = now_us() < sleep_us;
+        if (count <= 0)
             return 0;
     }
 }
 
+/* Syncs the log, and answers all who wait for that. */
+static int flush(struct volume_front *front)
+{
+    if (front->lag) {
+        int64_t begin_us = now_us();
+        if (fdatasync(front->log))
+            return VOLUME_FAILED;
+        int64_t took_us = now_us() - begin_us;
+        if (took_us > front->sync_us_max)
+            front->sync_us_max = took_us;
+        front->sync_count++;
+        front->synced = front->index;
+        front->lag = 0;
+    }
+    for (size_t i = 0; i < front->flush_count; i++)
+        acknowledge(front, front->flushes[i]);
+    front->flush_count = 0;
+    return send_answers(front);
+}
+
 int volume_serve(int level, struct volume_front *front, int budget_us)
 {
-    int64_t stop_us = now_us() + budget_us;
+    int64_t begin_us = now_us(), stop_us = begin_us + budget_us;
     for (;;) {
         size_t before = front->received_length;
         int outcome = burst(level, front);
@@ -299,10 +331,16 @@ int volume_serve(int level, struct volume_front *front, int budget_us)
             return sent == VOLUME_GONE ? sent : outcome != VOLUME_IDLE ? outcome : sent;
         if (front->received_length && front->received_length < before)
             continue; /* there may be more that fits now */
-        if (now_us() >= stop_us)
-            return VOLUME_IDLE; /* others want to be served, too */
-        int got = receive(front, front->flush_count ? 0 : stop_us);
-        if (got <= 0)
-            return got ? VOLUME_GONE : VOLUME_IDLE;
+        int has_time = now_us() < stop_us; /* others want to be served, too */
+        int got = has_time ? receive(front, front->flush_count ? 0 : stop_us) : 0;
+        if (got < 0)
+            return VOLUME_GONE;
+        if (got)
+            continue;
+        if (!front->flush_count || !front->may_sync || front->lag > VOLUME_SYNC_ENTRIES)
+            return VOLUME_IDLE;
+        if ((outcome = flush(front)) != VOLUME_IDLE)
+            return outcome;
+        stop_us = begin_us + SYNC_BUDGETS * budget_us;
     }
 }

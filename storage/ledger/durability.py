@@ -29,6 +29,13 @@ def durability_lines(stock: Stock, reasons: Mapping[int, str], now_s: float | No
     lines += [
         f"device {number} cannot be read: {reason}" for number, reason in sorted(reasons.items())
     ]
+    if stock.open.count:
+        lines += ["", f"open segments of volumes: {stock.open.count}"]
+    for volume, copies in sorted(stock.open.short.items()):
+        fate = f"lack a copy, and have {copies}" if copies else "are lost"
+        lines.append(f"volume {volume}: some of its newest writes {fate}")
+    if stock.open.unknown:
+        lines.append(f"not all open segments of volumes can be counted: {stock.open.unknown}")
     lines += ["", f"partitions that lack a copy or fragment: {stock.short}"]
     return lines
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import trio
@@ -49,6 +49,7 @@ class Opened:
         cluster: the cluster that they belong to.
         rings: the same rings as in `placement`.
         node: which node it is, if there is only one below the folder.
+        roots: the folders of `devices`, by number.
     """
 
     placement: Placement
@@ -60,6 +61,7 @@ class Opened:
     cluster: Cluster
     rings: Rings
     node: NodeIdentity
+    roots: dict[int, Path] = field(default_factory=dict)
 
 
 def nodes_below(folder: DataFolder) -> list[DataFolder]:
@@ -155,7 +157,7 @@ def _open_device(
         client = DiskClient(world, str(node.disk_socket(number)))
         opened.replicas[number] = LocalReplica(number, index, folder.payloads, client, world)
         opened.devices.append(OpenDevice(number, index, folder.payloads))
-        opened.clients[number] = client
+        opened.clients[number], opened.roots[number] = client, folder.root
         del opened.reasons[number]
         return
     opened.replicas[number] = AbsentReplica(number, opened.reasons[number])

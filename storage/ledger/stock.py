@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from typing import NamedTuple
 
 from storage.device.ledger import Mark, RangeState
@@ -239,6 +239,27 @@ class RingStock:
 
 
 @dataclass(slots=True)
+class OpenStock:
+    """The open segments of volumes: their newest writes, which are no objects yet.
+
+    Attributes:
+        count: how many there are.
+        short: volume → the copies of its worst segment, if that lacks any.
+        unknown: why some could not be counted.
+    """
+
+    count: int = 0
+    short: dict[str, int] = field(default_factory=dict)
+    unknown: str = ""
+
+    def take(self, volume: str, copies: int, wanted: int) -> None:
+        """Add a segment."""
+        self.count += 1
+        if copies < self.short.get(volume, wanted):
+            self.short[volume] = copies
+
+
+@dataclass(slots=True)
 class Stock:
     """The copies and fragments of everything.
 
@@ -246,11 +267,13 @@ class Stock:
         rings: each one.
         distances: how many objects there are for each number of failures from loss.
         silent: devices that did not answer; what they may hold is not counted.
+        open: of volumes; only commands count these.
     """
 
     rings: list[RingStock] = field(default_factory=list)
     distances: Counter[int] = field(default_factory=Counter)
     silent: set[int] = field(default_factory=set)
+    open: OpenStock = field(default_factory=OpenStock)
 
     @property
     def short(self) -> int:
@@ -276,4 +299,5 @@ class Stock:
 
     def facts(self) -> dict[str, object]:
         """Return all data for JSON output."""
-        return {**self.summary(), "rings": [ring.facts() for ring in self.rings]}
+        rings = [ring.facts() for ring in self.rings]
+        return {**self.summary(), "rings": rings, "open_segments": asdict(self.open)}

@@ -98,6 +98,11 @@ class LocalDevices:
         self.exports: dict[int, Export] = {}
         self.changed = trio.Event()
 
+    @property
+    def hanging(self) -> set[int]:
+        """The devices that were left out at the start, and whose disks have not answered since."""
+        return self._hanging.copy()
+
     async def _look_for_hang(self, number: int, hang_s_max: float, threads: Threads) -> None:
         """Find out whether a disk answers; the kernel blocks a process that uses a hanging one."""
         self._hanging.add(number)

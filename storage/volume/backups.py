@@ -22,6 +22,7 @@ from typing import Final, Protocol
 import msgpack
 import trio
 from blake3 import blake3
+from pydantic import TypeAdapter
 
 from atoll.errors import OperatorError
 from atoll.failures import NotFoundError
@@ -33,6 +34,7 @@ from storage.volume.model import NAME
 CONTAINER: Final = "volume-backups"
 VERSION: Final = 1
 CHUNK_BYTES: Final = 4 * 2**20
+LOOK_AHEAD_BYTES: Final = 2**30
 STALE_S: Final = 24 * 3600
 """After which a sign is that of somebody who died."""
 UNSIGN_S_MAX: Final = 10.0
@@ -138,20 +140,21 @@ class Backups:
             known = set() if is_full else {one.name for one in await self._all(_CHUNKS)}
             same = await self._unchanged(parent, changed, known) if parent and not is_full else {}
             chunks: list[bytes] = []
-            new_bytes = 0
+            new_bytes, source = 0, _Chunks(export, size_bytes)
             for offset in range(0, size_bytes, CHUNK_BYTES):
                 if len(chunks) % RENEW_CHUNKS == 0:
                     await renew()
                 if len(chunks) in same and offset + CHUNK_BYTES <= size_bytes:
                     chunks.append(same[len(chunks)])
                     continue
-                data = await _read(export, offset, min(CHUNK_BYTES, size_bytes - offset))
+                data = await source.read(offset)
                 digest = blake3(data).digest() if data else b""
                 chunks.append(digest)
                 if digest and _CHUNKS + digest.hex() not in known:
                     await self._put(_CHUNKS + digest.hex(), data)
                     known.add(_CHUNKS + digest.hex())
                     new_bytes += len(data)
+            await self._account.delete(CONTAINER, _PROOFS + name)  # of an earlier one
             made_s = int(wall_s(self._world.clock))
             await self._put(_LISTS + name, msgpack.packb((VERSION, size_bytes, made_s, chunks)))
         return new_bytes
@@ -179,11 +182,13 @@ class Backups:
         """
         try:
             version, *fields = msgpack.unpackb(await self._get(_LISTS + name))
+            if version != VERSION:
+                raise OperatorError(f"the backup {name!r} has version {version}, not {VERSION}")
+            return Backup(*TypeAdapter(tuple[int, int, list[bytes]]).validate_python(fields))
         except NotFoundError as error:
             raise OperatorError(f"there is no backup {name!r}") from error
-        if version != VERSION:
-            raise OperatorError(f"the backup {name!r} has version {version}, not {VERSION}")
-        return Backup(*fields)
+        except (ValueError, TypeError) as error:
+            raise OperatorError(f"the object {_LISTS}{name} in {CONTAINER} is no backup") from error
 
     async def restore(self, backup: Backup, export: Sink) -> None:
         """Write a backup to an export of zeroes, and flush it.
@@ -206,9 +211,10 @@ class Backups:
         backup = await self.get(name)
         await self._account.delete(CONTAINER, _PROOFS + name)
         await self.restore(backup, scratch)
+        source = _Chunks(scratch, backup.size_bytes)
         for number, digest in enumerate(backup.chunks):
             offset = number * CHUNK_BYTES
-            data = await _read(scratch, offset, min(CHUNK_BYTES, backup.size_bytes - offset))
+            data = await source.read(offset)
             if (data and blake3(data).digest()) != digest:
                 raise OperatorError(f"{name!r} was restored with other bytes from {offset} on")
         await self._put(_PROOFS + name, b"-")
@@ -272,13 +278,26 @@ class Backups:
             return b"".join([bytes(chunk) async for chunk in opened.chunks])
 
 
-async def _read(export: Source, offset: int, size_bytes: int) -> bytes:
-    """Return a chunk, or nothing if it holds nothing but zeroes."""
-    at, stop = offset, offset + size_bytes
-    while at < stop:
-        for extent in await export.extents(at, stop - at):
-            if not extent.is_hole:
-                data = bytes(await export.read(offset, size_bytes))
+class _Chunks:
+    """Reads chunks in ascending order. Within a hole, it asks further and further ahead."""
+
+    def __init__(self, export: Source, size_bytes: int) -> None:
+        self._export = export
+        self._size_bytes = size_bytes
+        self._hole_end = 0
+        self._ahead_bytes = CHUNK_BYTES
+
+    async def read(self, offset: int) -> bytes:
+        """Return a chunk, or nothing if it holds nothing but zeroes."""
+        stop = min(offset + CHUNK_BYTES, self._size_bytes)
+        while (at := max(offset, self._hole_end)) < stop:
+            first, *_ = await self._export.extents(
+                at, min(self._ahead_bytes, self._size_bytes - at)
+            )
+            if not first.is_hole:
+                self._ahead_bytes = CHUNK_BYTES
+                data = bytes(await self._export.read(offset, stop - offset))
                 return data if data.strip(b"\0") else b""
-            at += extent.size_bytes
-    return b""
+            self._hole_end = at + first.size_bytes
+            self._ahead_bytes = min(2 * self._ahead_bytes, LOOK_AHEAD_BYTES)
+        return b""

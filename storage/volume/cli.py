@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import re
+import signal
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from dataclasses import asdict, astuple
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, TypeVar
 
@@ -43,7 +45,7 @@ class SizeType(click.ParamType[int]):
         self, value: str | int, param: click.Parameter | None, ctx: click.Context | None
     ) -> int:
         """Return the bytes."""
-        found = re.fullmatch(r"(\d{1,18})([KMGT]?)(iB)?", str(value))
+        found = re.fullmatch(r"(\d{1,18})([KMGT]?)(I?B)?", str(value).upper())
         if not found:
             self.fail(f"{value!r} is no size, such as 512M, 10G or 1T", param, ctx)
         return int(found[1]) << UNITS[found[2]]
@@ -53,11 +55,18 @@ _SIZE = SizeType()
 
 
 @click.group("volume")
-def volume_group() -> None:
+@click.pass_context
+def volume_group(context: click.Context) -> None:
     """Disks for virtual machines, served by NBD to any hypervisor.
 
     A cloud has to run on the data folder. A snapshot is named VOLUME@SNAPSHOT.
     """
+    # As with Ctrl-C, a command that is ended takes back its snapshot, its volume or its file.
+    for number, handler in (
+        (signal.SIGINT, signal.default_int_handler),
+        (signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT)),
+    ):
+        context.call_on_close(partial(signal.signal, number, signal.signal(number, handler)))
 
 
 @volume_group.command()
@@ -332,7 +341,8 @@ def forget(data: Path, backup: str, as_json: bool) -> None:
     """Remove a backup. Others need nothing of it."""
 
     async def work(archive: Archive) -> None:
-        await archive.backups.get(backup)
+        if backup not in await archive.backups.proofs():
+            raise MissingError(f"there is no backup {backup!r}")
         await archive.backups.remove(backup)
 
     _archive(data, work)

@@ -135,6 +135,10 @@ class VolumeClient:
         """Write all data of a volume again, in order, so that it shares none. It may be in use."""
         return _volume(await self._ask("flatten", name=name))
 
+    async def seal(self, name: str) -> None:
+        """Have the newest writes of a volume become objects soon, with all of their copies."""
+        await self._ask("seal", name=name)
+
     async def delete(self, name: str, snapshot: str | None = None) -> None:
         """Remove a detached volume without snapshots, or a snapshot."""
         await self._ask("delete", name=name, snapshot=snapshot)

@@ -127,7 +127,13 @@ class Cluster(Protocol):
         """Return the nodes that answer now, with this one."""
 
     def folders(self) -> Mapping[int, Path]:
-        """Return the folders of this node's usable devices."""
+        """Return the folders of this node's devices that are usable, or hang."""
+
+    def hanging(self) -> Collection[int]:
+        """Return the devices of this node whose disks have not answered since it started."""
+
+    def file_system(self, device: int) -> str:
+        """Return a name that those devices of the cluster share which share their room. Blocks."""
 
     def homes(self) -> Sequence[Site]:
         """Return the sites of this node that take new segments, in the order to try them."""

@@ -39,11 +39,15 @@ class UnreachableError(Exception):
     """A process or too many devices do not answer. What was asked for may be done or not."""
 
 
+class HangingError(UnreachableError):
+    """A disk does not answer, but has not failed."""
+
+
 ERRORS = (VolumeError, DamagedError, FailedError, UnreachableError)
 """All that are no bug."""
 
 
 def error_named(kind: str, reason: str) -> Exception:
     """Return the error that another process told of by the name of its class."""
-    known: tuple[type[Exception], ...] = (*VolumeError.__subclasses__(), *ERRORS)
+    known: tuple[type[Exception], ...] = (*VolumeError.__subclasses__(), HangingError, *ERRORS)
     return next((one for one in known if one.__name__ == kind), VolumeError)(reason)

@@ -125,11 +125,14 @@ class FrozenExport:
         self._files = reader.files
         self._bytes = MappedBytes(reader)
 
-    async def read(self, offset: int, size_bytes: int) -> memoryview:
-        """Return some bytes."""
+    def _bounded_map(self) -> PageMap:
         if self._map.loaded > PAGES_MAX:
             self._map.shrink()
-        return await self._bytes.read(self._map, offset, size_bytes)
+        return self._map
+
+    async def read(self, offset: int, size_bytes: int) -> memoryview:
+        """Return some bytes."""
+        return await self._bytes.read(self._bounded_map(), offset, size_bytes)
 
     def read_now(self, offset: int, size_bytes: int) -> memoryview | None:
         """Return some bytes if memory has them."""
@@ -142,7 +145,7 @@ class FrozenExport:
 
     async def extents(self, offset: int, size_bytes: int, count_max: int) -> list[Extent]:
         """Tell which bytes are holes."""
-        return await self._bytes.extents(self._map, offset, size_bytes, count_max)
+        return await self._bytes.extents(self._bounded_map(), offset, size_bytes, count_max)
 
     async def write(self, writes: Sequence[tuple[int, memoryview]]) -> None:
         """Refuse; the protocol has done so already."""

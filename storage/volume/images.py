@@ -27,6 +27,7 @@ PIECE_BYTES: Final = 4 * 2**20
 HEAD_BYTES: Final = 512
 _QCOW2: Final = struct.Struct(">4sIQ8xQI36xQ")  # QEMU's docs/interop/qcow2.txt
 _EXTERNAL_DATA: Final = 1 << 2
+_ONLY_LEAKS: Final = 3
 _OTHERS: Final = {
     "VMDK": (b"KDMV", b"COWD", b"# Disk DescriptorFile"),
     "VHD": (b"conectix", b"vhdxfile"),
@@ -101,6 +102,10 @@ class Images:
         file = {"driver": driver, "filename": f"/dev/fd/{source.fileno()}"}
         image = {"driver": format_, "file": file, **({"backing": None} if format_ != "raw" else {})}
         size_bytes += -size_bytes % BLOCK_BYTES
+        if format_ == "qcow2":  # converting would give zeroes for what is cut off
+            code, reason = await _qemu_img(source, "check", "-q", f"json:{json.dumps(image)}")
+            if code not in (0, _ONLY_LEAKS):
+                raise VolumeError(f"the image is damaged or cut off: {reason}")
         async with filling(self._client, name, size_bytes, facts.st_blocks * 512) as uri:
             target = ("-n", "--target-is-zero", "-O", "raw")
             return await _convert(source, *target, f"json:{json.dumps(image)}", uri)
@@ -130,14 +135,20 @@ def _copy(source: BinaryIO, target: BinaryIO) -> None:
 
 
 async def _convert(file: BinaryIO, *arguments: str) -> None:
-    """Run `qemu-img`, which gets one open file, and flushes what it writes."""
-    command = ("qemu-img", "convert", "-t", "writeback", *arguments)
+    """Convert an image, and flush what is written."""
+    code, reason = await _qemu_img(file, "convert", "-t", "writeback", *arguments)
+    if code:
+        raise VolumeError(reason)
+
+
+async def _qemu_img(file: BinaryIO, *arguments: str) -> tuple[int, str]:
+    """Run `qemu-img`, which gets one open file; return its exit code and its last complaint."""
+    command = ("qemu-img", *arguments)
     try:
         done = await trio.run_process(
             command, stdin=None, capture_stderr=True, check=False, pass_fds=[file.fileno()]
         )
     except FileNotFoundError as error:
         raise VolumeError("that needs qemu-img; install the package qemu-utils") from error
-    if done.returncode:
-        said = done.stderr.decode(errors="replace").strip().splitlines()
-        raise VolumeError(said[-1] if said else f"qemu-img ended with code {done.returncode}")
+    said = done.stderr.decode(errors="replace").strip().splitlines()
+    return done.returncode, said[-1] if said else f"qemu-img ended with code {done.returncode}"

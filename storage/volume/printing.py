@@ -63,6 +63,8 @@ def attach_lines(name: str, attachment: AttachmentInfo) -> list[str]:
         tls, host = " tls='yes'", f"name='{parts.hostname}' port='{parts.port}'"
         linux = [str(parts.hostname), str(parts.port), "-cacertfile", f"{trusted}/ca-cert.pem"]
         notes = ["", f"Other machines need a copy of {trusted} (libvirt: as /etc/pki/libvirt-nbd)."]
+        if parts.hostname == "127.0.0.1":
+            notes.append("They get here once storage.volume_host is an address that they reach.")
     else:
         qemu, server = [], f"unix,server.path={_option(socket)}"
         tls, host = "", f"transport='unix' socket='{escape(socket)}'"

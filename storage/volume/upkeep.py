@@ -1,4 +1,4 @@
-"""The background work of volumes that nobody has open. Each part is a reconciler."""
+"""The background work of volumes. Each part is a reconciler."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 import trio
@@ -15,11 +16,14 @@ from atoll.world import wall_s
 from storage.volume.catalog.register import PASSING, Copy, Phase, Ref, Register
 from storage.volume.cluster import Site
 from storage.volume.errors import ERRORS, FailedError, MissingError
+from storage.volume.segments.audit import Audit
 from storage.volume.segments.layout import FileName
+from storage.volume.segments.merging import find_strays
 from storage.volume.volumes import Volumes
 
 SWEEP_S: Final = 3.0
 CLEAN_S: Final = 3.0
+AUDIT_S: Final = 30.0
 TIDY_S: Final = 600.0
 REST_S_MAX: Final = 30.0
 PAUSES: Final = 2
@@ -58,6 +62,8 @@ class Upkeep:
             nursery.start_soon(_every, CLEAN_S, self.clean)
             nursery.start_soon(_every, CLEAN_S, self.copy_bases)
             nursery.start_soon(_every, TIDY_S, self.tidy)
+            nursery.start_soon(_every, AUDIT_S, self.audit)
+            nursery.start_soon(_every, TIDY_S, self.merge)
 
     async def sweep(self) -> None:
         """Remove the files of this node that no register names, or ever will."""
@@ -65,11 +71,12 @@ class Upkeep:
         copies: dict[Ref, dict[Copy, FileName]] = {}
         for number, files in list(self._volumes.copies.devices().items()):
             with _trying(f"device {number}"):
-                await files.trim()
                 for name in await files.names():
                     if told := FileName.parse(name):
                         copy = Copy(Site(self._cluster.node, number), name)
                         copies.setdefault(Ref(told.key, told.id), {})[copy] = told
+                if not files.work.is_hanging:
+                    await files.trim()
         self.held = Counter(copy.site.device for some in copies.values() for copy in some)
         self._unsettled = [ref for ref in copies if ref.id not in self._volumes.owner.open]
         self.short &= {ref.key for ref in copies}
@@ -127,6 +134,23 @@ class Upkeep:
                 except ERRORS:
                     wanted.add(family)
                     raise
+
+    async def audit(self) -> None:
+        """Close segments early whose copies lack entries. Closing verifies the blocks."""
+        copies = self._volumes.copies
+        audit = Audit(copies.layout, copies.read, self._cluster.copies)
+        for volume in list(self._volumes.owner.open.values()):
+            with _trying(key := volume.register.key):
+                counts = await audit.run(partial(self._catalog.find, volume.register.ref))
+                if any(one < audit.wanted for one in counts):
+                    log.warning("an open segment lacks a copy", volume=key, copies=min(counts))
+                    volume.log.is_short = True
+
+    async def merge(self) -> None:
+        """Have the volumes that are open here give up small segments."""
+        for volume in list(self._volumes.owner.open.values()):
+            with _trying(volume.register.key):
+                await volume.merge(await find_strays(self._volumes.readers, volume.register))
 
     async def copy_bases(self) -> None:
         """Make families independent of the images that they began with."""

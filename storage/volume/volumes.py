@@ -51,6 +51,8 @@ from storage.volume.waiting import gather
 
 SIZE_BYTES_MAX: Final = BLOCKS_MAX * BLOCK_BYTES
 ATTACHMENTS_MAX: Final = 1024
+MAKING_S: Final = 3.0
+"""How long another who makes a volume of the same name is waited for."""
 NOTICE_S: Final = 5.0
 """For calls that only hasten what would happen anyway."""
 
@@ -177,12 +179,16 @@ class Volumes:
         """Make a volume. Quotas and cleaners see it first; users once its root is secured."""
         check_name(new.name)
         _check_size(new.size_bytes)
+        patience_s = trio.current_time() + MAKING_S
         while old := await self.catalog.registers.change(new.key, lambda now: now or new):
             if old.id == new.id:
                 break
             if old.phase == Phase.READY:
                 raise ExistsError(f"there is a volume {new.name!r} already")
-            await self.remove(old.ref)  # its maker died, or fails now
+            if old.phase == Phase.MAKING and trio.current_time() < patience_s:
+                await trio.sleep(MAKING_S / 50)
+            else:
+                await self.remove(old.ref)  # its maker died, or fails now
         try:
             await self._check_quota(new.key)
             await self.catalog.join(new, first)
@@ -248,6 +254,11 @@ class Volumes:
         route, offset = self.route((await self.catalog.named(key)).ref), 0
         while offset is not None:
             offset = (await route.call("rewrite", offset)).value
+        return await self.seal(key)
+
+    async def seal(self, key: str) -> Register:
+        """Have objects made of a volume's open segments, from whichever copies are good."""
+        route = self.route((await self.catalog.named(key)).ref)
         await route.call("checkpoint", True)
         return await self.catalog.get(route.ref)
 

@@ -137,6 +137,14 @@ def test_images_go_in_and_out(running: RunningCloud, tmp_path: Path) -> None:
     before = qcow2.read_bytes()
     assert running.atoll("volume", "export", "next", str(qcow2)).returncode == 2
     assert qcow2.read_bytes() == before
+    qcow2.write_bytes(before[: len(before) // 2])
+    assert "cut off" in running.atoll("volume", "import", "half", str(qcow2)).stderr
+    command = shlex.split(f"{atoll} export next - {data}")
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as ended:
+        ended.stdout.read(1)
+        ended.terminate()
+        assert ended.wait(120)
+    assert ask(running, lambda it: it.get("next")).snapshots == ()
 
 
 @pytest.mark.parametrize(

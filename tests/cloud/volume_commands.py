@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import json
 import subprocess
-from collections.abc import Awaitable, Callable
+import threading
+from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from typing import Any, TypeVar
 from urllib.parse import parse_qs, urlsplit
 
 import trio
-from running_cloud import RunningCloud
+from running_cloud import RunningCloud, wait_for
 
 from atoll.world import real_world
 from storage.volume.client import VolumeClient
@@ -53,3 +56,38 @@ def is_refused(uri: str, *flags: str) -> bool:
     """Tell whether a client does not get an export."""
     done = subprocess.run(["nbdinfo", *flags, uri], capture_output=True, timeout=120, check=False)
     return done.returncode != 0
+
+
+@contextmanager
+def writing_guest(uri: str) -> Iterator[Callable[[], None]]:
+    """Have QEMU write block after block, and find all in the end. Yield a wait for some more."""
+    command = ["qemu-io", "-t", "writeback", "--image-opts", options(uri)]
+    done, is_over = list[str](), threading.Event()
+
+    def work() -> None:
+        while not is_over.wait(0.2):
+            where = f"-P {1 + len(done) % 255} {4 * len(done)}k 4k"
+            print("write", "" if len(done) % 3 else "-f", where, file=guest.stdin, flush=True)
+            said = guest.stdout.readline()
+            assert "wrote 4096/4096" in said, said
+            guest.stdout.readline()
+            done.append(f"read {where}")
+
+    def go_on() -> None:
+        goal = len(done) + 7
+        wait_for(lambda: writer.result() if writer.done() else len(done) >= goal, 120)
+
+    pipe = subprocess.PIPE
+    with (
+        subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as guest,
+        ThreadPoolExecutor() as pool,
+    ):
+        writer = pool.submit(work)
+        try:
+            go_on()
+            yield go_on
+            go_on()
+        finally:
+            is_over.set()
+            guest.kill()
+    qemu_io(uri, *done)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from running_cloud import wait_for
 from running_cluster import RunningCluster, RunningNode
-from volume_commands import ask, is_refused, qemu_io, volume
+from volume_commands import ask, is_refused, qemu_io, volume, writing_guest
 
 from storage.volume.model import Mode
 
@@ -51,3 +51,16 @@ def test_a_guest_finds_all_after_all_nodes_were_killed(cluster: RunningCluster) 
     cluster.cut_power()
     cluster.start()
     qemu_io(uri, "read -P 1 0 40M", "write -P 2 40M 1M")
+
+
+@pytest.mark.long
+def test_a_guest_goes_on_while_the_device_of_its_home_copy_is_drained(
+    cluster: RunningCluster,
+) -> None:
+    node = cluster.nodes[0]
+    ask(node, lambda client: client.create("drained", 2**30))
+    with writing_guest(ask(node, lambda client: client.attach("drained", "guest")).uri or ""):
+        device = next(one for one in open_segments(node) if "drained" in one.name).parents[1]
+        done = node.atoll("device", "drain", device.name[1:], patience_s=600)
+        assert "safe to remove" in done.stdout, done.stderr
+        assert not list(device.glob("open/*"))

@@ -16,6 +16,7 @@ from storage.volume.catalog.documents import HEAD
 
 OPEN = Path("/open")
 PAUSE_S_MAX = 25.0
+HANG_S_MAX = 5.0
 DELAY_S_MAX = 0.002
 SLOW_S_MAX = 0.5
 
@@ -34,6 +35,7 @@ class Troubles:
         wipe: the first disk is replaced by an empty one, if there are others.
         slow: a message takes long.
         loss: a request gets no answer, and arrives late.
+        hang: the disk takes no writes for a while, and the process that it holds is replaced.
     """
 
     kill: float = 0.0
@@ -45,6 +47,7 @@ class Troubles:
     wipe: float = 0.0
     slow: float = 0.0
     loss: float = 0.0
+    hang: float = 0.0
 
     @property
     def may_end_attachments(self) -> bool:
@@ -54,7 +57,7 @@ class Troubles:
 
 def draw_troubles(random: Random) -> Troubles:
     """Return what a run suffers from: of some kinds only, so that they do not hide each other."""
-    rates = (0.01, 0.008, 0.004, 0.002, 0.005, 0.02, 0.002, 0.02, 0.01)
+    rates = (0.01, 0.008, 0.004, 0.002, 0.005, 0.02, 0.002, 0.02, 0.01, 0.003)
     return Troubles(*(rate if random.random() < 0.4 else 0.0 for rate in rates))
 
 
@@ -89,6 +92,10 @@ class Faults:
             return
         if self._happens("kill"):
             machine.kill()
+        elif self._happens("hang"):
+            machine.is_hanging = True
+            machine.kill()
+            self._fleet.nursery.start_soon(self._end_hang, machine)
         elif self._happens("power"):
             self._cut_power(machine)
         elif self._happens("blackout"):
@@ -104,6 +111,10 @@ class Faults:
             self._cut_power(machines[0])
         elif self._happens("fail"):
             raise DiskError(operation, path, "injected")
+
+    async def _end_hang(self, machine: Machine) -> None:
+        await trio.sleep(self._random.random() * HANG_S_MAX)
+        machine.is_hanging = False
 
     def _cut_power(self, machine: Machine) -> None:
         machine.cut_power()

@@ -79,6 +79,7 @@ class Machine:
     Attributes:
         is_paused: its messages wait, and others take it for gone. It does not notice.
         is_leaving: its device is being drained.
+        is_hanging: its process finds that the device takes no writes.
         real: a world and a folder to use instead of the simulated disk.
     """
 
@@ -87,7 +88,7 @@ class Machine:
         self.site = Site(str(number), number)
         self.disk = MemoryDisk(size_bytes)
         self.boots = 0
-        self.is_paused = self.is_leaving = False
+        self.is_paused = self.is_leaving = self.is_hanging = False
         self.real: tuple[World, Path] | None = None
         self.process: Process | None = None
 
@@ -197,6 +198,14 @@ class Process:
     def folders(self) -> dict[int, Path]:
         """Return the folder of the device, and the node's own."""
         return {self._machine.site.device: self._root, NO_DEVICE: self._root / "volumes"}
+
+    def hanging(self) -> list[int]:
+        """Return the device if it can only be read."""
+        return [self._machine.site.device] if self._machine.is_hanging else []
+
+    def file_system(self, device: int) -> str:
+        """Return the name of a disk."""
+        return str(device)
 
     def homes(self) -> list[Site]:
         """Return where home copies go."""

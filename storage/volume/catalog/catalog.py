@@ -22,6 +22,7 @@ from storage.volume.cluster import Objects
 from storage.volume.errors import MissingError, UnreachableError
 from storage.volume.waiting import gather
 
+REGISTERS: Final = "volumes/"
 LOOKS_MAX: Final = 8
 
 
@@ -29,7 +30,7 @@ class Catalog:
     """Methods raise as those of `Documents`, and MissingError for a volume that is not there."""
 
     def __init__(self, objects: Objects, random: Random) -> None:
-        self.registers = Documents(Register, "volumes/", objects, random)
+        self.registers = Documents(Register, REGISTERS, objects, random)
         self.families = Documents(Family, "families/", objects, random)
         self.pools = Documents(Pool, "pools/", objects, random)
 

@@ -31,7 +31,7 @@ class Documents(Generic[D]):
     """The documents of one kind. Methods raise as `Objects`, and DamagedError."""
 
     def __init__(self, kind: type[D], prefix: str, objects: Objects, random: Random) -> None:
-        self._codec: TypeAdapter[D] = _CODECS[kind]
+        self._kind: type[D] = kind
         self._prefix = prefix
         self._objects = objects
         self._random = random
@@ -62,7 +62,7 @@ class Documents(Generic[D]):
                     is_done = await self._objects.delete(self._prefix + name, etag or "")
                 else:
                     new = replace(new, revision=new.revision + 1)
-                    data = HEAD + self._codec.dump_json(new)
+                    data = HEAD + _CODECS[self._kind].dump_json(new)
                     is_done = await self._objects.put(self._prefix + name, [data], etag)
                 if is_done:
                     return new
@@ -79,10 +79,16 @@ class Documents(Generic[D]):
                 data = await found.read(0, found.size_bytes)
             except MissingError:
                 continue  # it was replaced meanwhile
-            if not data.startswith(HEAD):
-                raise DamagedError(f"{name} has a format that this version does not know")
-            try:
-                return self._codec.validate_json(data[len(HEAD) :]), found.etag
-            except ValidationError as error:
-                raise DamagedError(f"{name} cannot be read: {error}") from error
+            return decode(self._kind, name, data), found.etag
         raise UnreachableError(f"too many change {name} at once")
+
+
+def decode(kind: type[D], name: str, data: bytes | bytearray) -> D:
+    """Return the document in an object, or raise DamagedError."""
+    if not data.startswith(HEAD):
+        raise DamagedError(f"{name} has a format that this version does not know")
+    try:
+        found: D = _CODECS[kind].validate_json(data[len(HEAD) :])
+    except ValidationError as error:
+        raise DamagedError(f"{name} cannot be read: {error}") from error
+    return found

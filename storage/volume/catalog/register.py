@@ -68,6 +68,10 @@ class Listing:
         """The copies on devices; or the only one, of a segment that was adopted."""
         return tuple(one for one in self.copies if one.site.device != NO_DEVICE) or self.copies
 
+    def is_witnessed_by(self, copies: Collection[Copy]) -> bool:
+        """Tell whether some copies overlap with every quorum."""
+        return sum(one not in copies for one in self.voters) < self.quorum
+
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:

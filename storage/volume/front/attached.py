@@ -19,6 +19,7 @@ from storage.volume.model import Limits
 
 PATIENCE_S: Final = 600.0
 """A guest is better off waiting than with an error, which its file system may not get over."""
+LOOK_S: Final = 1.0
 CALL_BYTES_MAX: Final = 4 * 2**20
 CALL_WRITES_MAX: Final = 1024
 
@@ -53,7 +54,12 @@ class Attached:
             reply = await self._route.call(
                 "charge", requests, size_bytes, is_write, patience_s=PATIENCE_S
             )
-            await trio.sleep(reply.value)
+            due_s = trio.current_time() + reply.value
+            while due_s > trio.current_time() + LOOK_S:  # the limits may be lifted meanwhile
+                await trio.sleep(LOOK_S)
+                debt = await self._route.call("debt", patience_s=PATIENCE_S)
+                due_s = min(due_s, trio.current_time() + debt.value)
+            await trio.sleep_until(due_s)
 
     def serve(self, front: Front, budget_us: int) -> Outcome:
         """Let native code serve a client for a moment."""

@@ -17,7 +17,7 @@ from typing import Final
 import trio
 from typing_extensions import Buffer
 
-from native.volume import BLOCK_BYTES, Kind, PageMap, Place, Tail, write_blocks, write_mark
+from native.volume import BLOCK_BYTES, Kind, PageMap, Place, Syncs, Tail, write_blocks, write_mark
 from storage.volume.catalog.register import Listing
 from storage.volume.errors import FailedError, NoRoomError
 from storage.volume.segments.copies import MARGIN, URGENT_MARGIN, Copies
@@ -168,14 +168,21 @@ class Log:
             segment.count,
             layout.blocks,
             self._lag(),
+            may_sync=self.synced() >= segment.start and segment.may_block,
         )
 
-    def extend(self, blocks: int) -> None:
-        """Take note of blocks that native code wrote to the tail and to the map."""
+    def extend(self, blocks: int, syncs: Syncs, *, has_failed: bool) -> None:
+        """Take note of what native code did to the tail and to the map."""
         if segment := self._current:
-            segment.home.index += blocks
-            self._grow(segment, blocks)
-            self.changed = self.end
+            if blocks:
+                segment.home.index += blocks
+                self._grow(segment, blocks)
+                self.changed = self.end
+            if syncs.times:
+                segment.note_syncs(syncs)
+            if has_failed:
+                segment.home.fence("a write or a sync failed")
+                self.fail(segment.home.refusal)
 
     async def flush(self) -> None:
         """Have everything last that was written before, in whichever segment."""

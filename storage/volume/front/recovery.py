@@ -13,18 +13,18 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import numpy as np
-from numpy.typing import NDArray
 
-from native.volume import ENTRY, ENTRY_BYTES, LAG_MAX, Kind, PageMap, Place, read_entries
+from native.volume import Kind, PageMap, Place
 from storage.volume.catalog.register import Copy, Listing, Register
 from storage.volume.cluster import Site
 from storage.volume.errors import ERRORS, DamagedError, UnreachableError
 from storage.volume.segments.copies import Copies
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
 from storage.volume.segments.reading import Reader
+from storage.volume.segments.table import Table, leading
 from storage.volume.waiting import gather
 
 T = TypeVar("T")
@@ -47,52 +47,6 @@ class Recovered:
     log: Sequence[Listing]
     frozen: Mapping[int, PageMap]
     has_homes: bool
-
-
-class _Table:
-    """The entries that any copy of a segment has.
-
-    Attributes:
-        written: their bytes, a row for each.
-        entries: the same as an array of `native.volume.ENTRY`.
-        copies: those that were read.
-    """
-
-    def __init__(self, listing: Listing, size: int) -> None:
-        self.listing = listing
-        self.written = np.zeros((size, ENTRY_BYTES), np.uint8)
-        self.entries: NDArray[Any] = np.zeros(size, ENTRY)
-        self.copies: list[Copy] = []
-
-    def join(self, copy: Copy, written: bytes | memoryview) -> None:
-        entries = read_entries(written, self.listing.key, self.listing.number)
-        is_valid = entries["kind"] != 0
-        self.entries[is_valid] = entries[is_valid]
-        self.written[is_valid] = np.frombuffer(written, np.uint8).reshape(-1, ENTRY_BYTES)[is_valid]
-        self.copies.append(copy)
-
-    @property
-    def start(self) -> int | None:
-        """The position of the first entry; None if that is not there."""
-        if self.listing.span:
-            return self.listing.span[0]
-        return int(self.entries["address"][0]) if self.entries["kind"][0] == Kind.START else None
-
-    def synced(self) -> int:
-        """Return how far the log was synced, as the entries say."""
-        if self.listing.span:
-            return self.listing.span[1]
-        entries, index = self.entries, np.arange(len(self.entries), dtype=np.int64)
-        tells = (entries["kind"] != 0) & (entries["lag"] < LAG_MAX)
-        count = int(np.max(index - entries["lag"], where=tells, initial=-(1 << 62)))
-        if self.start is None and count > 0:
-            raise DamagedError(f"the first entry of segment {self.listing.number:06x} is damaged")
-        return max(0, (self.start or 0) + count)
-
-    def last(self, first: int) -> int:
-        """Return the index behind the entries that follow one without a gap."""
-        span = self.listing.span
-        return first + _leading(self.entries["kind"][first : span and span[1] - span[0]] != 0)
 
 
 class Recovery:
@@ -149,8 +103,8 @@ class Recovery:
     def _need_enough(self, listing: Listing, answers: Mapping[Copy, object]) -> None:
         """Refuse unless the copies that answered overlap with every quorum."""
         self._has_homes &= listing.copies[0] in answers
-        heard = sum(one in answers for one in listing.voters)
-        if len(listing.voters) - heard >= listing.quorum:
+        if not listing.is_witnessed_by(answers):
+            heard = sum(one in answers for one in listing.voters)
             count = f"{heard} of {len(listing.voters)}"
             raise DamagedError(f"only {count} copies of segment {listing.number:06x} can be read")
 
@@ -158,8 +112,8 @@ class Recovery:
         await self._copies.fence(copy)
         return await self._copies.table(copy)
 
-    async def _read(self, listing: Listing) -> _Table:
-        table = _Table(listing, self._copies.layout.blocks)
+    async def _read(self, listing: Listing) -> Table:
+        table = Table(listing, self._copies.layout.blocks)
         if listing.span is None:
             answers = await self._ask(listing.copies, self._fence_and_read)
             self._need_enough(listing, answers)
@@ -172,7 +126,7 @@ class Recovery:
                     table.join(copy, written)
         return table
 
-    async def _follow(self, tables: Sequence[_Table], synced: int) -> tuple[int, list[Listing]]:
+    async def _follow(self, tables: Sequence[Table], synced: int) -> tuple[int, list[Listing]]:
         """Apply the log from the root to its end; return that, and where each segment ends."""
         end, log, is_over = self._register.position, [], False
         self._freeze(end)
@@ -190,7 +144,7 @@ class Recovery:
             log.append(replace(table.listing, span=table.listing.span or (start, end)))
         return end, log
 
-    async def _settle(self, table: _Table, first: int, last: int) -> int:
+    async def _settle(self, table: Table, first: int, last: int) -> int:
         """Have entries last that may not be synced; return the index behind the whole ones."""
         listing = table.listing
         if first >= last:
@@ -199,14 +153,15 @@ class Recovery:
             table.copies, lambda copy: self._copies.settle(copy, listing.key, first, last)
         )
         self._need_enough(listing, answers)
-        has = {copy: np.frombuffer(flags, np.bool_) for copy, flags in answers.items()}
-        count = _leading(np.logical_or.reduce(list(has.values())))
+        has = {copy: np.frombuffer(one.data, np.bool_) for copy, one in answers.items()}
+        count = leading(np.logical_or.reduce(list(has.values())))
         if count:
-            sites = [one.site for one in listing.voters if one in has and has[one][:count].all()]
+            lasting = (one for one in listing.voters if one in answers and answers[one].value)
+            sites = [one.site for one in lasting if has[one][:count].all()]
             await self._replicate(table, first, first + count, sites)
         return first + count
 
-    async def _replicate(self, table: _Table, first: int, last: int, sites: list[Site]) -> None:
+    async def _replicate(self, table: Table, first: int, last: int, sites: list[Site]) -> None:
         """Bring entries, which some sites have, to a quorum."""
         register, shunned = self._register, list[Site]()
         name = FileName(*register.ref, register.family, register.generation, table.listing.serial)
@@ -227,7 +182,7 @@ class Recovery:
             sites.append(site)
             table.listing = replace(table.listing, copies=(*table.listing.copies, *made))
 
-    async def _send(self, table: _Table, copy: Copy, first: int, last: int) -> None:
+    async def _send(self, table: Table, copy: Copy, first: int, last: int) -> None:
         for at in range(first, last, PIECE_BLOCKS):
             stop = min(last, at + PIECE_BLOCKS)
             places = [one for one in table.entries["place"][at:stop].tolist() if one]
@@ -240,7 +195,7 @@ class Recovery:
         if position in self._wanted:
             self._frozen[position] = self._map.copy()
 
-    async def _apply(self, table: _Table, start: int, first: int, last: int) -> None:
+    async def _apply(self, table: Table, start: int, first: int, last: int) -> None:
         """Do what some entries say, and copy the map where snapshots were made."""
         stops = [one - start for one in self._wanted if first < one - start <= last]
         for stop in (*stops, last):
@@ -252,11 +207,6 @@ class Recovery:
                     clears = entry["kind"] == Kind.ZEROES
                     await self._reader.fill(self._map, address, count, clears=clears)
             self._freeze(start + stop)
-
-
-def _leading(flags: NDArray[np.bool_]) -> int:
-    """Return how many are true before the first that is not."""
-    return len(flags) if flags.all() else int(flags.argmin())
 
 
 def _check(end: int, synced: int) -> None:

@@ -39,6 +39,7 @@ class OwnerService:
             "open": self._open,
             "ticket": self._ticket,
             "charge": self._charge,
+            "debt": self._debt,
             "read": self._read,
             "extents": self._extents,
             "write": self._write,
@@ -97,6 +98,11 @@ class OwnerService:
         await trio.lowlevel.checkpoint()
         now_s = trio.current_time()
         return Reply(volume.throttle.charge(now_s, requests, size_bytes, is_write=is_write))
+
+    async def _debt(self, _: Buffer, volume: Volume) -> Reply:
+        await trio.lowlevel.checkpoint()
+        volume.used_at = trio.current_time()
+        return Reply(volume.throttle.debt_s(volume.used_at))
 
     async def _read(self, _: Buffer, volume: Volume, token: str, offset: int, size: int) -> Reply:
         """Reads, writes and clears tell whether the volume has limits."""

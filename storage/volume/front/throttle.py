@@ -28,6 +28,10 @@ class Throttle:
             for unit, amount in (("iops", requests), ("bytes", size_bytes))
         )
 
+    def debt_s(self, now_s: float) -> float:
+        """Return in how many seconds all buckets will be full; no request waits longer."""
+        return max([now_s, *self._full_at.values()]) - now_s
+
     def _charge(self, bucket: str, amount: int, now_s: float) -> float:
         rate: Rate = getattr(self.limits, bucket)
         if not rate.per_s or not amount:

@@ -142,10 +142,7 @@ class Volume:
         """Let native code serve a client for a moment."""
         tail = self.log.tail() if writes and not self._holds else None
         outcome, blocks = front.serve(self.log.map, size_bytes, self._reader.files, tail, budget_us)
-        if blocks:
-            self.log.extend(blocks)
-        if outcome == Outcome.FAILED:
-            self.log.fail("a write failed")
+        self.log.extend(blocks, front.take_syncs(), has_failed=outcome == Outcome.FAILED)
         return outcome
 
     async def read(self, offset: int, size_bytes: int) -> memoryview:
@@ -199,6 +196,14 @@ class Volume:
                 return offset + (await self.extents(offset, rest_bytes, 1))[0].size_bytes
             await self._write(offset, await self.read(offset, first[0].size_bytes), self.log.check)
         return offset + first[0].size_bytes
+
+    async def merge(self, addresses: Sequence[int]) -> None:
+        """Write some blocks again as they are, unless they were trimmed meanwhile."""
+        for offset in (one * BLOCK_BYTES for one in addresses):
+            await self._keep_pace()
+            async with self.log.lock:
+                if not (await self.extents(offset, BLOCK_BYTES, 1))[0].is_hole:
+                    await self._write(offset, await self.read(offset, BLOCK_BYTES), self.log.check)
 
     async def _keep_pace(self) -> None:
         """Wait while closing is far behind, unless it cannot go on; and while it is held."""

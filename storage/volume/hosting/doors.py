@@ -69,9 +69,14 @@ class Doors:
                 return
             try:
                 tls = await world.threads.run(server_tls, world, self._tls, host)
-                listener, self._port = await listen(world, host, self._port, self._tls / "port")
+                listener, self._port = await listen(
+                    world, host, self._port, self._tls / "port", may_move=False
+                )
             except (OSError, DiskError, ValueError) as error:
-                raise VolumeError(f"volumes cannot be served on {host}: {error}") from error
+                advice = "see storage.volume_host and storage.volume_port"
+                raise VolumeError(
+                    f"volumes cannot be served on {host}: {error}; {advice}"
+                ) from error
             self._nursery.start_soon(serve, listener, self._exports, tls)
             self._is_remote = True
 

@@ -17,6 +17,7 @@ from storage.placement.node_file import rpc_address
 from storage.placement.rings_file import Stage
 from storage.rpc.connection import Reply
 from storage.volume.cluster import NO_DEVICE, Lender, Method, Objects, Site
+from storage.volume.errors import UnreachableError
 from storage.volume.hosting.links import Links
 from storage.volume.hosting.objects import StoreLender, StoreObjects
 
@@ -64,17 +65,29 @@ class NodeCluster:
         return [self.node, *self._links.up()]
 
     def folders(self) -> dict[int, Path]:
-        """Return the folders of this node's usable devices."""
+        """Return the folders of this node's devices that are usable, or hang."""
         devices = self._node.local.by_number.items()
         usable = {number: one.folder.root for number, one in devices if one.replica.failed is None}
-        return {**usable, NO_DEVICE: self._own_folder}
+        hanging = {one: self._node.folder.device(one) for one in self.hanging()}
+        return {**usable, **hanging, NO_DEVICE: self._own_folder}
+
+    def hanging(self) -> set[int]:
+        """Return the devices whose disks have not answered since the process started."""
+        return self._node.local.hanging
+
+    def file_system(self, device: int) -> str:
+        """Return a name that devices share if they share their room."""
+        try:
+            return f"{self.boot}/{self._node.folder.device(device).stat().st_dev}"
+        except OSError as error:
+            raise UnreachableError(str(error)) from error
 
     def is_sound(self, site: Site) -> bool:
         """Tell whether a device answers, and is not being drained."""
         if site not in self._devices():
             return False
         if site.node == self.node:
-            return site.device in self.folders()
+            return site.device in self.folders().keys() - self.hanging()
         known = self._node.peers.known.get(site.node)
         return known is not None and site.device in known.devices and site.node in self._links.up()
 

@@ -96,6 +96,9 @@ class Operations:
     async def _do_flatten(self, name: str) -> Json:
         return self._shown(await self._volumes.flatten(self._key(name)))
 
+    async def _do_seal(self, name: str) -> None:
+        await self._volumes.seal(self._key(name))
+
     async def _do_delete(self, name: str, snapshot: str | None) -> None:
         key = self._key(name)
         if snapshot is None:

@@ -19,8 +19,12 @@ AUTHORITY: Final = "ca-cert.pem"
 """As QEMU and libnbd look for it in a folder."""
 
 
-async def listen(world: World, host: str, port: int, memory: Path) -> tuple[Listener, int]:
+async def listen(
+    world: World, host: str, port: int, memory: Path, *, may_move: bool = True
+) -> tuple[Listener, int]:
     """Listen on a port; for 0, on the one that a file remembers, or else on any.
+
+    If the remembered one is taken, it moves to another only if its clients can find that.
 
     Raises:
         OSError: that cannot be.
@@ -29,7 +33,7 @@ async def listen(world: World, host: str, port: int, memory: Path) -> tuple[List
     known = port
     with suppress(FileNotFoundError, ValueError):
         known = port or int(read_file(world.disk, memory, 16))
-        ports.append(known)
+        ports = [*ports, known] if may_move else [known]
     while True:
         port = ports.pop()
         try:

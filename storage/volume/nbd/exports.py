@@ -45,6 +45,7 @@ class _Client:
 
     uses: str
     disconnect: Callable[[], None]
+    has_left: Callable[[], bool]
 
 
 def export_name(key: str, mark: str, rest: str) -> str:
@@ -86,9 +87,16 @@ class Exports:
 
     @asynccontextmanager
     async def open(
-        self, name: str, trust: Trust = Trust.OWNER, disconnect: Callable[[], None] = lambda: None
+        self,
+        name: str,
+        trust: Trust = Trust.OWNER,
+        disconnect: Callable[[], None] = lambda: None,
+        has_left: Callable[[], bool] = lambda: False,
     ) -> AsyncIterator[Export]:
         """Serve an export.
+
+        Connections of the same attachment whose clients have left are ended first. A write of
+        theirs that still waits would overwrite what the new client writes.
 
         Raises:
             VolumeError: there is none of this name, for this client.
@@ -101,14 +109,17 @@ class Exports:
         export: Export
         if register and register.phase == Phase.READY and mark == "@":
             snapshot = await volumes.stored(register, rest)
-            reader, client = volumes.readers.of(register.family), _Client(snapshot.id, disconnect)
+            reader, uses = volumes.readers.of(register.family), snapshot.id
             export = FrozenExport(reader, PageMap(snapshot.root or 0), snapshot.size_bytes)
         elif register and (attachment := self._attachment(register, rest, trust)):
-            client = _Client(attachment.token, disconnect)
+            uses = attachment.token
             export = Attached(register, attachment, volumes.route(register.ref), volumes.owner)
         else:
             raise EndedError("there is no such volume, or it is not attached so on this node")
-        self._clients.append(client)
+        for old in self._clients:
+            if old.uses == uses and old.has_left():
+                old.disconnect()
+        self._clients.append(client := _Client(uses, disconnect, has_left))
         try:
             yield export
         finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import select
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from functools import partial
@@ -12,7 +13,7 @@ import trio
 
 from atoll.log import get_logger
 from atoll.world import Listener, Stream
-from atoll.world.real import peer_uid
+from atoll.world.real import SocketStream, peer_uid
 from atoll.world.tls import TlsContext
 from storage.volume.nbd.exports import Exports, Trust
 from storage.volume.nbd.negotiation import Incoming, Negotiation, Offer, ProtocolError
@@ -20,6 +21,8 @@ from storage.volume.nbd.transmission import Connection
 
 NEGOTIATION_S_MAX: Final = 30.0
 CONNECTIONS_MAX: Final = 1024
+SEND_BUFFER_BYTES: Final = 4 * 2**20
+KEEPALIVE_S: Final = 10
 
 log = get_logger()
 
@@ -56,9 +59,15 @@ async def _serve_client(
     trust = Trust.REMOTE if tls else Trust.OWNER if is_owner else Trust.LOCAL
     incoming = Incoming(stream)
     try:
+        _tune(stream)
         async with AsyncExitStack() as held:
             offer = Offer(
-                partial(exports.open, trust=trust, disconnect=disconnect),
+                partial(
+                    exports.open,
+                    trust=trust,
+                    disconnect=disconnect,
+                    has_left=partial(_has_left, stream),
+                ),
                 exports.names if trust == Trust.OWNER else None,
                 tls,
             )
@@ -75,3 +84,27 @@ async def _serve_client(
     finally:
         with trio.CancelScope(shield=True):
             await stream.aclose()
+
+
+def _tune(stream: Stream) -> None:
+    """Have room for large answers on this machine, and notice when another one has died."""
+    if not isinstance(stream, SocketStream):
+        return
+    socket = trio.socket
+    with socket.socket(fileno=os.dup(stream.descriptor())) as same:
+        if same.family == socket.AF_UNIX:
+            same.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+        else:
+            same.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL):
+                same.setsockopt(socket.IPPROTO_TCP, option, KEEPALIVE_S)
+
+
+def _has_left(stream: Stream) -> bool:
+    """Tell whether a client has closed its socket, even if requests are still unread."""
+    if not isinstance(stream, SocketStream):
+        return False
+    poll = select.poll()
+    is_tcp = stream.peer_uid() is None  # where a closed socket looks like one that is half open
+    poll.register(stream.descriptor(), select.POLLRDHUP if is_tcp else select.POLLHUP)
+    return bool(poll.poll(0))

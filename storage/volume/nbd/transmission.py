@@ -150,8 +150,9 @@ class Connection:
         return goes_on
 
     def _answer_now(self, request: Request, answers: list[Buffer]) -> bool:
-        """Answer a read from memory, if that can be."""
-        if request.command != Command.READ:
+        """Answer a small read from memory, if that can be."""
+        is_small = request.length <= JOINED_BYTES_MAX and len(answers) < TASKS_MAX
+        if request.command != Command.READ or not is_small:
             return False
         try:
             self._check(request)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -14,7 +15,7 @@ from atoll.world import World
 from native.volume import BLOCK_BYTES, ENTRY_BYTES
 from storage.rpc.connection import Reply
 from storage.volume.catalog.register import Copy
-from storage.volume.cluster import Cluster, Site
+from storage.volume.cluster import NO_DEVICE, Cluster, Site
 from storage.volume.errors import ERRORS, UnreachableError, VolumeError
 from storage.volume.segments.files import SegmentFiles, Writable
 from storage.volume.segments.layout import FileName, Layout
@@ -59,6 +60,9 @@ class Copies:
         for number in folders.keys() - self._devices.keys():
             files = SegmentFiles(self.world, folders[number], self.layout, self._reserve_bytes)
             self._devices[number] = files
+        hanging, count = self.cluster.hanging(), len(folders.keys() - {NO_DEVICE})
+        for number, files in self._devices.items():
+            files.work.has_hung, files.work.is_alone = number in hanging, count == 1
         return self._devices
 
     def paths(self, copies: Iterable[Copy]) -> list[Path]:
@@ -92,19 +96,21 @@ class Copies:
         """Have a copy take nothing any more."""
         await self._call(copy, "copy.fence")
 
+    async def read(self, copy: Copy, offset: int, size_bytes: int) -> bytes | memoryview:
+        """Return bytes of a copy, whatever they are."""
+        return (await self._call(copy, "copy.read", offset, size_bytes)).data
+
     async def table(self, copy: Copy) -> bytes | memoryview:
         """Return all entries of a copy, valid or not."""
-        size_bytes = self.layout.blocks * ENTRY_BYTES
-        return (await self._call(copy, "copy.read", self.layout.entry_offset(0), size_bytes)).data
+        return await self.read(copy, self.layout.entry_offset(0), self.layout.blocks * ENTRY_BYTES)
 
     async def blocks(self, copy: Copy, block: int, count: int) -> bytes | memoryview:
         """Return blocks of a copy, valid or not."""
-        offset = self.layout.block_offset(block)
-        return (await self._call(copy, "copy.read", offset, count * BLOCK_BYTES)).data
+        return await self.read(copy, self.layout.block_offset(block), count * BLOCK_BYTES)
 
-    async def settle(self, copy: Copy, key: int, first: int, last: int) -> bytes | memoryview:
+    async def settle(self, copy: Copy, key: int, first: int, last: int) -> Reply:
         """See `SegmentFiles.settle`."""
-        return (await self._call(copy, "copy.settle", key, first, last)).data
+        return await self._call(copy, "copy.settle", key, first, last)
 
     async def discard(self, copies: Collection[Copy]) -> None:
         """Remove copies that no register names. Nodes that miss it find out by themselves."""
@@ -119,7 +125,7 @@ class Copies:
     async def free_bytes(self) -> int:
         """Return how much more data the devices that answer take, in all of its copies."""
 
-        async def ask(node: str) -> list[int]:
+        async def ask(node: str) -> list[tuple[str, int]]:
             with suppress(UnreachableError):
                 return list((await self.cluster.call(node, "copy.room", ())).value)
             return []
@@ -127,7 +133,7 @@ class Copies:
         free = [one for some in await gather(ask, self.cluster.nodes()) for one in some]
         if not free:
             raise UnreachableError("no device answers")
-        return sum(free) // min(len(free), self.cluster.copies)
+        return capacity_bytes(free, self.cluster.copies)
 
     def close(self) -> None:
         """Fence all copies of this node."""
@@ -163,7 +169,7 @@ class Copies:
         copy = self._files(device, name).writable(name)
         if entries:
             copy.write(index, entries, block, [data] if data else ())
-        await (copy.sync() if syncs else trio.lowlevel.checkpoint())
+        await (copy.sync(is_urgent=True) if syncs else trio.lowlevel.checkpoint())
         return Reply(None)
 
     async def _fence(self, _: Buffer, device: int, name: str) -> Reply:
@@ -178,7 +184,7 @@ class Copies:
     async def _settle(
         self, _: Buffer, device: int, name: str, key: int, first: int, last: int
     ) -> Reply:
-        return Reply(None, await self._files(device, name).settle(name, key, first, last))
+        return Reply(*await self._files(device, name).settle(name, key, first, last))
 
     async def _remove(self, _: Buffer, device: int, name: str) -> Reply:
         await self._files(device, name).remove(name)
@@ -187,7 +193,18 @@ class Copies:
         return Reply(None)
 
     async def _room(self, _: Buffer) -> Reply:
-        node, margin_bytes = self.cluster.node, MARGIN * self.layout.size_bytes
-        devices = self.devices().items()
-        sound = [files for number, files in devices if self.cluster.is_sound(Site(node, number))]
-        return Reply([max(0, await files.free_bytes() - margin_bytes) for files in sound])
+        cluster, margin_bytes, free = self.cluster, MARGIN * self.layout.size_bytes, []
+        for number, files in list(self.devices().items()):
+            if cluster.is_sound(Site(cluster.node, number)):
+                with suppress(*ERRORS):
+                    name = await files.work.read(cluster.file_system, number)
+                    free.append((name, max(0, await files.free_bytes() - margin_bytes)))
+        return Reply(free)
+
+
+def capacity_bytes(free: Collection[tuple[str, int]], copies: int) -> int:
+    """Return how much data fits on devices, each given by its file system and the room there."""
+    sharers, copies = Counter(name for name, _ in free), min(copies, len(free))
+    rooms = sorted((size_bytes // sharers[name] for name, size_bytes in free), reverse=True)
+    # However large the first devices are, each takes one copy, and the others take the rest.
+    return min(sum(rooms[large:]) // (copies - large) for large in range(copies))

@@ -5,32 +5,41 @@ process ends. Nothing opens it for writing again, so a fence needs no record and
 
 Files that nobody needs are used again: their blocks are written already, which makes each sync
 cheaper. What was left there is harmless, since entries count only under their segment's key.
+Files of an earlier process are not: a disk that hung may yet carry out its last write.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from contextlib import closing
+from collections.abc import Sequence
+from contextlib import closing, suppress
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
-import numpy as np
 import trio
 from typing_extensions import Buffer
 
-from atoll.world import BlockFile, DiskError, DiskFullError, Threads, World
-from atoll.world.interface import UnreadableError
-from native.volume import BLOCK_BYTES, ENTRY_BYTES, Place, find_damaged, read_entries
-from storage.volume.errors import DamagedError, FailedError, NoRoomError, UnreachableError
-from storage.volume.segments.layout import OPEN_HEAD, PIECE_BLOCKS, Layout
+from atoll.world import BlockFile, DiskError, DiskFullError, World
+from native.volume import (
+    BLOCK_BYTES,
+    ENTRY_BYTES,
+    INLINE_SYNC_ENTRIES,
+    read_entries,
+)
+from storage.volume.errors import (
+    FailedError,
+    HangingError,
+)
+from storage.volume.segments.disk_work import DiskWork
+from storage.volume.segments.layout import OPEN_HEAD, Layout
+from storage.volume.segments.table import pieces
 
 SPARES_MAX: Final = 64
 SPARE_S: Final = 30.0
 """Spare files go back to the disk when none was needed for so long."""
 PLENTY_SEGMENTS: Final = 16
 """With less room than this, no file is kept spare."""
-THREADS_MAX: Final = 32
-T = TypeVar("T")
+FREQUENT_SYNCS: Final = 512
+"""After so many since the last new file, the next one is written in advance."""
 
 
 class Writable:
@@ -42,12 +51,12 @@ class Writable:
         refusal: why it takes nothing any more.
     """
 
-    def __init__(self, file: BlockFile, layout: Layout, threads: Threads, index: int) -> None:
+    def __init__(self, file: BlockFile, layout: Layout, work: DiskWork, index: int) -> None:
         self.file = file
-        self.index = index
+        self.index = self._synced = index
         self.refusal = ""
         self._layout = layout
-        self._threads = threads
+        self._work = work
         self._syncs = 0
 
     def check(self) -> None:
@@ -80,13 +89,28 @@ class Writable:
         self.check()
         return data
 
-    async def sync(self) -> None:
-        """Have all writes last. On cancel: it is done first."""
+    @property
+    def may_block(self) -> bool:
+        """Whether the event loop may sync it. Of two syncs at once, only one would see an error."""
+        return not self._syncs and self._work.may_block(self)
+
+    def note_syncs(self, index: int, count: int, slowest_s: float) -> None:
+        """Take note that it was synced up to an entry."""
+        self._synced = index
+        self._work.note_syncs(self, count, slowest_s)
+
+    async def sync(self, *, is_urgent: bool = False) -> None:
+        """Have all writes last; if urgent, maybe in the event loop. On cancel: it is done."""
         self.check()
+        begin_s, index = trio.current_time(), self.index
+        blocks = is_urgent and self.may_block and index - self._synced <= INLINE_SYNC_ENTRIES
         self._syncs += 1
         try:
-            with trio.CancelScope(shield=True):
-                await self._threads.run_apart(self.file.sync)
+            if blocks:
+                self.file.sync()
+            else:
+                await self._work.sync(self.file.sync)
+            self.note_syncs(index, 1, trio.current_time() - begin_s)
         except DiskError as error:
             self.fence(f"a sync failed: {error}")  # a second one may succeed falsely
         finally:
@@ -106,7 +130,7 @@ class Writable:
 class SegmentFiles:
     """The folders `open` and `spare` of a device.
 
-    Methods raise DamagedError for what is lost, and UnreachableError if the disk fails.
+    Methods raise as `DiskWork.read`.
     """
 
     def __init__(self, world: World, root: Path, layout: Layout, reserve_bytes: int) -> None:
@@ -122,31 +146,25 @@ class SegmentFiles:
         self.open = root / "open"
         self._spare = root / "spare"
         self._disk = world.disk
-        self._threads = world.threads.limited(THREADS_MAX)
+        self.work = DiskWork(world)
         self._layout = layout
         self._reserve_bytes = reserve_bytes
         self._writable: dict[str, Writable] = {}
         self._spares: list[str] = []
+        self._own: set[str] = set()
+        self._syncs_before = 0
         self._needed_at = -SPARE_S
         self._lock = trio.Lock()
 
-    async def _run(self, work: Callable[..., T], *arguments: object) -> T:
-        try:
-            return await self._threads.run(work, *arguments)
-        except DiskFullError as error:
-            raise NoRoomError(str(error)) from error
-        except (FileNotFoundError, UnreadableError) as error:
-            raise DamagedError(f"a copy of a segment is lost: {error}") from error
-        except DiskError as error:
-            raise UnreachableError(str(error)) from error
-
     async def names(self) -> list[str]:
         """Return the names of all copies."""
-        return await self._run(self._disk.entries, self.open)
+        return await self.work.read(self._disk.entries, self.open)
 
     async def free_bytes(self) -> int:
         """Return how much more the device takes."""
-        return max(0, await self._run(self._room) + len(self._spares)) * self._layout.size_bytes
+        return (
+            max(0, await self.work.read(self._room) + len(self._spares)) * self._layout.size_bytes
+        )
 
     def _room(self) -> int:
         """Return for how many segments there is room."""
@@ -164,12 +182,16 @@ class SegmentFiles:
             NoRoomError: it would not.
         """
         self._needed_at = trio.current_time()
+        is_synced_often = self.work.syncs - self._syncs_before >= FREQUENT_SYNCS
+        self._syncs_before = self.work.syncs
         async with self._lock:
-            file = await self._run(self._create, name, margin)
-        self._writable[name] = Writable(file, self._layout, self._threads, index)
+            await self.work.change(self._create, name, margin, is_synced_often)
+            file = await self.work.read(self._disk.open_blocks, self.open / name)
+        self._own.add(name)
+        self._writable[name] = Writable(file, self._layout, self.work, index)
         return self._writable[name]
 
-    def _create(self, name: str, margin: int) -> BlockFile:
+    def _create(self, name: str, margin: int, is_synced_often: bool) -> None:
         disk, path = self._disk, self.open / name
         if self._room() <= max(margin, PLENTY_SEGMENTS):
             self._drop_spares()
@@ -183,17 +205,23 @@ class SegmentFiles:
             disk.rename(self._spare / self._spares.pop(), path)
             file = disk.open_blocks(path)
         try:
-            # Whole pages, so that appending an entry never has to read one.
-            file.write_at([(OPEN_HEAD + name.encode()).ljust(self._layout.data_offset, b"\0")], 0)
+            # Whole pages, so that appending an entry never has to read one; and single ones, which
+            # the system then writes back faster.
+            file.write_at([(OPEN_HEAD + name.encode()).ljust(BLOCK_BYTES, b"\0")], 0)
+            layout, zeroes = self._layout, bytes(BLOCK_BYTES)
+            for offset in range(BLOCK_BYTES, layout.data_offset, BLOCK_BYTES):
+                file.write_at([zeroes], offset)
+            if is_new and is_synced_often:
+                file.write_at([zeroes] * layout.blocks, layout.data_offset)
             if is_new:
                 file.link(path)
             file.sync()
             disk.sync_folder(self.open)
         except BaseException:
-            file.close()
             disk.unlink(path)
             raise
-        return file
+        finally:
+            file.close()
 
     def writable(self, name: str) -> Writable:
         """Return a copy that takes writes.
@@ -219,45 +247,53 @@ class SegmentFiles:
                 file.read_into(data, offset)
             return data
 
-        return await self._run(work)
+        return await self.work.read(work)
 
-    async def settle(self, name: str, key: int, first: int, last: int) -> bytes:
-        """Have some entries of a fenced copy last; return for each whether it is there, and whole.
+    async def settle(self, name: str, key: int, first: int, last: int) -> tuple[bool, bytes]:
+        """Have some entries of a fenced copy last, unless the disk hangs.
 
         They are written again: after a sync that failed, the system may have them in memory only.
+
+        Returns:
+            Whether they last; and for each whether it is there, and whole.
         """
         async with self._lock:  # the file is not recycled meanwhile
-            return await self._run(self._settle, name, key, first, last)
+            with suppress(HangingError):
+                return True, await self.work.change(self._settle, name, key, first, last, True)
+        return False, await self.work.read(self._settle, name, key, first, last, False)
 
-    def _settle(self, name: str, key: int, first: int, last: int) -> bytes:
-        layout = self._layout
+    def _settle(self, name: str, key: int, first: int, last: int, writes: bool) -> bytes:
+        def take(offset: int, size_bytes: int) -> bytearray:
+            data = bytearray(size_bytes)
+            file.read_into(data, offset)
+            if writes:
+                file.write_at([data], offset)
+            return data
+
         with closing(self._disk.open_blocks(self.open / name)) as file:
-            table = _write_again(file, layout.entry_offset(first), (last - first) * ENTRY_BYTES)
+            table = take(self._layout.entry_offset(first), (last - first) * ENTRY_BYTES)
             entries = read_entries(table, key, 1, first)
             is_whole = entries["kind"] != 0
-            for start in range(0, len(entries), PIECE_BLOCKS):
-                some = start + np.flatnonzero(entries["place"][start : start + PIECE_BLOCKS])
-                if places := entries["place"][some].tolist():
-                    blocks = np.array([Place.of(one).block for one in places])
-                    size_bytes = int(blocks[-1] - blocks[0] + 1) * BLOCK_BYTES
-                    data = _write_again(file, layout.block_offset(int(blocks[0])), size_bytes)
-                    rows = np.frombuffer(data, np.uint8).reshape(-1, BLOCK_BYTES)
-                    is_whole[some[find_damaged(rows[blocks - blocks[0]].tobytes(), places)]] = False
-            file.sync()
+            for piece in pieces(entries):
+                data = take(self._layout.block_offset(piece.block), piece.size_bytes)
+                is_whole[piece.damaged(data)] = False
+            if writes:
+                file.sync()
         return bytes(is_whole)
 
     async def remove(self, name: str) -> None:
         """Remove a copy that no register names, if it is there."""
         self.fence(name)
         async with self._lock:
-            await self._run(self._remove, name, self._is_busy)
+            await self.work.change(self._remove, name, self._is_busy and name in self._own)
+        self._own.discard(name)
 
     @property
     def _is_busy(self) -> bool:
         return trio.current_time() < self._needed_at + SPARE_S
 
-    def _remove(self, name: str, is_busy: bool) -> None:
-        if is_busy and len(self._spares) < SPARES_MAX and self._room() > PLENTY_SEGMENTS:
+    def _remove(self, name: str, recycles: bool) -> None:
+        if recycles and len(self._spares) < SPARES_MAX and self._room() > PLENTY_SEGMENTS:
             try:
                 self._disk.rename(self.open / name, self._spare / name)
             except FileNotFoundError:
@@ -268,9 +304,9 @@ class SegmentFiles:
 
     async def trim(self) -> None:
         """Give back the spare files, unless they are in demand and there is plenty of room."""
-        if not self._is_busy or await self._run(self._room) <= PLENTY_SEGMENTS:
+        if not self._is_busy or await self.work.change(self._room) <= PLENTY_SEGMENTS:
             async with self._lock:
-                await self._run(self._drop_spares)
+                await self.work.change(self._drop_spares)
 
     def _drop_spares(self) -> None:
         self._spares.clear()
@@ -281,10 +317,3 @@ class SegmentFiles:
         """Fence all copies."""
         for name in list(self._writable):
             self.fence(name)
-
-
-def _write_again(file: BlockFile, offset: int, size_bytes: int) -> bytearray:
-    data = bytearray(size_bytes)
-    file.read_into(data, offset)
-    file.write_at([data], offset)
-    return data

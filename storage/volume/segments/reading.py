@@ -7,6 +7,7 @@ then wherever the segment lies by now.
 from __future__ import annotations
 
 from array import array
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -23,6 +24,7 @@ from typing_extensions import Buffer
 from atoll.world import BlockFile, DiskError
 from native.volume import (
     BLOCK_BYTES,
+    SEGMENT_BLOCKS_MAX,
     SEGMENT_SHIFT,
     SUM_BITS,
     Files,
@@ -43,6 +45,7 @@ from storage.volume.segments.base import (
     upper_page,
 )
 from storage.volume.segments.copies import Copies
+from storage.volume.segments.disk_work import HANG_S, THREADS_MAX
 from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, FileName, object_name
 from storage.volume.waiting import Locks, gather
 
@@ -53,6 +56,9 @@ SOURCE_S_MAX: Final = 45.0
 GAP_BLOCKS_MAX: Final = 16
 """Blocks of another node that lie no further apart are read in one call."""
 MOVES_MAX: Final = 8
+SCATTERED_PARTS_MIN: Final = 4
+SCAN_PARTS: Final = 64
+"""Once requests for several parts of a segment have missed so many, all of it is read ahead."""
 
 _ReadFar = Callable[[int, int], Awaitable[Buffer]]
 
@@ -68,6 +74,8 @@ class _Source:
         slots: the slot of each block, 0 if it is gone; None if each is in its own.
         file: of this node.
         users: the cache, and threads that read.
+        missed: parts that scattered reads have waited for.
+        is_slow: whether `file` is not waited for any more.
     """
 
     version: object
@@ -76,10 +84,20 @@ class _Source:
     slots: NDArray[np.uint16] | None = None
     file: BlockFile | None = None
     users: int = 1
+    missed: int = 0
+    is_slow: bool = False
 
     def slot(self, place: int) -> int | None:
         block = Place.of(place).block
         return block if self.slots is None else int(self.slots[block]) or None
+
+    def read_ahead(self, size_bytes: int) -> None:
+        """Bring it into the system's cache. Blocks."""
+        file, scratch = self.file, bytearray(PIECE_BLOCKS * BLOCK_BYTES)
+        with suppress(DiskError):
+            for offset in range(self.offset, self.offset + size_bytes, len(scratch)):
+                if not file or not file.read_into(scratch, offset):
+                    return
 
     def release(self) -> None:
         self.users -= 1
@@ -96,9 +114,9 @@ class _Part(NamedTuple):
     data: memoryview
 
     def read(self, *, wait: bool) -> None:
-        if self.source.file:
+        if file := self.source.file:
             with suppress(DiskError):  # the blocks fail their test, and are looked for elsewhere
-                self.source.file.read_into(self.data, self.offset, wait=wait)
+                file.read_into(self.data, self.offset, wait=wait)
 
 
 class Readers:
@@ -107,6 +125,7 @@ class Readers:
     def __init__(self, copies: Copies, catalog: Catalog) -> None:
         self.copies = copies
         self.catalog = catalog
+        self.threads = copies.world.threads.limited(THREADS_MAX)
         self.opened: dict[tuple[Reader, int], float] = {}
         self._readers: WeakValueDictionary[str, Reader] = WeakValueDictionary()
         copies.on_remove = self._forget
@@ -242,8 +261,8 @@ class Reader:
         await gather(
             self._source, {one >> SEGMENT_SHIFT for one in places if one} - self._sources.keys()
         )
-        if parts := self._read_cached(places, data):
-            await self._read_disk(parts)
+        if (parts := self._read_cached(places, data)) and not await self._read_disk(parts):
+            data = bytearray(data)  # the thread may yet write to the old one
         missing: dict[int, list[int]] = {}
         for index in find_damaged(data, places):
             missing.setdefault(Place.of(places[index]).segment, []).append(index)
@@ -262,20 +281,35 @@ class Reader:
                     part.read(wait=False)
                 except BlockingIOError:
                     waiting.append(part)
-        return waiting
+        return [one for one in waiting if not one.source.is_slow]
 
-    async def _read_disk(self, parts: Sequence[_Part]) -> None:
+    async def _read_disk(self, parts: Sequence[_Part]) -> bool:
+        """Wait for some parts, but not for a disk that hangs; tell whether they were read."""
+        sources, left = Counter(part.source for part in parts), list(reversed(parts))
+        for source, count in sources.items():
+            source.users += 1
+            source.missed += count if count >= SCATTERED_PARTS_MIN else 0
+        densest = max(sources, key=lambda one: one.missed)
+        if is_scan := densest.missed >= SCAN_PARTS:
+            densest.missed = -SEGMENT_BLOCKS_MAX  # not again soon, if the cache is too small for it
+
         def work() -> None:
-            for part in parts:
-                part.read(wait=True)
+            while left:
+                left[-1].read(wait=True)
+                left.pop()
+            if is_scan:
+                densest.read_ahead(self._copies.layout.size_bytes)
 
-        for part in parts:
-            part.source.users += 1
         try:
-            await self._copies.world.threads.run(work)
+            with trio.move_on_after(HANG_S):
+                await self._readers.threads.run_apart(work)
+                return True
+            for part in left[-1:]:
+                part.source.is_slow = True
+            return False
         finally:
-            for part in parts:
-                part.source.release()
+            for source in sources:
+                source.release()
 
     async def _search(
         self, places: Sequence[int], data: bytearray, wanted: tuple[int, list[int]]
@@ -285,7 +319,7 @@ class Reader:
         source = await self._source(number)
         for _ in range(MOVES_MAX):
             silence = None
-            for read in source.far:
+            for read in source.far[:: -1 if source.is_slow else 1]:
                 try:
                     missing = await _read_far(source, read, places, data, missing)
                 except UnreachableError as error:

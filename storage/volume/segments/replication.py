@@ -17,10 +17,10 @@ from typing import Final
 import trio
 
 from atoll.log import get_logger
-from native.volume import BLOCK_BYTES, ENTRY_BYTES, Place, count_intact, read_entries
+from native.volume import BLOCK_BYTES, ENTRY_BYTES, Place, Syncs, count_intact, read_entries
 from storage.volume.catalog.register import Copy, Listing
 from storage.volume.cluster import NO_DEVICE, Site
-from storage.volume.errors import ERRORS, FailedError, NoRoomError, UnreachableError
+from storage.volume.errors import ERRORS, FailedError, HangingError, NoRoomError, UnreachableError
 from storage.volume.segments.copies import URGENT_MARGIN, Copies
 from storage.volume.segments.files import Writable
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
@@ -29,6 +29,8 @@ from storage.volume.waiting import Signal
 GRACE_S: Final = 0.05
 """How long a new segment that has a quorum waits for its other copies, to list all at once."""
 RETRY_S: Final = 0.25
+TRAIL_S: Final = 0.01
+"""A mirror that a quorum has overtaken rests so long: it then syncs many flushes at once."""
 
 log = get_logger()
 
@@ -115,6 +117,17 @@ class OpenSegment:
             self._woken_at = self.count
             self._work.notify()
 
+    @property
+    def may_block(self) -> bool:
+        """Whether native code may answer flushes, by syncing the home copy in the event loop."""
+        return self._width == 1 and self._home.site.device != NO_DEVICE and self.home.may_block
+
+    def note_syncs(self, syncs: Syncs) -> None:
+        """Take note that it did."""
+        self.home.note_syncs(*syncs)
+        self._followers[0].synced = syncs.entries
+        self._count_synced()
+
     def sync_soon(self) -> int:
         """Have all copies sync what there is; return how many entries that is."""
         if self._wanted < self.count:
@@ -174,6 +187,12 @@ class OpenSegment:
         self._scope.cancel()
 
     async def _create_home(self) -> None:
+        while True:
+            with suppress(HangingError):
+                return await self._try_homes()
+            await trio.sleep(RETRY_S)
+
+    async def _try_homes(self) -> None:
         failure: Exception = UnreachableError("this node has no device")
         for site in self._copies.cluster.homes():
             try:
@@ -271,8 +290,10 @@ class OpenSegment:
         await self._copies.append(mirror.copy, first, *self._read(first, last), syncs=syncs)
         mirror.sent = last
         if syncs:
-            mirror.synced = last
+            mirror.synced, is_overtaken = last, self.synced >= last
             self._count_synced()
+            if is_overtaken and not self.is_ended and self.count - last < PIECE_BLOCKS:
+                await trio.sleep(TRAIL_S)
 
     def _read(self, first: int, last: int) -> tuple[bytes, int, bytearray]:
         """Return verified entries of the home copy, their first block, and their data."""

@@ -90,7 +90,9 @@ async def test_what_cannot_be_backed_up_says_why(monkeypatch: pytest.MonkeyPatch
     async with backing_up(monkeypatch) as (node, backups):
         await node.volumes.snapshot(A, "s")
         async with client(node, "a@s") as export:
+            await backups._put("proofs/b", b"-")  # of one that was removed during its rehearsal
             await backups.make("b", export, SIZE_BYTES)
+            assert await backups.proofs() == {"b": None}
             for name, reason in (("b", "already"), ("x/y", "no name")):
                 with pytest.raises(OperatorError, match=reason):
                     await backups.make(name, export, SIZE_BYTES)
@@ -102,6 +104,9 @@ async def test_what_cannot_be_backed_up_says_why(monkeypatch: pytest.MonkeyPatch
                     await backups.remove("b")
             with pytest.raises(ExportError, match="read-only"):
                 await export.write(0, bytes(4096))
+        await backups._put("volumes/notes.txt", b"copied on Monday")
+        with pytest.raises(OperatorError, match="txt in volume-backups is no backup"):
+            await backups.get("notes.txt")
         with pytest.raises(OperatorError, match="no backup"):
             await backups.get("none")
         with pytest.raises(ExportError, match="no such volume"):

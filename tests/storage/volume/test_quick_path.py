@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import os
 import random
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from volume_rig import A, nodes
+import trio
+from volume_rig import A, Node, block, nodes
 
 from atoll.world import real_world
 from native.volume import BLOCK_BYTES
+from storage.volume.model import Limits, Rate
 from storage.volume.nbd.client import ExportClient, open_export
 from storage.volume.nbd.quick import QuickPath
 from storage.volume.nbd.server import serve
+from storage.volume.segments import disk_work
 from storage.volume.segments.layout import Layout
 
 LAYOUT = Layout(blocks=64, log_segments=8)
@@ -66,3 +72,54 @@ async def test_both_ways_lead_to_the_same(
             node.volumes.copies.close()
             node.volumes.readers.expire(0)
     assert served > STEPS // 20
+
+
+@asynccontextmanager
+async def on_real_files(folder: Path) -> AsyncIterator[tuple[Node, str]]:
+    """Yield a node that serves a real socket, and the URI of its volume."""
+    async with nodes(layout=LAYOUT) as (node,):
+        node.machine.real = real_world(), folder
+        await node.restart()
+        listener = await real_world().network.listen(f"{folder}/nbd")
+        node.process.nursery.start_soon(serve, listener, node.process.exports)
+        yield node, f"nbd+unix:///{await node.attach()}?socket={folder}/nbd"
+        node.volumes.copies.close()
+        node.volumes.readers.expire(0)
+
+
+@pytest.mark.slow
+async def test_native_code_answers_no_flush_whose_sync_failed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(disk_work, "QUICK_SYNC_S", 60)
+    network = real_world().network
+    async with on_real_files(tmp_path) as (node, uri), open_export(network, uri) as client:
+        for number in range(1, 9):
+            await client.write(0, block(number))
+            await client.flush()
+            (volume,) = node.volumes.owner.open.values()
+            assert volume.log.synced() >= volume.log.changed
+        await client.write(0, block(9))
+        tail = volume.log.tail()
+        assert tail
+        os.dup2(null := os.open(os.devnull, os.O_RDWR), tail.descriptor)  # it cannot be synced
+        os.close(null)
+        await client.flush()
+        assert "sync failed" in volume.log.failure
+        assert await client.read(0, BLOCK_BYTES) == block(9)
+
+
+@pytest.mark.slow
+async def test_the_write_of_a_client_that_left_overwrites_nothing_later(tmp_path: Path) -> None:
+    network = real_world().network
+    async with on_real_files(tmp_path) as (node, uri):
+        await node.volumes.limit(A, Limits(write_bytes=Rate(1)))
+        with trio.CancelScope() as scope:
+            async with open_export(network, uri) as client:
+                scope.relative_deadline = 0.1
+                await client.write(0, block(1))
+        await node.volumes.limit(A, Limits())
+        async with open_export(network, uri) as client:
+            await client.write(0, block(2))
+        await node.process.exports._left.until(lambda: not node.process.exports.clients())
+        assert await node.read() == [2]

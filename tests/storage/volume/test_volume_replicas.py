@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 
 import pytest
@@ -16,13 +17,16 @@ from storage.simulation.volumes.machine import LAYOUT
 from storage.volume.errors import (
     DamagedError,
     EndedError,
+    ExistsError,
     FailedError,
     InUseError,
     NoRoomError,
     UnreachableError,
 )
+from storage.volume.front.recovery import Recovery
 from storage.volume.model import Mode
-from storage.volume.upkeep import ABANDONED_S
+from storage.volume.segments.audit import Audit
+from storage.volume.upkeep import ABANDONED_S, AUDIT_S
 
 
 async def test_a_paused_host_that_wakes_up_writes_nothing(autojump_clock: MockClock) -> None:
@@ -192,3 +196,62 @@ async def test_a_group_is_cloned_at_one_moment(autojump_clock: MockClock) -> Non
         (first,), (second,) = await one.read(A + "2"), await one.read(B + "2")
         assert first - second in (0, 1)
         assert await one.read(A) > [first]
+
+
+async def test_of_all_who_make_one_volume_the_others_hear_that_it_exists(
+    autojump_clock: MockClock,
+) -> None:
+    async def create(node: Node) -> None:
+        with suppress(ExistsError):
+            made.append(await node.volumes.create(B, SIZE_BYTES))
+
+    made: list[object] = []
+    async with nodes(3) as all_nodes, trio.open_nursery() as nursery:
+        for one in all_nodes:
+            nursery.start_soon(create, one)
+    assert len(made) == 1
+
+
+async def test_of_two_recoveries_only_the_later_one_counts(autojump_clock: MockClock) -> None:
+    async with nodes(3) as (first, second, _):
+        await first.write(A, 0, 1)
+        await first.write(A, 1, 2, flushes=False)
+        await first.restart()
+        volumes, register = first.volumes, await first.register()
+        lease = await volumes.owner._claim(register.ref)
+        found = await Recovery(
+            lease.register, volumes.copies, volumes.readers.of(register.family)
+        ).run()
+        first.machine.is_paused = True
+        taken = await second.read(await second.attach(A, Mode.TAKE_OVER))
+        first.machine.resume()
+        with pytest.raises(FailedError):
+            await lease.change(partial(volumes.owner._begin, found))
+        await second.restart()
+        assert await second.read() == taken == [1]
+
+
+async def test_damage_to_open_segments_is_counted_and_repaired(autojump_clock: MockClock) -> None:
+    async with nodes(3) as (owner, one, other):
+        await owner.write(A, 0, 1, 5)
+        await trio.sleep(6)
+        audit = Audit(LAYOUT, owner.volumes.copies.read, 3, reads_blocks=True)
+        assert await audit.run(owner.register) == [3, 3]
+        one.flip(LAYOUT.block_offset(1))
+        assert await audit.run(owner.register) == [2, 3]
+        other.flip(LAYOUT.entry_offset(2))
+        assert await audit.run(owner.register) == [1, 3]
+        await trio.sleep(AUDIT_S)
+        assert (other.files(), await owner.read()) == ([], [1] * 5)
+
+
+async def test_what_only_a_hanging_disk_has_is_saved_from_its_cache(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes(3) as (owner, other, _):
+        await owner.write(export := await owner.attach(), 0, 1, flushes=False)
+        owner.machine.is_hanging = True
+        await owner.restart()
+        assert await owner.read(export) == [1]
+        owner.machine.is_paused = True
+        assert await other.read(await other.attach(A, Mode.TAKE_OVER)) == [1]

@@ -6,6 +6,7 @@ import random
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
@@ -15,9 +16,18 @@ from volume_rig import BLOCKS, SIZE_BYTES, A, B, C, block, nodes
 from atoll.world import DiskError
 from native.volume import BLOCK_BYTES
 from storage.simulation.volumes.machine import LAYOUT, Machine
-from storage.volume.errors import DamagedError, EndedError, InUseError, NoRoomError, VolumeError
+from storage.simulation.volumes.objects import ModelObjects
+from storage.volume.errors import (
+    DamagedError,
+    EndedError,
+    InUseError,
+    NoRoomError,
+    UnreachableError,
+    VolumeError,
+)
 from storage.volume.model import Limits, Rate, Usage
 from storage.volume.nbd.exports import Trust
+from storage.volume.segments.copies import capacity_bytes
 from storage.volume.volumes import SIZE_BYTES_MAX
 
 
@@ -267,3 +277,72 @@ async def test_bad_names_and_sizes_change_nothing(autojump_clock: MockClock) -> 
         with pytest.raises(VolumeError, match="negative"):
             await node.volumes.limit(A, Limits(read_iops=Rate(-1)))
         assert node.fleet.registers == before
+
+
+async def test_lifting_a_limit_frees_who_waits(autojump_clock: MockClock) -> None:
+    async with nodes() as (node,):
+        await node.volumes.limit(A, Limits(total_bytes=Rate(1)))
+        node.fleet.nursery.start_soon(node.write, A, 0, 1)
+        await trio.sleep(5)
+        await node.volumes.limit(A, Limits())
+        await trio.sleep(2)
+        assert await node.read() == [1]
+
+
+async def test_a_recycled_file_tells_nothing_of_its_former_volume(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes() as (node,):
+        await node.write(A, 0, 1, 10)
+        await trio.sleep(0.1)
+        files, rest = node.machine.disk.files, LAYOUT.entry_offset(2)
+        former = bytes(files[node.files()[0]].written[rest:])
+        await node.close_all()
+        await node.volumes.create(B, SIZE_BYTES)
+        await node.write(B, 0, 1)
+        files[node.files()[0]].written[rest:] = former  # as if clearing it had been lost
+        await node.restart()
+        assert await node.read(B) == [1]
+
+
+async def test_copies_stay_until_the_store_has_their_object(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def put(objects: ModelObjects, *arguments: Any) -> bool:
+        if objects.content is node.fleet.segments:
+            raise UnreachableError("injected")
+        return await real(objects, *arguments)
+
+    async with nodes() as (node,):
+        real = ModelObjects.put
+        monkeypatch.setattr(ModelObjects, "put", put)
+        await node.write(A, 0, 1, 20)
+        with pytest.raises(UnreachableError):
+            await node.close_all()
+        await node.restart(cuts_power=True)
+        await trio.sleep(10)
+        assert (await node.read(), node.fleet.segments) == ([1] * 20, {})
+
+
+@pytest.mark.slow
+async def test_small_segments_are_merged_unless_shared(autojump_clock: MockClock) -> None:
+    async with nodes(layout=replace(LAYOUT, blocks=64)) as (node,):
+        await node.volumes.resize(A, 1000 * BLOCK_BYTES)
+        for number in range(20):
+            await node.write(A, 500 + number, 1 + number)
+            await node.close_all()
+            if number == 2:
+                await node.volumes.snapshot(A, "s")
+        assert len(node.fleet.segments) >= 20
+        await node.process.upkeep.merge()
+        await node.close_all()
+        assert len(node.fleet.segments) == 4
+        assert (await node.volumes.usage(A))["s"] == Usage(3 * BLOCK_BYTES, 0)
+        assert (await node.read())[500:] == list(range(1, 21))
+
+
+def test_free_space_counts_each_copy_and_each_file_system_once() -> None:
+    assert capacity_bytes([("a", 90)] * 3, 1) == 90
+    assert capacity_bytes([("a", 90)] * 3, 3) == 30
+    assert capacity_bytes([("a", 900), ("b", 1), ("c", 2), ("d", 3)], 3) == 3
+    assert capacity_bytes([("a", 9), ("b", 8)], 3) == 8

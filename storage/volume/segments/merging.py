@@ -1,0 +1,62 @@
+"""Finds the blocks that keep many small segments alive. Written again, they fill a large one.
+
+A volume that is written to now and then ends a small segment each time. Each is an object, and a
+file that readers have to open.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+import numpy as np
+import trio
+
+from native.volume import BLOCK_BYTES, HEIGHT, PAGE_WORDS, SEGMENT_SHIFT, Marks
+from storage.volume.catalog.register import Register
+from storage.volume.segments.layout import number_of
+from storage.volume.segments.reading import Reader, Readers
+from storage.volume.segments.walking import walk
+
+SMALL_SHARE_MAX: Final = 1 / 8
+SEGMENTS_MIN, SEGMENTS_MAX = 16, 256
+"""That are merged at once."""
+
+
+async def find_strays(readers: Readers, register: Register) -> list[int]:
+    """Return the addresses of a volume's blocks in small segments that nothing else uses."""
+    family, copies = register.family, readers.copies
+    reader, blocks_max = readers.of(family), copies.layout.blocks * SMALL_SHARE_MAX
+    stored = await copies.cluster.segments.listing(f"{family}/")
+    small = {
+        number_of(one.name) for one in stored if one.size_bytes // BLOCK_BYTES - 1 <= blocks_max
+    }
+    if len(small) >= SEGMENTS_MIN:
+        small = await _used(reader, [register.root], small)
+    if len(small) >= SEGMENTS_MIN:
+        roots = {one.root or 0 for one in register.snapshots}
+        for ref, other in (await readers.catalog.members(family)).items():
+            roots.update(other.roots if other and ref != register.ref else ())
+        small -= await _used(reader, roots, small)
+    if len(small) < SEGMENTS_MIN:
+        return []
+    return await _addresses(reader, register.root, HEIGHT - 1, sorted(small)[:SEGMENTS_MAX])
+
+
+async def _used(reader: Reader, roots: Collection[int], segments: set[int]) -> set[int]:
+    marks = Marks(segments)
+    await walk(reader, roots, marks.add)
+    return set(marks.segments[marks.used.any(axis=1)].tolist())
+
+
+async def _addresses(reader: Reader, word: int, height: int, segments: list[int]) -> list[int]:
+    """Return which of the blocks below a page lie in some segments."""
+    await trio.lowlevel.checkpoint()
+    words = np.frombuffer(await reader.pages([word]), np.uint64)
+    if not height:
+        return [*map(int, np.flatnonzero(np.isin(words >> np.uint64(SEGMENT_SHIFT), segments)))]
+    return [
+        index * PAGE_WORDS**height + address
+        for index in np.flatnonzero(words).tolist()
+        for address in await _addresses(reader, int(words[index]), height - 1, segments)
+    ]
