@@ -14,7 +14,7 @@ import trio
 from atoll import registry
 from atoll.registry import *  # noqa: F403
 
-HOSTS = ("one", "two")
+HOSTS = tuple(os.environ.get("SIMULATED_HOSTS", "one two").split())
 ROLES = {**registry.ROLES, "control": f"{__name__}:main"}
 BOOTSTRAP = tuple(
     one for one in registry.BOOTSTRAP if not one.startswith(("net.", "volume.", "compute."))
