@@ -56,10 +56,14 @@ class TooLargeVolumeError(TooLargeError):
 
 
 class NoHostError(UnavailableError):
-    """No back end has room for a disk."""
+    """No back end can have a disk."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"No valid backend was found. {reason}")
+
+
+class NoRoomError(TooLargeError, NoHostError):
+    """A disk is larger than the free space. Clients would repeat a request that is answered 503."""
 
 
 class UnfitTypeError(NoHostError):

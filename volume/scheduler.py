@@ -7,14 +7,15 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from volume.errors import NoHostError, UnfitTypeError
+from volume.errors import NoHostError, NoRoomError, UnfitTypeError
 from volume.wanted import GIB
 
 OVER_SUBSCRIPTION_MAX = 20
 """Thin volumes may add up to so many times a back end's size."""
 BACKEND_NAME, ZONES = "volume_backend_name", "RESKEY:availability_zones"
+CONSISTENT = "consistent_group_snapshot_enabled"
 _COMPARISONS: Mapping[str, Callable[..., bool]] = {
     "=": operator.ge,
     "==": operator.eq,
@@ -61,6 +62,11 @@ class Backend:
         return self.cluster or self.name
 
     @property
+    def shares_blocks(self) -> bool:
+        """Whether clones take no time and no room, which those of a cluster do."""
+        return bool(self.cluster)
+
+    @property
     def capabilities(self) -> dict[str, object]:
         """What extra specs can ask for, in Cinder's names."""
         return {
@@ -80,7 +86,7 @@ class Backend:
             "QoS_support": True,
             "multiattach": bool(self.cluster),
             "replication_enabled": False,
-            "consistent_group_snapshot_enabled": False,
+            CONSISTENT: self.shares_blocks,
         }
 
 
@@ -115,7 +121,8 @@ def choose(backends: Collection[Backend], request: Request) -> Backend:
 
     Raises:
         UnfitTypeError: none is what the extra specs ask for.
-        NoHostError: none can have it now. Both give the reason for each back end.
+        NoRoomError: one could have a smaller disk.
+        NoHostError: none can have it now. All give the reason for each back end.
     """
     if not backends:
         raise NoHostError("No host keeps volumes.")
@@ -123,6 +130,8 @@ def choose(backends: Collection[Backend], request: Request) -> Backend:
     if fit := [one for one in backends if not reasons[one.name]]:
         return max(fit, key=lambda one: one.free_bytes)
     told = "; ".join(f"{name} {reason}" for name, reason in reasons.items()) + "."
+    if not all(_objection(one, replace(request, size_bytes=0)) for one in backends):
+        raise NoRoomError(told)
     is_unfit = all(mismatch(one, request.specs) for one in backends)
     raise UnfitTypeError(told) if is_unfit else NoHostError(told)
 
@@ -131,6 +140,7 @@ def _objection(one: Backend, request: Request) -> str:
     """Return why a back end cannot have a disk, or nothing."""
     is_named = request.within or any(key.endswith(BACKEND_NAME) for key in request.specs)
     promised_bytes = one.provisioned_bytes + request.size_bytes
+    needed_gib = -(-request.size_bytes // GIB)
     objections = (
         (request.zone not in ("", one.zone), f"is in the zone {one.zone}"),
         (request.host not in ("", one.host), f"is not on the host {request.host}"),
@@ -142,7 +152,7 @@ def _objection(one: Backend, request: Request) -> str:
         (not one.is_up, "does not answer"),
         (
             one.free_bytes < request.size_bytes,
-            f"has {one.free_bytes // GIB} GiB left, and {request.size_bytes // GIB} are needed",
+            f"has {one.free_bytes // GIB} GiB left, and {needed_gib} are needed",
         ),
         (
             promised_bytes > one.size_bytes * OVER_SUBSCRIPTION_MAX,
@@ -163,7 +173,7 @@ def mismatch(backend: Backend, specs: Mapping[str, str | None]) -> str:
             return f"is in the zone {backend.zone}"
         if (key, wanted) == ("provisioning:type", "thick"):
             return "has thin volumes only"
-        if ":" in name or (name == "multiattach" and not matches(True, wanted)):
+        if ":" in name or (name in ("multiattach", CONSISTENT) and not matches(True, wanted)):
             continue  # no demand on the back end
         if name not in has:
             return f"has no capability {name}"

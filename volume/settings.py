@@ -37,6 +37,13 @@ class VolumeSettings:
         "The sum of the disk sizes of the images that one pool keeps ready to be cloned.",
         low=0,
     )
+    client_deadline_s: int = setting(
+        24,
+        "A client has so long for each step of attaching a volume. Then the volume is available "
+        "again, or in use if something is connected to its export.",
+        low=1,
+        high=3650 * 24 * 3600,
+    )
     rehearsal_interval_s: int = setting(
         7 * 24 * 3600,
         "Each backup is restored to a scratch volume and verified soon after it is made, and again "

@@ -14,6 +14,7 @@ from volume.errors import NoHostError
 from volume.scheduler import Backend
 from volume.service import backends
 from volume.service.work import ITSELF, Caller, Work
+from volume.settings import VolumeSettings
 
 LOOK_S = 1.0
 """After which a change is noticed that another control process was told of."""
@@ -27,7 +28,8 @@ T = TypeVar("T")
 class Tables:
     """Runs the functions of `volume.service`, each in a transaction."""
 
-    def __init__(self, database: Database, world: World) -> None:
+    def __init__(self, database: Database, world: World, settings: VolumeSettings) -> None:
+        self._settings = settings
         self._database = database
         self._world = world
         self._starting_until_s = trio.current_time() + START_S
@@ -86,7 +88,13 @@ class Tables:
 
     def _work(self, connection: Connection, caller: Caller) -> Work:
         now_ms = wall_ms(self._world.clock)
-        return Work(connection=connection, random=self._world.random, now_ms=now_ms, caller=caller)
+        return Work(
+            connection=connection,
+            random=self._world.random,
+            now_ms=now_ms,
+            client_deadline_ms=now_ms + self._settings.client_deadline_s * 1000,
+            caller=caller,
+        )
 
 
 def _default_backend(work: Work) -> Backend | None:

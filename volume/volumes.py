@@ -43,10 +43,11 @@ from volume.service.volumes import NewVolume
 from volume.service.work import ITSELF, Caller, Ref, Work
 from volume.settings import VolumeSettings
 from volume.tables import Tables
-from volume.wanted import Answer, DiskFormat, Report
+from volume.wanted import Answer, DiskFormat, Report, address_of
 
 HOST_DEADLINE_S = 60.0
 """Long enough for a dead host to be noticed and fenced."""
+ASK_DEADLINE_S = 2.0
 
 
 class Beginning(Protocol):
@@ -131,12 +132,11 @@ class Volumes(Tables):
 
     def __init__(self, cloud: str, context: ServiceContext, nursery: trio.Nursery) -> None:
         """Take the cloud's id, what a service gets, and where volumes become images."""
-        super().__init__(context.database, context.world)
+        super().__init__(context.database, context.world, context.config[VolumeSettings])
         self.identity = context.service(Identity)
         self.images = find_images(context)
         self.bus = context.bus
         self._cloud, self._epoch = cloud, context.epoch
-        self._settings = context.config[VolumeSettings]
         self.bases_bytes_max = self._settings.bases_bytes_max
         self._nursery = nursery
         self._opened_ms = wall_ms(context.world.clock)
@@ -156,15 +156,33 @@ class Volumes(Tables):
 
     async def end_states(self) -> DutyReport:
         """End what lasts too long."""
+        could_hear = wall_ms(self._world.clock) - self._opened_ms > backends.SILENCE_MS_MAX
+        connected = await self._connected()
 
         def work(transaction: Work) -> DutyReport:
-            could_hear = transaction.now_ms - self._opened_ms > backends.SILENCE_MS_MAX
             counted = settling.end_orders(transaction) if could_hear else {}
-            return {**counted, "ended": settling.end_states(transaction)}
+            ended = attachments.end_late(transaction, connected) if could_hear else 0
+            return {**counted, "ended": ended + settling.end_states(transaction)}
 
         report = await self.write(ITSELF, work)
         await uploader.end_abandoned(self, self.images)
         return report
+
+    async def _connected(self) -> dict[str, bool]:
+        """Return whether the exports of late attachments have clients, as far as hosts answer."""
+        connected: dict[str, bool] = {}
+
+        async def ask(backend: str, disk_id: str, export_id: str) -> None:
+            question = {"ask": "connected", "disk_id": disk_id, "export_id": export_id}
+            with suppress(Failure):
+                told = await self.bus.call(address_of(backend), question, deadline_s=ASK_DEADLINE_S)
+                connected[export_id] = bool(told["is_so"])
+
+        exports = await self.read(ITSELF, attachments.late_exports)
+        async with trio.open_nursery() as nursery:
+            for export in exports:
+                nursery.start_soon(ask, *export)
+        return connected
 
     async def rehearse(self) -> DutyReport:
         """Begin the rehearsal of a backup, if one is due."""

@@ -50,6 +50,13 @@ class Archive(Record):
     id: Id
 
 
+class Baseline(Record):
+    """An earlier backup of the project, and a disk that has its data."""
+
+    archive_id: Id
+    disk_id: Id
+
+
 class _Order(Record):
     """Something that a back end is to do.
 
@@ -60,9 +67,9 @@ class _Order(Record):
     is_cleanup: ClassVar[bool] = False
 
     @property
-    def makes(self) -> str:
-        """The id of what is missing if this fails."""
-        return ""
+    def makes(self) -> set[str]:
+        """What is missing if this fails."""
+        return set()
 
     @property
     def reads(self) -> set[str]:
@@ -72,7 +79,7 @@ class _Order(Record):
     @property
     def writes(self) -> set[str]:
         """What no other order may use meanwhile."""
-        return {self.makes} - {""}
+        return self.makes
 
 
 class Making(_Order):
@@ -82,9 +89,9 @@ class Making(_Order):
     size_bytes: Count
 
     @property
-    def makes(self) -> str:
+    def makes(self) -> set[str]:
         """The disk."""
-        return self.disk_id
+        return {self.disk_id}
 
 
 class _Changing(_Order):
@@ -111,6 +118,27 @@ class Clone(Making):
     def reads(self) -> set[str]:
         """The source."""
         return {self.source_id}
+
+
+class CloneTogether(_Order):
+    """Make scratch disks that are as some others all were at one moment.
+
+    Attributes:
+        sources: of each new disk.
+    """
+
+    verb: Literal["clone together"] = "clone together"
+    sources: dict[Id, Id]
+
+    @property
+    def makes(self) -> set[str]:
+        """The clones."""
+        return set(self.sources)
+
+    @property
+    def reads(self) -> set[str]:
+        """The sources."""
+        return set(self.sources.values())
 
 
 class Import(Making):
@@ -196,16 +224,17 @@ class BackUp(_Order):
     size_bytes: Count
     archive: Archive
     is_full: bool = True
+    baseline: Baseline | None = None
 
     @property
-    def makes(self) -> str:
+    def makes(self) -> set[str]:
         """The backup."""
-        return self.archive.id
+        return {self.archive.id}
 
     @property
     def reads(self) -> set[str]:
-        """The disk, and the chunks of the project."""
-        return {self.disk_id, self.archive.project_id}
+        """The disks, and the chunks of the project."""
+        return {self.disk_id, (self.baseline or self).disk_id, self.archive.project_id}
 
 
 class Forget(_Order):
@@ -231,9 +260,9 @@ class Pack(_Order):
     disk_format: DiskFormat
 
     @property
-    def makes(self) -> str:
+    def makes(self) -> set[str]:
         """The file."""
-        return self.image_id
+        return {self.image_id}
 
     @property
     def reads(self) -> set[str]:
@@ -254,7 +283,7 @@ class Discard(_Order):
         return {self.image_id}
 
 
-DiskOrder = Create | Clone | Grow | End | Open | Throttle | Close
+DiskOrder = Create | Clone | CloneTogether | Grow | End | Open | Throttle | Close
 DataOrder = Import | Restore | BackUp | Forget | Pack | Discard
 Order = Annotated[DiskOrder | DataOrder, Field(discriminator="verb")]
 ORDER: TypeAdapter[Order] = TypeAdapter(Order, config=ConfigDict(defer_build=True))

@@ -1,5 +1,6 @@
 """Real disks for tests, and clients of them."""
 
+import os
 from pathlib import Path
 from uuid import uuid4
 
@@ -18,7 +19,10 @@ def new_id() -> str:
 
 
 def files_driver(folder: Path, disk_format: str = "raw") -> Driver:
-    return FilesDriver(folder, folder / "exports", real_world(), disk_format)
+    """Return a driver; DISKS in the environment puts its disks on another file system."""
+    return FilesDriver(
+        Path(os.environ.get("DISKS", folder)), folder / "exports", real_world(), disk_format
+    )
 
 
 async def read(driver: Driver, disk_id: str, size_bytes: int, offset: int = 0) -> bytes:

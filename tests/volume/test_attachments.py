@@ -9,7 +9,7 @@ from atoll.failures import Failure, InvalidError
 from storage.volume.model import Limits, Rate
 from volume import model
 from volume.errors import StateError
-from volume.service import settling
+from volume.service import backends, settling
 from volume.service.work import ITSELF, Work
 from volume.wanted import Open, Outcome, Report, Room
 
@@ -121,11 +121,36 @@ async def test_no_state_lasts_that_nobody_finishes(cloud: Cinder) -> None:
     assert (await alice.get(f"volumes/{lost['id']}"))["status"] == "error"
     assert (await alice.reason(lost)).endswith("The back end host1@simulated does not answer.")
     await alice.do("DELETE", f"volumes/{lost['id']}", status=202)
-    assert (await alice.get(f"volumes/{one['id']}"))["status"] == "attaching"
-    cloud.cloud.clock.ahead_s = 16 * 60
-    await cloud.volumes.end_states()
     states = await cloud.volumes.read(ITSELF, _states)
     assert states[one["id"]] == states[other["id"]] == "available"
+
+
+async def test_an_abandoned_attachment_lasts_only_if_a_guest_is_connected(cloud: Cinder) -> None:
+    alice = cloud.admin
+    used, left = await alice.make("volume", size=1), await alice.make("volume", size=1)
+    for volume in (used, left):
+        await alice.act(volume, "os-initialize_connection", 200, connector={"host": HOST})
+    disk = await cloud.disk(used)
+    disk.connected = set(disk.exports)
+
+    async def states() -> list[str]:
+        await cloud.volumes.write(
+            ITSELF, lambda work: backends.change(work, "host1@simulated", heard_ms=work.now_ms)
+        )
+        await cloud.volumes.end_states()
+        return [(await cloud.look(one))["status"] for one in (used, left)]
+
+    cloud.cloud.clock.ahead_s, cloud.driver.failure = 25, "too busy to tell"
+    assert await states() == ["attaching", "attaching"]
+    cloud.driver.failure = ""
+    while "attaching" in (found := await states()):
+        pass  # a busy machine answers late
+    assert found == ["in-use", "available"]
+    assert not (await cloud.disk(left)).exports
+    assert "was not completed in time" in await alice.reason(left)
+    await alice.do("DELETE", f"volumes/{left['id']}", status=202)
+    await alice.act(used, "os-attach", instance_uuid=new_id(), mountpoint="/dev/vdc")
+    assert [one["device"] for one in (await cloud.look(used))["attachments"]] == ["/dev/vdc"]
 
 
 def _states(work: Work) -> dict[str, str]:

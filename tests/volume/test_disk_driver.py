@@ -10,6 +10,7 @@ from volume_cloud import VolumeCloud
 
 from atoll.world import real_world
 from storage.volume.model import Limits, Rate
+from storage.volume.nbd.client import open_export
 from volume.driver.blocks import copy
 from volume.driver.interface import Driver, DriverError
 from volume.driver.simulated import SimulatedDriver
@@ -114,6 +115,33 @@ async def test_a_disk_in_use_is_cloned_grown_and_taken_away(driver: Driver) -> N
     uri = await driver.export(Open(disk_id=disk, export_id=new_id(), is_read_only=True))
     assert not await qemu_io(uri, "write 0 4k")
     assert await qemu_io(uri, "read -P 98 0 2M")
+
+
+@served
+async def test_an_export_knows_of_its_client(driver: Driver) -> None:
+    await driver.create(disk := new_id(), MIB)
+    uri = await driver.export(order := Open(disk_id=disk, export_id=new_id()))
+    assert not await driver.is_connected(disk, order.export_id)
+    async with open_export(real_world().network, uri):
+        assert await driver.is_connected(disk, order.export_id)
+        assert not await driver.is_connected(disk, new_id())
+
+
+@pytest.mark.parametrize("driver", REAL[-1:], indirect=True)
+async def test_shared_disks_are_cloned_together_and_compared(driver: Driver) -> None:
+    disk, other, before, after, second = (new_id() for _ in range(5))
+    for one in (disk, other):
+        await driver.create(one, 8 * MIB)
+    uri = await driver.export(Open(disk_id=disk, export_id=new_id()))
+    assert await qemu_io(uri, "write 0 4k", "write 2M 4k")
+    await driver.clone(before, 8 * MIB, disk)
+    await driver.clone_together({after: disk})  # what an agent left that died
+    assert await qemu_io(uri, "write -P 97 5M 4k", "discard 2M 4k")
+    await driver.clone_together({after: disk, second: other})
+    assert await read(driver, after, 2, 5 * MIB) == b"aa"
+    assert await driver.changes(after, before, MIB) == [(2 * MIB, MIB), (5 * MIB, MIB)]
+    for unrelated in (second, new_id()):
+        assert await driver.changes(after, unrelated, MIB) is None
 
 
 @served

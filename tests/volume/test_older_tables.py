@@ -39,7 +39,7 @@ def test_disks_and_tombstones_are_carried_over(database_url: str, tmp_path: Path
             connection.execute(table.insert().values(row | values))
     upgrade(engines, SCHEMA)
     with engines.writer.begin() as connection:
-        work = Work(connection=connection, random=world.random, now_ms=0)
+        work = Work(connection=connection, random=world.random, now_ms=0, client_deadline_ms=0)
         assert volumes.get(work, kept)["disk_id"] == kept
         assert usage.used(work, "p")["gigabytes"] == 1
         (backend,) = backends.measured(work)

@@ -10,6 +10,8 @@ import trio
 from cinder import HOST, Cinder, cinder
 from disk_rigs import files_driver, new_id, qemu_io, read
 
+from volume.driver.interface import DriverError
+
 pytestmark = [pytest.mark.sandbox, pytest.mark.slow]
 
 
@@ -52,3 +54,16 @@ async def test_what_guests_write_outlives_what_serves_it(tmp_path: Path) -> None
         assert await qemu_io(again, f"read -P {ord('b')} 0 4096")
         before = serving(second)
     assert serving(second) == before != []
+
+
+async def test_a_folder_that_fails_is_told_and_tried_again(tmp_path: Path) -> None:
+    (disks := tmp_path / "disks").touch()
+    driver = files_driver(tmp_path)  # it must not end the process, which has `store` too
+    with pytest.raises(DriverError, match="disks"):
+        await driver.room()
+    disks.unlink()
+    disks.mkdir()
+    for name in ("half.part", ".nfs0001"):
+        (disks / name).touch()
+    assert await driver.find() == {}
+    assert [one.name for one in disks.iterdir()] == [".nfs0001"]

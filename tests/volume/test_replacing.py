@@ -6,7 +6,7 @@ import pytest
 from cinder import Cinder, Place, pieces
 
 from atoll.failures import InvalidError
-from storage.volume.backups import CONTAINER
+from storage.volume.backups import CHUNK_BYTES, CONTAINER
 from volume.driver.simulated import SimulatedDriver
 
 
@@ -59,6 +59,31 @@ async def test_backups_are_restored_and_deleted_in_any_order(cloud: Cinder) -> N
     assert not await account.list(CONTAINER)
 
 
+async def test_an_incremental_backup_reads_only_what_changed(cloud: Cinder) -> None:
+    same = b"a" * CHUNK_BYTES
+    alice, volume = cloud.admin, await written(cloud, same + b"monday")
+
+    async def back_up(**more: object) -> tuple[Any, int]:
+        made = await alice.make("backup", volume_id=volume["id"], **more)
+        await cloud.rest()
+        (baseline_id,) = cloud.driver.disks.keys() - {volume["id"]}
+        return made, cloud.driver.disks[baseline_id].read_bytes // CHUNK_BYTES
+
+    first, _ = await back_up()
+    await alice.do("DELETE", f"backups/{(await back_up())[0]['id']}", status=202)
+    assert (await back_up(incremental=True))[1] == 2, "the baseline went with its backup"
+    (await cloud.disk(volume)).begins = same + b"friday"
+    last, chunks_read = await back_up(incremental=True)
+    assert chunks_read == 1
+    found = await alice.get("manageable_volumes?host=host1@simulated")
+    assert [one["safe_to_manage"] for one in found] == [False, False]
+    for path in (f"backups/{first['id']}", f"volumes/{volume['id']}"):
+        await alice.do("DELETE", path, status=202)
+    restored = await cloud.disk(await alice.make("volume", backup_id=last["id"]))
+    assert restored.begins == same + b"friday"
+    assert len(cloud.driver.disks) == 1
+
+
 async def test_a_damaged_backup_fails_its_rehearsal_and_overwrites_nothing(cloud: Cinder) -> None:
     alice, volume = cloud.admin, await written(cloud, b"monday")
     path = f"backups/{(await alice.make('backup', volume_id=volume['id']))['id']}"
@@ -79,6 +104,8 @@ async def test_a_damaged_backup_fails_its_rehearsal_and_overwrites_nothing(cloud
     (await cloud.disk(volume)).begins = b"friday"
     await alice.do("POST", f"{path}/restore", {"restore": {"volume_id": volume["id"]}}, 202)
     assert (await cloud.look(volume))["status"] == "error_restoring"
+    await alice.do("DELETE", path, status=202)
+    await cloud.rest()
     assert [one.begins for one in cloud.driver.disks.values()] == [b"friday"]
 
 

@@ -11,7 +11,9 @@ import trio
 from disk_rigs import MIB, qemu_io
 from volume_cloud import CLIENTS, PATIENCE_S, VolumeCloud, volume_cloud
 
+from atoll.world import real_world
 from identity.folder import IdentityFolder
+from storage.volume.nbd.client import open_export
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 
@@ -55,16 +57,32 @@ block storage log level list
 block storage resource filter list
 block storage volume manageable list {HOST}@files
 availability zone list --volume
-consistency group list
+consistency group create --volume-type __DEFAULT__ old
+volume create --size 1 --consistency-group old member
+consistency group add volume old log
+consistency group set --description both old
+consistency group show old
+consistency group snapshot create --consistency-group old moment
+consistency group snapshot list --long --consistency-group old
+consistency group snapshot show moment
+consistency group create --snapshot moment twin
+consistency group list --long
+consistency group snapshot delete moment
+consistency group remove volume old log
+consistency group delete --force twin
 quota set --volumes 20 --volume-type local demo
 quota show --volume --usage
 volume revert monday
 """
 SCRIPT = """
-import sys, openstack
+import sys, time, openstack
 from openstackclient.shell import main
-failed = [line for line in sys.stdin.read().strip().splitlines() if main(line.split())]
-cloud = openstack.connect()
+cloud, failed = openstack.connect(), []
+for line in sys.stdin.read().strip().splitlines():
+    for kind in ("volumes", "snapshots"):
+        while cloud.block_storage.get(f"/{kind}?status=creating").json()[kind]:
+            time.sleep(0.2)
+    failed += [line] if main(line.split()) else []
 assert cloud.delete_volume(cloud.create_volume(1, name="by sdk", wait=True).id, wait=True)
 sys.exit(str(failed) if failed else 0)
 """
@@ -87,8 +105,12 @@ def inside(cloud: VolumeCloud, volume: Any, *commands: str) -> bool:
 
 def test_data_goes_through_backups_and_both_back_ends(real: VolumeCloud) -> None:
     volume = real.make("volume", size=1, imageRef=real.image(b"a" * MIB))
-    assert inside(real, volume, "write -P 98 900M 4k")
-    volume = real.make("volume", backup_id=real.make("backup", volume_id=volume["id"])["id"])
+    assert inside(real, volume, "write -P 99 500M 4k")
+    real.make("backup", volume_id=volume["id"])
+    assert inside(real, volume, "write -P 98 900M 4k", "discard 500M 4k")
+    backup = real.make("backup", volume_id=volume["id"], incremental=True)
+    volume = real.make("volume", backup_id=backup["id"])
+    assert inside(real, volume, "read -P 0 500M 4k")
     path = f"volumes/{volume['id']}"
     for host in (f"{HOST}@files", f"{HOST}@store"):
         real.do("POST", f"{path}/action", {"os-migrate_volume": {"host": host}})
@@ -112,8 +134,24 @@ def test_every_state_ends_whichever_process_dies(real: VolumeCloud) -> None:
             real.do("DELETE", path)
 
 
+async def test_attachments_end_that_their_client_left(real: VolumeCloud) -> None:
+    paths, uris = [], []
+    for volume in [real.make("volume", size=1) for _ in range(2)]:
+        asked = {"volume_uuid": volume["id"], "connector": {"host": HOST}}
+        one = real.do("POST", "attachments", {"attachment": asked})
+        paths.append(f"volumes/{volume['id']}")
+        uris.append(one["connection_info"]["data"]["uri"])
+    async with open_export(real_world().network, uris[0]) as guest:
+        os.kill(real.pid("control"), 9)
+        await trio.to_thread.run_sync(real.wait_until_running)
+        assert [real.settled(path)["status"] for path in paths] == ["in-use", "available"]
+        await guest.write(0, b"it lives")
+    real.do("DELETE", paths[1])
+
+
 def test_the_command_line_and_the_sdk(real: VolumeCloud) -> None:
-    data, *_ = (real.make("volume", size=1, name=name)["id"] for name in ("data", "gift", "root"))
+    names = ("data", "gift", "root", "log")
+    data, *_ = (real.make("volume", size=1, name=name)["id"] for name in names)
     real.make("snapshot", volume_id=data, name="monday")
     real.make("backup", volume_id=data, name="nightly")
     clouds = {

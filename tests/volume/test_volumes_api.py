@@ -218,6 +218,51 @@ async def test_groups_are_cloned_together_and_go_with_their_project(cloud: Cinde
     assert await alice.get("groups") == await alice.get("backups") == []
 
 
+async def test_a_consistency_group_is_cloned_at_one_moment(cloud: Cinder) -> None:
+    alice, clone = cloud.admin, cloud.driver.clone
+    group = await alice.make("consistencygroup", volume_types="__DEFAULT__")
+    within = {"consistencygroup_id": group["id"]}
+    members = [await alice.make("volume", size=1, **within) for _ in range(2)]
+    assert members[0]["consistencygroup_id"] == group["id"]
+
+    async def write_and_clone(*what: object) -> None:
+        for one in members:
+            cloud.driver.disks[one["id"]].begins += b"x"
+        await clone(*what)
+
+    cloud.driver.clone = write_and_clone
+    taken = await alice.make("cgsnapshot", **within)
+    for source, content in (
+        ({"source_cgid": group["id"]}, b"xx"),
+        ({"cgsnapshot_id": taken["id"]}, b""),
+    ):
+        body = {"consistencygroup-from-src": source}
+        made = await alice.do("POST", "consistencygroups/create_from_src", body, 202)
+        clones = await alice.get(f"volumes?group_id={made['id']}")
+        assert [(await cloud.disk(one)).begins for one in clones] == [content] * 2
+        path = f"consistencygroups/{made['id']}"
+        await alice.refused(400, "DELETE", path)
+        await alice.do("POST", f"{path}/delete", {"consistencygroup": {"force": True}}, 202)
+    await alice.do("DELETE", f"cgsnapshots/{taken['id']}", status=202)
+    await cloud.rest()
+    assert len(cloud.driver.disks) == 2
+    del cloud.driver.disks[members[0]["id"]]
+    assert (await alice.make("cgsnapshot", **within))["status"] == "error"
+    assert [one["status"] for one in await alice.get("snapshots")] == ["error"] * 2
+
+
+async def test_more_than_the_free_space_is_refused_at_once(cloud: Cinder) -> None:
+    alice = cloud.admin
+    await alice.do("PUT", f"os-quota-sets/{alice.project_id}", {"quota_set": {"gigabytes": -1}})
+    volume = await alice.make("volume", size=1)
+    for path, body in (
+        ("volumes", {"volume": {"size": 2000}}),
+        (f"volumes/{volume['id']}/action", {"os-extend": {"new_size": 2001}}),
+    ):
+        assert "GiB left, and 2000 are needed" in await alice.refused(413, "POST", path, body)
+    assert [one["size"] for one in await alice.get("volumes/detail")] == [1]
+
+
 async def test_a_disk_is_forgotten_and_adopted(cloud: Cinder) -> None:
     alice, volume = cloud.admin, await cloud.admin.make("volume", size=2)
     body = {"volume": {"cluster": "simulated", "ref": {"source-name": volume["id"]}}}

@@ -193,22 +193,24 @@ class Agent:
         self._wake.set()
 
     async def _change(self, order: wanted.DiskOrder) -> str:
-        driver, id_ = self._driver, order.disk_id
+        driver = self._driver
         match order:
             case wanted.Open():
                 return await driver.export(order)
             case wanted.Create():
-                await driver.create(id_, order.size_bytes)
+                await driver.create(order.disk_id, order.size_bytes)
             case wanted.Clone():
-                await driver.clone(id_, order.size_bytes, order.source_id)
+                await driver.clone(order.disk_id, order.size_bytes, order.source_id)
+            case wanted.CloneTogether():
+                await driver.clone_together(order.sources)
             case wanted.Grow():
-                await driver.grow(id_, order.size_bytes)
+                await driver.grow(order.disk_id, order.size_bytes)
             case wanted.Throttle():
-                await driver.throttle(id_, order.limits)
+                await driver.throttle(order.disk_id, order.limits)
             case wanted.Close():
-                await driver.unexport(id_, order.export_id)
+                await driver.unexport(order.disk_id, order.export_id)
             case wanted.End():
-                await driver.delete(id_)
+                await driver.delete(order.disk_id)
         return ""
 
     async def _carry(self, order: wanted.DataOrder) -> int:
@@ -231,6 +233,8 @@ class Agent:
         """Answer a question of control's, which changes no disk."""
         try:
             match message.body:
+                case {"ask": "connected", "disk_id": str(disk_id), "export_id": str(id_)}:
+                    return {"is_so": await self._driver.is_connected(disk_id, str(UUID(id_)))}
                 case {"ask": "disks"}:
                     return dict(await self._driver.find())
                 case {"ask": "log", "level": str(level)}:

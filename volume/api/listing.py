@@ -21,6 +21,7 @@ from volume.service.work import Ref, Work
 _COLUMNS = {
     "availability_zone": "zone",
     "bootable": "is_bootable",
+    "consistencygroup_id": "group_id",
     "data_timestamp": "data_at",
     "display_name": "name",
     "glance_metadata": "image_metadata",

@@ -19,7 +19,6 @@ from volume.api import (
     attachments,
     backups,
     connections,
-    groups,
     images,
     messages,
     metadata,
@@ -30,6 +29,7 @@ from volume.api import (
     volumes,
 )
 from volume.api.backends import managing, pools, services
+from volume.api.groups import consistency, groups
 from volume.api.types import access, encryption, qos, types
 from volume.model import SCHEMA
 from volume.service import backups as backup_service
@@ -111,19 +111,8 @@ PERMISSIONS = {
 }
 _SUBJECTS = (
     *(versions, volumes, metadata, actions, images, attachments, connections, snapshots, backups),
-    *(
-        groups,
-        transfers,
-        types,
-        access,
-        encryption,
-        qos,
-        quotas,
-        services,
-        pools,
-        managing,
-        messages,
-    ),
+    *(groups, consistency, transfers, types, access, encryption, qos, quotas),
+    *(services, pools, managing, messages),
 )
 ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 _ENVELOPES = {

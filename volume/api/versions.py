@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from atoll.web import Call, Json, Microversion, Microversions, Route
-from volume.api import attachments, backups, groups, messages, snapshots, volumes
+from volume.api import attachments, backups, messages, snapshots, volumes
 from volume.api.calls import VERSION, operation, transaction
+from volume.api.groups import groups
 from volume.service.work import Ref, Work
 from volume.volumes import Volumes
 
@@ -15,6 +16,8 @@ _EXTENSIONS = {
     "OS-SCH-HNT": "SchedulerHints",
     "backups": "Backups",
     "capabilities": "Capabilities",
+    "cgsnapshots": "Cgsnapshots",
+    "consistencygroups": "Consistencygroups",
     "os-admin-actions": "AdminActions",
     "os-availability-zone": "AvailabilityZones",
     "os-extended-services": "ExtendedServices",

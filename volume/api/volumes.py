@@ -30,6 +30,7 @@ from volume.api.calls import (
     transaction,
     with_quotas,
 )
+from volume.api.groups import consistency
 from volume.api.listing import Lister, is_detailed
 from volume.errors import MissingError
 from volume.scheduler import pool_name
@@ -96,6 +97,9 @@ def show(work: Work, call: Call[Any], rows: Sequence[Ref]) -> list[Ref]:
         _volume(call, row, kinds[row["type_id"]]) | {"attachments": attached[row["id"]]}
         for row in rows
     ]
+    consistent = consistency.among(work, {row["group_id"] for row in rows} - {""})
+    for row, volume in zip(rows, shown, strict=True):
+        volume["consistencygroup_id"] = row["group_id"] if row["group_id"] in consistent else None
     if work.caller.is_admin:
         clusters = {name: one.cluster for name, one in backends.known(work).items()}
         for row, volume in zip(rows, shown, strict=True):
@@ -129,7 +133,6 @@ def _volume(call: Call[Any], row: Ref, kind: Ref) -> Ref:
         "encrypted": False,
         "multiattach": types.is_multiattach(kind),
         "replication_status": None,
-        "consistencygroup_id": None,
         "os-vol-tenant-attr:tenant_id": row["project_id"],
         **({"volume_image_metadata": row["image_metadata"]} if row["image_metadata"] else {}),
         **added(call, 13, group_id=row["group_id"] or None),
@@ -209,13 +212,15 @@ async def create_volume(state: Volumes, call: Call[NewVolumeBody]) -> Json:
         source_id=asked.source_volid or "",
         backup_id=asked.backup_id or "",
         image=None if root_id else image,
-        group_id=asked.group_id or "",
+        group_id=asked.group_id or asked.consistencygroup_id or "",
         near=hints.same_host,
         far=hints.different_host,
         **asked.values(),
     )
 
     def create(work: Work) -> Json:
+        if asked.consistencygroup_id:
+            consistency.get(work, asked.consistencygroup_id)
         host = _host_of(work, hints.local_to_instance) if hints.local_to_instance else ""
         return show_changed(work, call, volumes.create(work, replace(new, host=host)))
 
@@ -232,8 +237,8 @@ def _check(call: Call[Any], asked: NewVolume) -> None:
         raise InvalidError("Invalid input received: a volume has one source at most.")
     if asked.multiattach:
         raise InvalidError("To let servers share a volume, give it a type with multiattach.")
-    if asked.consistencygroup_id:
-        raise MissingError("ConsistencyGroup", asked.consistencygroup_id)
+    if asked.consistencygroup_id and asked.group_id:
+        raise InvalidError("Invalid input received: a volume has one group at most.")
 
 
 def _host_of(work: Work, server_id: str) -> str:

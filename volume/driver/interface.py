@@ -6,7 +6,7 @@ disk, it does nothing else with it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol, runtime_checkable
 
@@ -24,7 +24,8 @@ class Driver(Protocol):
 
     Attributes:
         name: as volume types ask for it.
-        is_shared: whether the drivers of this name on all hosts have the same disks.
+        is_shared: whether the drivers of this name on all hosts have the same disks. Their clones
+            share blocks.
     """
 
     name: str
@@ -45,6 +46,17 @@ class Driver(Protocol):
         On cancel: it is whole, or there is none.
         """
 
+    async def clone_together(self, sources: Mapping[str, str]) -> None:
+        """Make disks, given with their sources, as these all are at one moment; only if shared.
+
+        What an earlier call made is replaced. On cancel: some may be there.
+        """
+
+    async def changes(
+        self, disk_id: str, since_id: str, grain_bytes: int
+    ) -> Sequence[tuple[int, int]] | None:
+        """Return offset and size of all ranges in which two disks differ; None if unknown."""
+
     def filling(self, disk_id: str, size_bytes: int) -> AbstractAsyncContextManager[Blocks]:
         """Yield zeroes to write to. They become a disk if the block ends well and there is none."""
 
@@ -59,6 +71,9 @@ class Driver(Protocol):
 
     async def export(self, order: Open) -> str:
         """Serve a disk, which outlives the caller; return the NBD URI."""
+
+    async def is_connected(self, disk_id: str, export_id: str) -> bool:
+        """Return whether an export of this host has a client."""
 
     async def throttle(self, disk_id: str, limits: Limits) -> None:
         """Change the limits of a disk that is served."""

@@ -5,7 +5,7 @@ A disk holds its bytes up to the last one that was written, so tests write near 
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
@@ -26,10 +26,13 @@ class _Disk:
     size_bytes: int
     begins: bytes = b""
     exports: set[str] = field(default_factory=set)
+    connected: set[str] = field(default_factory=set)
     limits: Limits = field(default_factory=Limits)
+    read_bytes: int = 0
 
     async def read(self, offset: int, size_bytes: int) -> memoryview:
         await trio.lowlevel.checkpoint()
+        self.read_bytes += size_bytes
         return memoryview(self.begins[offset : offset + size_bytes].ljust(size_bytes, b"\0"))
 
     async def extents(self, offset: int, size_bytes: int) -> list[Extent]:
@@ -87,6 +90,25 @@ class SimulatedDriver:
         check_fit(source.size_bytes, size_bytes)
         self.disks.setdefault(disk_id, _Disk(size_bytes, source.begins))
 
+    async def clone_together(self, sources: Mapping[str, str]) -> None:
+        """Make disks as their sources all are at one moment."""
+        found = {disk_id: await self._of(source_id) for disk_id, source_id in sources.items()}
+        self.disks |= {id_: _Disk(one.size_bytes, one.begins) for id_, one in found.items()}
+
+    async def changes(
+        self, disk_id: str, since_id: str, grain_bytes: int
+    ) -> Sequence[tuple[int, int]] | None:
+        """Compare the bytes of two disks."""
+        new = (await self._of(disk_id)).begins
+        if since_id not in self.disks:
+            return None
+        old = self.disks[since_id].begins
+        return [
+            (at, grain_bytes)
+            for at in range(0, max(len(old), len(new)), grain_bytes)
+            if old[at : at + grain_bytes] != new[at : at + grain_bytes]
+        ]
+
     @asynccontextmanager
     async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:
         """Yield zeroes that become a disk."""
@@ -117,6 +139,10 @@ class SimulatedDriver:
         disk.exports.add(order.export_id)
         disk.limits = order.limits
         return f"nbd+unix:///{order.export_id}?socket=/simulated/{order.export_id}"
+
+    async def is_connected(self, disk_id: str, export_id: str) -> bool:
+        """Return whether an export is said to have a client."""
+        return export_id in (await self._of(disk_id)).connected
 
     async def throttle(self, disk_id: str, limits: Limits) -> None:
         """Take note of a disk's limits."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import ParamSpec, TypeVar
@@ -99,6 +99,28 @@ class StoreDriver:
         with suppress(_ExistsError):
             await _ask(self._client.clone, source_id, disk_id, size_bytes=size_bytes)
 
+    async def clone_together(self, sources: Mapping[str, str]) -> None:
+        """Make disks as their sources all are at one moment."""
+
+        async def anew() -> None:
+            for disk_id in sources:  # of another moment
+                await self._remove(disk_id)
+            await self._client.clone_together(sources)
+
+        await _ask(anew)
+
+    async def changes(
+        self, disk_id: str, since_id: str, grain_bytes: int
+    ) -> Sequence[tuple[int, int]] | None:
+        """Compare the maps of two disks, if they are related by cloning."""
+
+        async def compare() -> Sequence[tuple[int, int]] | None:
+            with suppress(VolumeError):
+                return await self._client.changes(disk_id, since_id, grain_bytes=grain_bytes)
+            return None
+
+        return await _ask(compare)
+
     @asynccontextmanager
     async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:
         """Yield a volume of another name, whose clone becomes the disk."""
@@ -137,6 +159,11 @@ class StoreDriver:
             raise DriverError(f"The attachment is served by the node {attached.node}.")
         await self.throttle(order.disk_id, order.limits)
         return attached.uri
+
+    async def is_connected(self, disk_id: str, export_id: str) -> bool:
+        """Return whether an export has a client."""
+        found = await _ask(self._client.get, disk_id)
+        return any(one.clients for one in found.attachments if one.name == export_id)
 
     async def throttle(self, disk_id: str, limits: Limits) -> None:
         """Change the limits of a disk."""

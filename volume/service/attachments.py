@@ -8,12 +8,14 @@ A volume has several attachments only while its server moves, or if its type is 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from sqlalchemy import select
 
 from atoll.failures import ConflictError, InvalidError
 from volume.errors import MissingError, StateError
 from volume.model import attachments, volumes
-from volume.service import backends, orders, qos, types
+from volume.service import backends, messages, orders, qos, types
 from volume.service.orders import Purpose
 from volume.service.volumes import backend_on, close, require
 from volume.service.volumes import get as get_volume
@@ -21,10 +23,8 @@ from volume.service.work import Ref, Work
 from volume.wanted import Close, Open
 
 KIND = "Volume attachment"
-CLIENT_MS_MAX = 15 * 60 * 1000
-"""What a client began and did not finish by then is taken back."""
 CLOUD_MS_MAX = 26_000
-"""The same for what waits for a process of the cloud."""
+"""A state that waits for a process of the cloud ends after so long."""
 MOVING = ("attaching", "reserved", "detaching")
 
 
@@ -55,7 +55,7 @@ def reserve(work: Work, volume_id: str) -> None:
         StateError: it is not available.
     """
     require("volume", get_volume(work, volume_id), "reserve", "available")
-    work.change(volumes, volume_id, status="attaching", deadline_ms=work.now_ms + CLIENT_MS_MAX)
+    work.change(volumes, volume_id, status="attaching", deadline_ms=work.client_deadline_ms)
 
 
 def unreserve(work: Work, volume_id: str) -> None:
@@ -107,7 +107,7 @@ def create(
         server_id=server_id,
         mode=mode,
         is_guarded=is_guarded,
-        deadline_ms=work.now_ms + CLIENT_MS_MAX,
+        deadline_ms=work.client_deadline_ms,
     )
     settle(work, volume_id)
     return made
@@ -156,7 +156,7 @@ def open_export(work: Work, volume: Ref, one: Ref) -> None:
 def await_client(work: Work, attachment_id: str) -> None:
     """Give a client that was told its export the time to attach it."""
     if get(work, attachment_id)["status"] != "attached":
-        work.change(attachments, attachment_id, deadline_ms=work.now_ms + CLIENT_MS_MAX)
+        work.change(attachments, attachment_id, deadline_ms=work.client_deadline_ms)
 
 
 def fence(work: Work, volume_id: str, server_id: str, host: str) -> None:
@@ -179,8 +179,13 @@ def record(
         InvalidError: somebody else has it, or it is served in another mode.
     """
     unreserve(work, volume_id)
-    served = work.where(attachments, volume_id=volume_id, status="attaching", is_guarded=False)
-    one = served[0] if served else create(work, volume_id, mode=mode)
+    served = work.where(attachments, volume_id=volume_id, is_served=True, is_guarded=False)
+    waiting = [one for one in served if one["status"] == "attaching"] or [
+        one
+        for one in served
+        if not one["server_id"] and not one["device"]  # see `end_late`
+    ]
+    one = waiting[0] if waiting else create(work, volume_id, mode=mode)
     if mode not in (None, one["mode"]):
         raise InvalidError(f"Invalid attaching mode '{mode}' for volume {volume_id}.")
     told = {"server_id": server_id, "device": device, "host": one["host"] or host}
@@ -251,12 +256,38 @@ def settle(work: Work, volume_id: str) -> None:
     work.change(volumes, volume_id, status=status, host=host, deadline_ms=0)
 
 
-def give_up(work: Work, one: Ref) -> None:
-    """End an attachment that was never completed.
+def late_exports(work: Work) -> list[tuple[str, str, str]]:
+    """Return back end, disk and id of the exports whose clients did not complete them in time."""
+    found = []
+    for one in work.late(attachments):
+        if one["uri"] and not one["is_guarded"]:
+            volume = get_volume(work, one["volume_id"])
+            found.append((backend_on(one["host"], volume), volume["disk_id"], one["id"]))
+    return found
 
-    What is served to a server of this cloud is that server's until somebody detaches it.
+
+def end_late(work: Work, connected: Mapping[str, bool]) -> int:
+    """Complete or end the attachments that nobody completed in time; return how many.
+
+    What is served to a server of this cloud is that server's until somebody detaches it. So is
+    what a client is connected to: its guest lives, whatever became of who attached it.
+
+    Args:
+        work: the transaction.
+        connected: what hosts said of `late_exports`. One that is up but slow is asked again.
     """
-    if one["is_guarded"]:
-        complete(work, one["id"])
-    else:
-        detach(work, one["id"])
+    askable = {id_ for name, _, id_ in late_exports(work) if backends.get(work, name).is_up}
+    count = 0
+    for one in work.late(attachments):
+        id_, may_wait = one["id"], work.now_ms < one["deadline_ms"] + backends.SILENCE_MS_MAX
+        if may_wait and id_ in askable and id_ not in connected:
+            continue
+        count += 1
+        if one["is_guarded"] or connected.get(id_):
+            complete(work, id_)
+        else:
+            detach(work, id_)
+            reason = f"The attachment {id_} was not completed in time, and has ended."
+            volume = get_volume(work, one["volume_id"])
+            messages.tell(work, "VOLUME", volume, Purpose.ATTACH.value, reason)
+    return count

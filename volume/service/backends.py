@@ -80,9 +80,14 @@ def worker(work: Work, name: str) -> str:
     return one.name if one.is_up else get(work, one.pool).name
 
 
-def check_room(work: Work, name: str, size_gib: int) -> None:
+def check_room(work: Work, name: str, size_bytes: int) -> None:
     """See that a back end has room for more; raises as `place`."""
-    place(work, Request(size_bytes=size_gib * GIB, within=[get(work, name).pool]))
+    place(work, Request(size_bytes=size_bytes, within=[get(work, name).pool]))
+
+
+def check_clone(work: Work, name: str, size_gib: int) -> None:
+    """See that a back end has room for a clone that stays as it is; raises as `place`."""
+    check_room(work, name, 0 if get(work, name).shares_blocks else size_gib * GIB)
 
 
 def check_thawed(work: Work, name: str) -> None:

@@ -14,9 +14,9 @@ from atoll.failures import InvalidError
 from volume.errors import NoHostError, StateError
 from volume.model import backups
 from volume.scheduler import Request
-from volume.service import backends, orders, snapshots, usage, volumes
+from volume.service import backends, baselines, orders, snapshots, usage, volumes
 from volume.service.orders import Purpose
-from volume.service.volumes import archive_of, require
+from volume.service.volumes import archive_of, data_bytes, require
 from volume.service.work import Ref, Work
 from volume.wanted import GIB, BackUp, End, Forget, Restore
 
@@ -82,9 +82,13 @@ def create(
         size_bytes=source["size_gib"] * GIB,
         archive=archive_of(backup),
         is_full=not is_incremental,
+        baseline=baselines.find(work, backup) if is_incremental else None,
     )
     orders.give(work, host, order, id_, Purpose.BACKUP)
-    orders.give(work, host, End(disk_id=disk_id))
+    if backends.get(work, host).shares_blocks:
+        work.change(backups, id_, baseline_id=disk_id, baseline_host=host)
+    else:
+        orders.give(work, host, End(disk_id=disk_id))
     return backup
 
 
@@ -115,6 +119,7 @@ def delete(work: Work, backup_id: str, *, is_forced: bool = False) -> None:
     if not is_forced:
         require("backup", backup, "be deleted", "available", "error")
     orders.withdraw(work, backup_id)
+    baselines.end(work, backup)
     work.remove(backups, backup_id)
     if not work.where(backups, archive_id=backup["archive_id"]):
         host = max(backends.known(work).values(), key=lambda one: one.heard_ms)
@@ -160,7 +165,7 @@ def end_rehearsal(work: Work, backup: Ref, problem: str) -> None:
 def _rehearse(work: Work, backup: Ref) -> None:
     id_, disk_id, archive = backup["id"], work.new_id(), archive_of(backup)
     size_bytes = backup["size_gib"] * GIB
-    host = backends.place(work, Request(size_bytes=size_bytes)).name
+    host = backends.place(work, Request(size_bytes=data_bytes(backup))).name
     order = Restore(disk_id=disk_id, size_bytes=size_bytes, archive=archive, is_rehearsal=True)
     orders.give(work, host, order, id_, Purpose.REHEARSAL)
     orders.give(work, host, End(disk_id=disk_id))

@@ -1,21 +1,27 @@
 """Groups: volumes on one back end that are snapshotted, cloned and deleted together.
 
-Each volume is cloned by itself. So a group's snapshot shows one moment only while nobody writes.
+Where clones share blocks, a group's snapshot or clone shows one moment. Elsewhere each volume is
+copied by itself.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any
 
 from atoll.failures import InvalidError
 from volume import model
 from volume.errors import StateError, UnfitTypeError
 from volume.model import group_snapshots, groups
-from volume.scheduler import Request, mismatch
-from volume.service import backends, snapshots, types, usage, volumes
+from volume.scheduler import CONSISTENT, Request, mismatch
+from volume.service import backends, orders, snapshots, types, usage, volumes
 from volume.service.volumes import NewVolume, require
 from volume.service.work import Ref, Work
+from volume.wanted import CloneTogether, End
+
+CONSISTENCY_TYPE = "default_cgsnapshot_type"
+"""As in Cinder, consistency groups are the groups of this type."""
 
 
 def get(work: Work, group_id: str) -> Ref:
@@ -26,6 +32,18 @@ def get(work: Work, group_id: str) -> Ref:
 def get_snapshot(work: Work, snapshot_id: str) -> Ref:
     """Return a group's snapshot that the caller sees; raises MissingError if there is none."""
     return work.get(group_snapshots, snapshot_id, "GroupSnapshot")
+
+
+def consistency_type(work: Work) -> str:
+    """Return the id of the type of consistency groups; nothing before the first one is made."""
+    return next((one["id"] for one in work.where(model.group_types, name=CONSISTENCY_TYPE)), "")
+
+
+def create_consistent(work: Work, volume_types: Sequence[str], zone: str, **names: Any) -> Ref:
+    """Make an empty consistency group; raises as `create`."""
+    if not consistency_type(work):
+        work.create(model.group_types, name=CONSISTENCY_TYPE, extra_specs={CONSISTENT: "<is> True"})
+    return create(work, CONSISTENCY_TYPE, volume_types, zone, **names)
 
 
 def members(work: Work, group_id: str) -> list[Ref]:
@@ -71,19 +89,43 @@ def clone(work: Work, source_id: str, snapshot_id: str, **names: Any) -> Ref:
         taken = require("group snapshot", get_snapshot(work, snapshot_id), "be cloned", "available")
         source = get(work, taken["group_id"])
         parts = work.where(model.snapshots, group_snapshot_id=snapshot_id)
-        new = [NewVolume(snapshot_id=one["id"], group_id=id_) for one in parts]
     else:
         source = require("group", get(work, source_id), "be cloned", "available")
-        new = [NewVolume(source_id=one["id"], group_id=id_) for one in members(work, source_id)]
-    if not new:
+        parts = members(work, source_id)
+    if not parts:
         raise StateError("group", "The source is empty. No group will be created.")
     usage.check(work, groups=1)
     same = {name: source[name] for name in ("type_id", "volume_types", "host", "zone")}
     origin = {"source_id": source_id, "snapshot_id": snapshot_id}
     group = work.create(groups, id=id_, status="creating", **origin, **same, **names)
-    for one in new:
-        volumes.create(work, one)
+    if snapshot_id:
+        for one in parts:
+            volumes.create(work, NewVolume(snapshot_id=one["id"], group_id=id_))
+        return group
+    with _frozen(work, parts, id_) as frozen:
+        for volume_id, disk_id in frozen.items():
+            volumes.create(work, NewVolume(source_id=volume_id, frozen_id=disk_id, group_id=id_))
     return group
+
+
+@contextmanager
+def _frozen(work: Work, parts: Sequence[Ref], subject_id: str) -> Iterator[dict[str, str]]:
+    """Yield the disk to clone for each volume: all of one moment, if their back end can do that.
+
+    These are scratch disks, because an order that is repeated has to make all of them anew.
+    """
+    for one in parts:
+        require("volume", one, "be cloned", "available", "in-use")
+    host = backends.worker(work, parts[0]["host"])
+    if not backends.get(work, host).shares_blocks:
+        yield {one["id"]: one["disk_id"] for one in parts}
+        return
+    frozen = {one["id"]: work.new_id() for one in parts}
+    sources = {frozen[one["id"]]: one["disk_id"] for one in parts}
+    orders.give(work, host, CloneTogether(sources=sources), subject_id)
+    yield frozen
+    for disk_id in sources:
+        orders.give(work, host, End(disk_id=disk_id))
 
 
 def change(
@@ -127,7 +169,7 @@ def delete(work: Work, group_id: str, *, with_volumes: bool) -> None:
         raise StateError("group", "Group has existing snapshots.")
     for volume in members(work, group_id):
         if not with_volumes:
-            raise StateError("group", "It still contains volumes. Use the delete-volumes flag.")
+            raise StateError("group", "It still contains volumes. Delete it by force.")
         work.change(model.volumes, volume["id"], group_id="")
         volumes.delete(work, volume["id"])
     work.remove(groups, group_id)
@@ -140,9 +182,10 @@ def snapshot(work: Work, group_id: str, **names: Any) -> Ref:
         raise StateError("group", "Group is empty. No group snapshot will be created.")
     told = {"group_id": group_id, "type_id": group["type_id"], "project_id": group["project_id"]}
     made = work.create(group_snapshots, status="creating", **told, **names)
-    for volume in parts:
-        part = snapshots.create(work, volume["id"], is_forced=True, **names)
-        work.change(model.snapshots, part["id"], group_snapshot_id=made["id"])
+    with _frozen(work, parts, made["id"]) as frozen:
+        for volume_id, disk_id in frozen.items():
+            part = snapshots.create(work, volume_id, is_forced=True, frozen_id=disk_id, **names)
+            work.change(model.snapshots, part["id"], group_snapshot_id=made["id"])
     return made
 
 

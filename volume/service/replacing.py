@@ -13,7 +13,17 @@ from volume import model
 from volume.errors import StateError
 from volume.images import Image
 from volume.scheduler import Request, mismatch
-from volume.service import attachments, backends, bases, orders, qos, types, usage, volumes
+from volume.service import (
+    attachments,
+    backends,
+    baselines,
+    bases,
+    orders,
+    qos,
+    types,
+    usage,
+    volumes,
+)
 from volume.service.orders import Purpose
 from volume.service.volumes import require
 from volume.service.work import Ref, Work
@@ -43,6 +53,7 @@ def revert(work: Work, volume_id: str, snapshot_id: str) -> None:
             f"Specified snapshot {snapshot_id} is None or not the latest one of volume {volume_id}."
         )
     require("snapshot", latest, "revert", "available")
+    backends.check_clone(work, volume["host"], latest["size_gib"])
     _begin(work, volume, Purpose.REVERT, Clone(**_disk(work, volume), source_id=latest["disk_id"]))
 
 
@@ -79,7 +90,7 @@ def restore(work: Work, volume_id: str, backup: Ref) -> Ref:
             f"volume size {volume['size_gib']} is too small to restore backup of size "
             f"{backup['size_gib']}.",
         )
-    backends.check_room(work, volume["host"], backup["size_gib"])
+    backends.check_room(work, volume["host"], volumes.data_bytes(backup))
     _begin(
         work,
         volume,
@@ -133,6 +144,7 @@ def finish(work: Work, volume: Ref, disk_id: str, host: str, changes: Ref) -> No
     for one in served:
         volumes.close(work, volume, one)
     orders.give(work, volume["host"], End(disk_id=volume["disk_id"]))
+    baselines.end(work, *baselines.of_volume(work, volume["id"]))
     changes = {**changes, "disk_id": disk_id, "host": host}
     work.change(model.volumes, volume["id"], **changes)
     for one in served:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping
 
-from sqlalchemy import Table, select
+from sqlalchemy import Table
 
 from atoll.sql import notify
 from volume import model
@@ -14,6 +14,7 @@ from volume.service import (
     attachments,
     backends,
     backups,
+    baselines,
     groups,
     messages,
     metered,
@@ -81,7 +82,7 @@ def _finish(work: Work, row: Ref, outcome: Outcome) -> None:
     if problem:
         orders.drop(work, row)
         for later in orders.waiting(work):
-            if order.makes in later["order"].reads:
+            if order.makes & later["order"].reads:
                 _fail(work, later, problem)
     else:
         work.remove(model.orders, row["id"])
@@ -148,6 +149,9 @@ def _replaced(work: Work, volume: Ref, row: Ref, outcome: Outcome) -> None:
 
 
 def _backed_up(work: Work, backup: Ref, _row: Ref, outcome: Outcome) -> None:
+    kept = baselines.of_volume(work, backup["volume_id"])
+    older = [one for one in kept if one["status"] != "creating"]
+    baselines.end(work, *([backup] if outcome.problem else older))
     told = {"problem": outcome.problem, "object_count": outcome.count}
     work.change(model.backups, backup["id"], **_state(outcome), **told)
 
@@ -186,7 +190,7 @@ def reset(work: Work, table: Table, row: Ref, status: str) -> None:
         _fail(work, waited, "An administrator has reset the state.")
     offers = work.where(model.transfers, volume_id=row["id"])
     work.remove(model.transfers, *(one["id"] for one in offers))
-    deadline_ms = 0 if status in _RESTING else work.now_ms + attachments.CLIENT_MS_MAX
+    deadline_ms = 0 if status in _RESTING else work.client_deadline_ms
     work.change(table, row["id"], status=status, deadline_ms=deadline_ms)
 
 
@@ -220,16 +224,9 @@ def _heir(order: Order, dead: Backend, known: Mapping[str, Backend]) -> str:
 
 def end_states(work: Work) -> int:
     """End the states that are past their deadline; return how many."""
-
-    def late(table: Table) -> list[Ref]:
-        return work.rows(select(table).where(table.c.deadline_ms.between(1, work.now_ms)))
-
     ended = 0
-    for one in late(model.attachments):
-        attachments.give_up(work, one)
-        ended += 1
     for table in (*_TOLD, model.groups, model.group_snapshots):
-        for row in late(table):
+        for row in work.late(table):
             ended += 1
             if row["status"] in attachments.MOVING:
                 attachments.settle(work, row["id"])

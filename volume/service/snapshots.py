@@ -40,6 +40,7 @@ def create(
     *,
     is_forced: bool = False,
     snapshot_id: str = "",
+    frozen_id: str = "",
 ) -> Ref:
     """Begin to make a snapshot of a volume.
 
@@ -51,6 +52,7 @@ def create(
         metadata: for people and programs.
         is_forced: whether the volume may be in use.
         snapshot_id: that it is to have; empty for any.
+        frozen_id: a disk that stands in for the volume's.
 
     Raises:
         MissingError: there is no such volume.
@@ -62,10 +64,9 @@ def create(
     volume = volumes.require("volume", volumes.get(work, volume_id), "take a snapshot", *states)
     size_gib, host = volume["size_gib"], backends.worker(work, volume["host"])
     usage.check(work, volume["type_id"], snapshots=1, gigabytes=size_gib)
-    shares_blocks = backends.get(work, host).cluster
-    backends.check_room(work, host, 0 if shares_blocks else size_gib)
+    backends.check_clone(work, host, size_gib)
     id_ = snapshot_id or work.new_id()
-    clone = Clone(disk_id=id_, size_bytes=size_gib * GIB, source_id=volume["disk_id"])
+    clone = Clone(disk_id=id_, size_bytes=size_gib * GIB, source_id=frozen_id or volume["disk_id"])
     orders.give(work, host, clone, id_, Purpose.SNAPSHOT)
     return work.create(
         snapshots,

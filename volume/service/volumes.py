@@ -12,11 +12,12 @@ from dataclasses import dataclass, field
 from sqlalchemy import select
 
 from atoll.failures import InvalidError
+from storage.volume.backups import CHUNK_BYTES
 from volume.errors import MissingError, StateError, UnfitTypeError
 from volume.images import Image
 from volume.model import attachments, backups, groups, snapshots, transfers, volumes
 from volume.scheduler import Backend, Request
-from volume.service import backends, bases, messages, metered, orders, types, usage
+from volume.service import backends, baselines, bases, messages, metered, orders, types, usage
 from volume.service.orders import Purpose
 from volume.service.work import ITSELF, Ref, Work
 from volume.wanted import GIB, Archive, Clone, Close, Create, Grow, Order, Restore
@@ -41,6 +42,7 @@ class NewVolume:
         source_id: the volume that it begins with, or
         backup_id: that it begins with, or
         image: that it begins with.
+        frozen_id: a disk that stands in for that of the source volume.
         group_id: that it joins.
         host: that must be able to serve it.
         near: ids of volumes that it must share a back end with.
@@ -59,6 +61,7 @@ class NewVolume:
     source_id: str = ""
     backup_id: str = ""
     image: Image | None = None
+    frozen_id: str = ""
     group_id: str = ""
     host: str = ""
     near: Sequence[str] = ()
@@ -212,12 +215,17 @@ def _order(work: Work, new: NewVolume, origin: Ref, volume: Ref, backend: Backen
         return Clone(**disk, source_id=base["id"])
     if new.backup_id:
         return Restore(**disk, archive=archive_of(origin))
-    return Clone(**disk, source_id=origin["disk_id"]) if origin else Create(**disk)
+    return Clone(**disk, source_id=new.frozen_id or origin["disk_id"]) if origin else Create(**disk)
 
 
 def archive_of(backup: Ref) -> Archive:
     """Return where a backup lies."""
     return Archive(project_id=backup["archive_project_id"], id=backup["archive_id"])
+
+
+def data_bytes(backup: Ref) -> int:
+    """Return how much restoring a backup writes, at most."""
+    return int(backup["object_count"]) * CHUNK_BYTES
 
 
 def extend(work: Work, volume_id: str, size_gib: int, *, may_be_used: bool = True) -> None:
@@ -239,7 +247,7 @@ def extend(work: Work, volume_id: str, size_gib: int, *, may_be_used: bool = Tru
         )
     usage.check_size(work, size_gib)
     usage.check(work, volume["type_id"], gigabytes=more)
-    backends.check_room(work, volume["host"], more)
+    backends.check_room(work, volume["host"], more * GIB)
     work.change(volumes, volume_id, size_gib=size_gib)
     grow = Grow(disk_id=volume["disk_id"], size_bytes=size_gib * GIB)
     host = backends.worker(work, volume["host"])
@@ -277,6 +285,7 @@ def delete(
         backends.check_thawed(work, volume["host"])
     for one in held:
         close(work, volume, one)
+    baselines.end(work, *baselines.of_volume(work, volume_id))
     if not keeps_disk:
         orders.end_disk(work, volume)
     work.remove(transfers, *(one["id"] for one in work.where(transfers, volume_id=volume_id)))

@@ -55,6 +55,7 @@ class Work:
         connection: to the tables.
         random: new ids.
         now_ms: when this happens, since 1970.
+        client_deadline_ms: when a state ends that begins now and waits for a client.
         caller: who asks.
         woken: the back ends whose orders changed.
     """
@@ -62,6 +63,7 @@ class Work:
     connection: Connection
     random: Random
     now_ms: int
+    client_deadline_ms: int
     caller: Caller = ITSELF
     woken: set[str] = field(default_factory=set)
 
@@ -88,6 +90,10 @@ class Work:
             return self.rows(select(table).filter_by(**values))
         found = self.connection.execute(_having(table, *values), values)
         return [dict(row) for row in found.mappings()]
+
+    def late(self, table: Table) -> list[Ref]:
+        """Return the rows that have a deadline, and are past it."""
+        return self.rows(select(table).where(table.c.deadline_ms.between(1, self.now_ms)))
 
     def find(self, table: Table, id_: str) -> Ref | None:
         """Return the row of an id, whoever it belongs to."""

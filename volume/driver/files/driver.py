@@ -3,15 +3,19 @@
 What has another name there is half made. A disk's name tells its format, never its content, which
 a guest wrote. What serves a disk has a folder elsewhere, see `export`.
 
+The folder may be on NFS, and hang with its server. So each verb first gets there in a thread.
+
 Where the file system shares blocks (XFS, Btrfs), a clone takes no time and no room at first.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
+from dataclasses import replace
 from pathlib import Path
+from typing import TypeVar
 from weakref import WeakValueDictionary
 
 import trio
@@ -26,8 +30,11 @@ from volume.driver.interface import DriverError, check_fit
 from volume.wanted import Open, Room
 
 DEADLINE_S = 3600.0
+THREADS_MAX = 8
 _RAW, _QCOW2 = ".raw", ".qcow2"
 _QCOW2_SIZE = slice(24, 32)
+
+T = TypeVar("T")
 
 
 class FilesDriver:
@@ -37,7 +44,7 @@ class FilesDriver:
     is_shared = False
 
     def __init__(self, folder: Path, exports: Path, world: World, disk_format: str = "raw") -> None:
-        """Take a folder; disks that are there are found, and those that were half made removed.
+        """Take a folder. At its first use, disks that were half made are removed.
 
         Args:
             folder: of this driver alone.
@@ -47,23 +54,34 @@ class FilesDriver:
         """
         self._disks, self._exports = folder / "disks", exports
         self._suffix = f".{disk_format}"
-        self._world = world
+        self._world = replace(world, threads=world.threads.limited(THREADS_MAX))
         self._files = world.disk
         self._serving = trio.Lock()
         self._copying: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
-        for path in (self._disks, exports, sockets_folder(exports)):
+        self._preparing, self._is_prepared = trio.Lock(), False
+        for path, mode in ((exports, 0o700), (sockets_folder(exports), 0o711)):
             self._files.make_folder(path)
-        for path in (folder, exports):
-            path.chmod(0o700)
-        sockets_folder(exports).chmod(0o711)
+            path.chmod(mode)
+
+    def _prepare(self) -> None:
+        self._files.make_folder(self._disks)
         for name in self._files.entries(self._disks):
-            if not name.endswith((_RAW, _QCOW2)):
+            is_held = name.startswith(".")  # NFS renames what is deleted while it is open
+            if not is_held and not name.endswith((_RAW, _QCOW2)):
                 self._files.unlink(self._disks / name)
+        self._is_prepared = True
+
+    async def _look(self, work: Callable[..., T], *arguments: object) -> T:
+        """Read something in the folder. On cancel: the thread is left behind."""
+        with _told():
+            async with self._preparing:
+                if not self._is_prepared:
+                    await self._world.threads.run(self._prepare)
+            return await self._world.threads.run_apart(work, *arguments)
 
     async def room(self) -> Room:
         """Return how much there can be."""
-        with _told():
-            found = await self._world.threads.run(os.statvfs, self._disks)
+        found = await self._look(os.statvfs, self._disks)
         return Room(
             size_bytes=found.f_blocks * found.f_frsize, free_bytes=found.f_bavail * found.f_frsize
         )
@@ -75,8 +93,7 @@ class FilesDriver:
             paths = (self._disks / name for name in self._files.entries(self._disks))
             return {path.stem: _size(path) for path in paths if path.suffix in (_RAW, _QCOW2)}
 
-        with _told():
-            return await self._world.threads.run(work)
+        return await self._look(work)
 
     async def create(self, disk_id: str, size_bytes: int) -> None:
         """Have a disk of zeroes."""
@@ -85,7 +102,7 @@ class FilesDriver:
 
     async def clone(self, disk_id: str, size_bytes: int, source_id: str) -> None:
         """Have a disk that begins as another one; what serves that one copies it, if anything."""
-        source = self._path(source_id)
+        source = await self._path(source_id)
         async with self._making(disk_id) as raw:
             check_fit(_size(source), size_bytes)
             if exports := self._exports_of(source_id):
@@ -101,6 +118,17 @@ class FilesDriver:
                 await _convert(source, "qcow2", raw, "raw")
             os.truncate(raw, size_bytes)
 
+    async def clone_together(self, sources: Mapping[str, str]) -> None:
+        """Refuse: each disk is served by a process of its own."""
+        raise DriverError("Files cannot be cloned at one moment.")
+
+    async def changes(
+        self, disk_id: str, since_id: str, grain_bytes: int
+    ) -> Sequence[tuple[int, int]] | None:
+        """Return None: files keep no record of that."""
+        await trio.lowlevel.checkpoint()
+        return None
+
     @asynccontextmanager
     async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:
         """Yield zeroes that become a disk."""
@@ -112,7 +140,7 @@ class FilesDriver:
     @asynccontextmanager
     async def reading(self, disk_id: str) -> AsyncIterator[Blocks]:
         """Yield the bytes of a disk."""
-        path = self._path(disk_id)
+        path = await self._path(disk_id)
         with self._scratch() as raw:
             if path.suffix == _QCOW2:
                 await _convert(path, "qcow2", raw, "raw")
@@ -121,10 +149,8 @@ class FilesDriver:
 
     async def grow(self, disk_id: str, size_bytes: int) -> None:
         """Have a disk at least so large."""
-        path = self._path(disk_id)
-        with _told():
-            is_smaller = await self._world.threads.run(_size, path) < size_bytes
-        if is_smaller:
+        path = await self._path(disk_id)
+        if await self._look(_size, path) < size_bytes:
             async with self._paused(disk_id):
                 words = ("qemu-img", "resize", "-q", "-f", path.suffix[1:], path, str(size_bytes))
                 await run(*words, deadline_s=DEADLINE_S)
@@ -135,11 +161,11 @@ class FilesDriver:
         for export in self._exports_of(disk_id):
             await self.unexport(disk_id, export.id)
         with _told():
-            await self._world.threads.run(self._files.unlink, self._path(disk_id))
+            await self._world.threads.run(self._files.unlink, await self._path(disk_id))
 
     async def export(self, order: Open) -> str:
         """Serve a disk by a process of its own, which is nobody's child."""
-        export, path = self._export(order.export_id), self._path(order.disk_id)
+        export, path = self._export(order.export_id), await self._path(order.disk_id)
         async with self._serving:
             if others := [one for one in self._exports_of(order.disk_id) if one.id != export.id]:
                 raise DriverError(f"The disk is served for the attachment {others[0].id}.")
@@ -150,6 +176,12 @@ class FilesDriver:
                 export.record(order)
                 await export.start(path)
         return export.uri
+
+    async def is_connected(self, disk_id: str, export_id: str) -> bool:
+        """Return whether an export has a client."""
+        async with self._serving:
+            with _told():
+                return self._export(export_id).is_connected()
 
     async def throttle(self, disk_id: str, limits: Limits) -> None:
         """Change the limits of a disk that is served."""
@@ -173,8 +205,8 @@ class FilesDriver:
             for export in map(self._export, self._files.entries(self._exports)):
                 try:
                     with _told():
-                        if disk_id := export.disk_id():
-                            await export.start(self._path(disk_id))
+                        if (disk_id := export.disk_id()) and not export.is_served():
+                            await export.start(await self._path(disk_id))
                 except DriverError as error:
                     problems.append(f"{export.id}: {error}")
         if problems:
@@ -189,12 +221,12 @@ class FilesDriver:
                     await export.stop()
                 yield
                 for export in self._exports_of(disk_id):
-                    await export.start(self._path(disk_id))
+                    await export.start(await self._path(disk_id))
 
     @asynccontextmanager
     async def _making(self, disk_id: str) -> AsyncIterator[Path]:
         """Yield a path for a raw file, which becomes a disk when all went well."""
-        path = self._path(disk_id)
+        path = await self._path(disk_id)
         with self._scratch() as raw, self._scratch() as packed:
             yield raw
             if path.exists():
@@ -203,8 +235,8 @@ class FilesDriver:
                 await _convert(raw, "raw", packed, "qcow2")
             made = raw if path.suffix == _RAW else packed
             await self._sync(made)
-            self._files.rename(made, path)
-            self._files.sync_folder(self._disks)
+            await self._world.threads.run(self._files.rename, made, path)
+            await self._world.threads.run(self._files.sync_folder, self._disks)
 
     @contextmanager
     def _scratch(self) -> Iterator[Path]:
@@ -226,9 +258,9 @@ class FilesDriver:
     def _export(self, export_id: str) -> Export:
         return Export(self._exports / export_id, self._world)
 
-    def _path(self, disk_id: str) -> Path:
+    async def _path(self, disk_id: str) -> Path:
         paths = [self._disks / f"{disk_id}{suffix}" for suffix in (self._suffix, _RAW, _QCOW2)]
-        return next((path for path in paths if path.exists()), paths[0])
+        return await self._look(next, filter(Path.exists, paths), paths[0])
 
 
 def _size(path: Path) -> int:

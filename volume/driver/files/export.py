@@ -35,6 +35,7 @@ STOP_DEADLINE_S = 5.0
 """After which a process that does not end by itself is killed."""
 LOOK_S = 0.1
 _SIZE_BYTES_MAX = 4096
+_LISTENERS = 2  # NBD and QMP
 _NODE, _TARGET, _JOB = "disk", "copy", "copy"
 
 
@@ -84,6 +85,13 @@ class Export:
         except (FileNotFoundError, ProcessLookupError):
             return False
         return self.id.encode() in command  # else the number is another's by now
+
+    def is_connected(self) -> bool:
+        """Return whether the process has a connection. QMP has no command that tells."""
+        if not self.is_served():
+            return False
+        descriptors = Path(f"/proc/{self._pid()}/fd").iterdir()
+        return sum(str(one.readlink()).startswith("socket:") for one in descriptors) > _LISTENERS
 
     async def start(self, disk: Path) -> None:
         """Serve a disk, unless that is done. On cancel: it may be served.

@@ -1,15 +1,14 @@
-"""Groups of volumes, and their snapshots. No back end replicates, or has consistency groups."""
+"""Groups of volumes, and their snapshots. No back end replicates."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from functools import partial
 from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, Route, enclosed
+from atoll.web import Call, Json, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, Name, Named, Nothing, OptionalId, OptionalText
 from volume.api.calls import action, added, charged, flag, operation, since, told, transaction
@@ -17,11 +16,10 @@ from volume.api.listing import Lister, is_detailed
 from volume.errors import StateError
 from volume.service import groups, settling
 from volume.service.work import Ref, Work
-from volume.volumes import Volumes
 
 LISTER = Lister("groups", model.groups, ("name", "status"), ("list_volume",))
 SNAPSHOTS = Lister("group_snapshots", model.group_snapshots, ("name", "status", "group_id"))
-_SAME = ("id", "name", "description", "status", "created_at")
+SAME = ("id", "name", "description", "status", "created_at")
 
 
 class NewGroup(Named):
@@ -64,13 +62,14 @@ class NewGroupSnapshot(Named):
     group_id: Id
 
 
-def _brief(row: Ref) -> Ref:
+def brief(row: Ref) -> Ref:
+    """Return a group or its snapshot as short listings have it."""
     return {"id": row["id"], "name": row["name"]}
 
 
 def _show(work: Work, call: Call[Any], row: Ref) -> Ref:
     shown = {
-        **{name: row[name] for name in (*_SAME, "volume_types")},
+        **{name: row[name] for name in (*SAME, "volume_types")},
         "availability_zone": row["zone"],
         "group_type": row["type_id"],
         **added(call, 14, group_snapshot_id=row["snapshot_id"] or None),
@@ -84,14 +83,14 @@ def _show(work: Work, call: Call[Any], row: Ref) -> Ref:
 
 
 def _show_snapshot(call: Call[Any], row: Ref) -> Ref:
-    shown = {name: row[name] for name in (*_SAME, "group_id")} | {"group_type_id": row["type_id"]}
+    shown = {name: row[name] for name in (*SAME, "group_id")} | {"group_type_id": row["type_id"]}
     return shown | added(call, 58, project_id=row["project_id"])
 
 
 @transaction
 def list_groups(work: Work, call: Call[None]) -> Json:
     """List groups."""
-    return LISTER.answer(work, call, partial(_show, work, call) if is_detailed(call) else _brief)
+    return LISTER.answer(work, call, partial(_show, work, call) if is_detailed(call) else brief)
 
 
 @charged()
@@ -100,7 +99,7 @@ def create_group(work: Work, call: Call[Any]) -> Json:
     asked: NewGroup = told(call)
     zone = asked.availability_zone or ""
     row = groups.create(work, asked.group_type, asked.volume_types, zone, **asked.names())
-    return {"group": _brief(row)}
+    return {"group": brief(row)}
 
 
 @charged()
@@ -110,7 +109,7 @@ def clone_group(work: Work, call: Call[Any]) -> Json:
     source_id, snapshot_id = asked.source_group_id or "", asked.group_snapshot_id or ""
     if bool(source_id) == bool(snapshot_id):
         raise InvalidError("Either 'group_snapshot_id' or 'source_group_id' must be provided.")
-    return {"group": _brief(groups.clone(work, source_id, snapshot_id, **asked.names()))}
+    return {"group": brief(groups.clone(work, source_id, snapshot_id, **asked.names()))}
 
 
 @transaction
@@ -122,7 +121,11 @@ def get_group(work: Work, call: Call[None]) -> Json:
 @transaction
 def update_group(work: Work, call: Call[Any]) -> None:
     """Rename a group, or add and remove volumes."""
-    asked: GroupChanges = told(call)
+    change(work, call.path["group_id"], told(call))
+
+
+def change(work: Work, group_id: str, asked: GroupChanges) -> None:
+    """Do what a request asks; raises as `groups.change`."""
     if not asked.model_dump(exclude_none=True):
         raise InvalidError("Name, description, add_volumes and remove_volumes are all empty.")
     joining, leaving = (
@@ -130,7 +133,7 @@ def update_group(work: Work, call: Call[Any]) -> None:
         for ids in (asked.add_volumes, asked.remove_volumes)
     )
     names = {name: value for name, value in asked.names().items() if value is not None}
-    groups.change(work, call.path["group_id"], joining, leaving, **names)
+    groups.change(work, group_id, joining, leaving, **names)
 
 
 @transaction
@@ -155,7 +158,7 @@ def refuse_replication(work: Work, call: Call[Any]) -> None:
 @transaction
 def list_snapshots(work: Work, call: Call[None]) -> Json:
     """List the snapshots of groups."""
-    show = partial(_show_snapshot, call) if is_detailed(call) else _brief
+    show = partial(_show_snapshot, call) if is_detailed(call) else brief
     return SNAPSHOTS.answer(work, call, show)
 
 
@@ -163,7 +166,7 @@ def list_snapshots(work: Work, call: Call[None]) -> Json:
 def create_snapshot(work: Work, call: Call[Any]) -> Json:
     """Create a snapshot of each volume of a group."""
     row = groups.snapshot(work, told(call).group_id, **told(call).names())
-    return {"group_snapshot": _brief(row) | {"group_type_id": row["type_id"]}}
+    return {"group_snapshot": brief(row) | {"group_type_id": row["type_id"]}}
 
 
 @transaction
@@ -184,24 +187,6 @@ def reset_snapshot(work: Work, call: Call[Any]) -> None:
     """Set the state of a group's snapshot by hand."""
     row = groups.get_snapshot(work, call.path["group_snapshot_id"])
     settling.reset(work, model.group_snapshots, row, told(call).status)
-
-
-def _deprecated(plural: str) -> Iterator[Route[Volumes, Any]]:
-    """Yield what clients ask of consistency groups, which Cinder replaced by groups."""
-
-    @transaction
-    def list_none(_work: Work, _call: Call[None]) -> Json:
-        """List nothing: no back end has consistency groups."""
-        return {plural: []}
-
-    @transaction
-    def refuse(_work: Work, _call: Call[None]) -> None:
-        """Refuse: no back end has consistency groups."""
-        raise InvalidError("No back end has consistency groups. Use groups, from 3.13 on.")
-
-    yield operation(f"GET {plural}", list_none, "get_group")
-    yield operation(f"GET {plural}/detail", list_none, "get_group")
-    yield operation(f"POST {plural}", refuse, "update_group")
 
 
 _ONE, _SNAPSHOT, _MAY = "groups/{group_id}", "group_snapshots/{group_snapshot_id}", "update_group"
@@ -228,6 +213,4 @@ ROUTES = (
     operation(f"GET {_SNAPSHOT}", get_snapshot, "get_group", since=14),
     operation(f"DELETE {_SNAPSHOT}", delete_snapshot, _MAY, status=202, since=14),
     action(_SNAPSHOT, "reset_status", reset_snapshot, "reset_status", GroupStatus, since=19),
-    *_deprecated("consistencygroups"),
-    *_deprecated("cgsnapshots"),
 )

@@ -1,0 +1,1 @@
+"""Groups of volumes, by their present API and their older one."""
