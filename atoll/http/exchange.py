@@ -113,10 +113,10 @@ class Exchange:
             await self._wait_disconnected()
             return {"type": "http.disconnect"}
         try:
-            parser = self._wire.parser
+            parser, connections = self._wire.parser, len(self._service.connections)
             if self._continue_due and not parser.is_too_long:
                 await self._send_continue()
-            piece = b"" if parser.body_done else await self._wire.next_body()
+            piece = b"" if parser.body_done else await self._wire.next_body(connections)
         except ProtocolError as fault:
             self._fault = fault
             return {"type": "http.disconnect"}

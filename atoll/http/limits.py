@@ -22,7 +22,8 @@ class Limits:
         chunk_line_bytes_max: a chunk's size with its extensions, or a trailer line.
         trailer_bytes_max: all trailer lines of a request.
         body_bytes_max: a request's body, declared or counted; a longer one gets 413.
-        receive_bytes: the largest piece in which a body is received.
+        receive_bytes: the largest piece in which a body is received; a quarter of it if there are
+            many connections.
         drain_bytes_max: how much of an unread body is received and dropped to keep the
             connection; with more left to come, it is closed instead.
         idle_timeout_s: how long a connection may wait between requests.
@@ -45,7 +46,7 @@ class Limits:
     chunk_line_bytes_max: int = 256
     trailer_bytes_max: int = 8 * KIB
     body_bytes_max: int = 5 * TIB
-    receive_bytes: int = 256 * KIB
+    receive_bytes: int = 1024 * KIB
     drain_bytes_max: int = 64 * KIB
     idle_timeout_s: float = 75.0
     head_timeout_s: float = 15.0

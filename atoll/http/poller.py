@@ -4,6 +4,8 @@ Trio registers a socket again for every wait, which takes a system call. A serve
 often, and only for readability. So each is registered once, edge-triggered, with a separate epoll
 instance, and trio waits only for that instance. An edge reports all data that arrived before it, so
 a reader must have emptied its socket before it waits. See epoll(7).
+
+That detour costs a turn of the event loop, which only a crowd repays. A few wait with trio itself.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from typing import Final
 
 import trio
 
+FEW_MAX: Final = 2
 _EVENTS: Final = select.EPOLLIN | select.EPOLLRDHUP | select.EPOLLET
 _ENDS: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
 
@@ -21,24 +24,36 @@ _ENDS: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
 class Poller:
     """The connections of one server that wait for data from their clients."""
 
-    def __init__(self) -> None:
+    def __init__(self, few_max: int = FEW_MAX) -> None:
+        self._few_max = few_max
         self._epoll = select.epoll()
         self._tasks: dict[int, trio.lowlevel.Task] = {}
         self._watched: set[int] = set()
+        self._registered: set[int] = set()
         self._ready: set[int] = set()
         self._ended: set[int] = set()
 
+    @property
+    def is_crowded(self) -> bool:
+        """Whether there are more than a few sockets."""
+        return len(self._watched) > self._few_max
+
     def add(self, handle: int) -> None:
         """Watch a socket until `forget` is called."""
-        self._epoll.register(handle, _EVENTS)
         self._watched.add(handle)
+
+    def _unregister(self, handle: int) -> None:
+        if handle in self._registered:
+            with suppress(OSError, ValueError):
+                self._epoll.unregister(handle)
+            for handles in (self._registered, self._ready, self._ended):
+                handles.discard(handle)
 
     def forget(self, handle: int) -> None:
         """Stop watching a socket that is about to be closed. A task that waits for it is woken."""
-        with suppress(OSError, ValueError):
-            self._epoll.unregister(handle)
-        for handles in (self._watched, self._ready, self._ended):
-            handles.discard(handle)
+        self._unregister(handle)
+        self._watched.discard(handle)
+        trio.lowlevel.notify_closing(handle)
         task = self._tasks.pop(handle, None)
         if task is not None:
             trio.lowlevel.reschedule(task)
@@ -49,6 +64,13 @@ class Poller:
         Raises:
             trio.ClosedResourceError: the socket was forgotten.
         """
+        if not self.is_crowded:
+            self._unregister(handle)
+            await trio.lowlevel.wait_readable(handle)
+            return
+        if handle not in self._registered:
+            self._epoll.register(handle, _EVENTS)  # what is there already counts as an edge
+            self._registered.add(handle)
         if handle in self._ready or handle in self._ended:
             self._ready.discard(handle)
             await trio.lowlevel.checkpoint()

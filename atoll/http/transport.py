@@ -18,7 +18,7 @@ from atoll.http.poller import Poller
 from atoll.http.response import Parts
 
 TURN_BYTES: Final = 1024 * 1024
-"""How many bytes may be received without waiting before other tasks get their turn."""
+"""How many bytes may be moved without waiting before other tasks get their turn."""
 
 BURST_BYTES_MAX: Final = 64 * 1024
 """The largest end of a response that may wait for a burst."""
@@ -76,8 +76,8 @@ class Transport(Protocol):
 class SocketTransport:
     """A connected TCP or Unix socket.
 
-    `send` is a checkpoint. `receive` is one, too, except while more data is known to be there, for
-    at most `TURN_BYTES`. `send_last` is not: it adds the response to the server's burst.
+    While bytes flow without waiting, other tasks get their turn after `TURN_BYTES`, or before a
+    small `send`. In a crowd of connections, `send_last` adds the response to the server's burst.
 
     Args:
         sock: non-blocking.
@@ -145,21 +145,31 @@ class SocketTransport:
 
     async def send(self, parts: Parts) -> None:
         """Send all parts."""
-        await trio.lowlevel.checkpoint()
-        await self._drain()
+        size_bytes = sum(map(len, parts))
+        if size_bytes <= BURST_BYTES_MAX:
+            await trio.lowlevel.checkpoint()
+        await self._send_now(parts, size_bytes)
+
+    async def _send_now(self, parts: Parts, size_bytes: int) -> None:
+        if self.moved_bytes > self._turn_ends_bytes:
+            await trio.lowlevel.checkpoint()
+            self._turn_ends_bytes = self.moved_bytes + TURN_BYTES
+        if self._waiting or self._finishing is not None:
+            await self._drain()
         try:
             sent = self._sock.sendmsg(parts)
         except BlockingIOError:
             sent = 0
         self.moved_bytes += sent
-        if sent < sum(map(len, parts)):
+        if sent < size_bytes:
             await self._send_rest(parts, sent)
 
     async def send_last(self, parts: Parts) -> None:
         """Have the end of a response sent in the next burst."""
-        burst = self._burst
-        if burst is None or sum(map(len, parts)) > BURST_BYTES_MAX:
-            await self.send(parts)
+        burst, size_bytes = self._burst, sum(map(len, parts))
+        is_alone = self._poller is not None and not self._poller.is_crowded
+        if burst is None or is_alone or size_bytes > BURST_BYTES_MAX:
+            await self._send_now(parts, size_bytes)
             return
         if self._finishing is not None:
             await self._finishing.wait()

@@ -111,9 +111,10 @@ class Wire:
             raise ProtocolError(400, "the request ended within its head")
         return None
 
-    async def next_body(self) -> bytes:
+    async def next_body(self, connections: int = 1) -> bytes:
         """Wait for the next bytes of the body; return empty bytes if it is complete.
 
+        The more connections the server has, the smaller the pieces, which bounds their memory.
         On cancel: the received bytes are kept.
 
         Raises:
@@ -123,7 +124,8 @@ class Wire:
         piece = parser.next_body()
         while not piece and not parser.body_done:
             left = parser.body_bytes_left
-            size = _RECEIVE_BYTES if left is None else min(left, self._limits.receive_bytes)
+            share = -(-self._limits.receive_bytes // min(1 + connections // 6, 4))
+            size = _RECEIVE_BYTES if left is None else min(left, share)
             self._transfers += 1
             try:
                 data = await self._transport.receive(size)

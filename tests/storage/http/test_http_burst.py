@@ -94,7 +94,7 @@ async def test_a_poller_misses_neither_bytes_nor_the_end(
     pair: tuple[socket.socket, socket.socket],
 ) -> None:
     ours, theirs = pair
-    poller = Poller()
+    poller = Poller(few_max=0)
     transport = SocketTransport(ours, None, poller)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(poller.run)
@@ -117,7 +117,7 @@ async def test_who_waits_for_a_socket_that_is_closed_is_told(
     pair: tuple[socket.socket, socket.socket],
 ) -> None:
     ours, theirs = pair
-    poller = Poller()
+    poller = Poller(few_max=0)
     transport = SocketTransport(ours, None, poller)
     told = trio.Event()
 
@@ -141,7 +141,7 @@ async def test_a_cancelled_wait_can_be_made_again(
     pair: tuple[socket.socket, socket.socket],
 ) -> None:
     ours, theirs = pair
-    poller = Poller()
+    poller = Poller(few_max=0)
     transport = SocketTransport(ours, None, poller)
     with theirs:
         async with trio.open_nursery() as nursery:
@@ -153,3 +153,20 @@ async def test_a_cancelled_wait_can_be_made_again(
                 assert await transport.receive(1) == b"x"
             transport.abort()
             nursery.cancel_scope.cancel()
+
+
+async def test_no_byte_is_missed_while_a_crowd_comes_and_goes(pair):
+    ours, theirs = pair
+    poller = Poller(few_max=1)
+    transport = SocketTransport(ours, None, poller)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(poller.run)
+        for change in 2 * (poller.add, poller.forget):
+            theirs.send(b"x")
+            await trio.testing.wait_all_tasks_blocked()
+            change(theirs.fileno())
+            with trio.fail_after(5):
+                assert await transport.receive(10) == b"x"
+        transport.abort()
+        nursery.cancel_scope.cancel()
+    theirs.close()
