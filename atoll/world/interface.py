@@ -196,6 +196,9 @@ class Disk(Protocol):
     def total_bytes(self, path: Path) -> int:
         """Return the size of the file system that has the path."""
 
+    def misses(self) -> int:
+        """Return a count that grows whenever the calling thread misses the page cache."""
+
     def free_bytes(self, path: Path) -> int:
         """Return how many bytes can still be written below the path."""
 

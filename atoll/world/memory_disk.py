@@ -417,6 +417,10 @@ class MemoryDisk:
         """Return the size of the disk."""
         return self.size_bytes
 
+    def misses(self) -> int:
+        """Return 0: all is in memory."""
+        return 0
+
     def free_bytes(self, path: Path) -> int:
         """Return how many bytes can still be written."""
         return max(0, self.size_bytes - self._platter.files.size_bytes)

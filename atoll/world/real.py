@@ -6,6 +6,7 @@ import ctypes
 import errno
 import os
 import random
+import resource
 import socket
 import struct
 import time
@@ -291,6 +292,11 @@ class RealDisk:
         """Return the size of the file system that has the path."""
         facts = _measure(path)
         return facts.f_blocks * facts.f_frsize
+
+    def misses(self) -> int:
+        """Return a count that grows whenever the calling thread misses the page cache."""
+        usage = resource.getrusage(resource.RUSAGE_THREAD)
+        return usage.ru_majflt + usage.ru_inblock
 
     def free_bytes(self, path: Path) -> int:
         """Return how many bytes can still be written below the path."""

@@ -31,7 +31,7 @@ from storage.model.index import (
     IndexFullError,
 )
 
-READERS_MAX = 510
+READERS_MAX = 4094
 KEPT_BYTES_MAX = 16 * 1024 * 1024
 KEPT_PART = 8
 PAGES_UNCOUNTED = 16  # two meta pages, the table of tables, the ends of the free list

@@ -6,6 +6,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
+import trio
+
 from atoll.world import DiskError, World
 from storage.device.comparison import (
     NO_DIGEST,
@@ -46,6 +48,7 @@ from storage.model.object import (
 from storage.model.seal import DamagedError, unpack, unseal
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.local_files import LocalPayload, LocalUpload, open_payload
+from storage.replica.page_cache import CachedReads
 from storage.replica.reads import SHARED_DIGESTS, Answer, Arguments, Read
 from storage.writer.client import DeviceUnavailableError, DiskClient
 
@@ -54,6 +57,7 @@ THREADS_MAX: Final = 32
 HANG_S_MIN: Final = 5.0
 """If one step of an upload takes the disk longer than this, it gets no new uploads."""
 NOT_FILLED: Final = "not filled yet"
+HANGS: Final = "its disk hangs"
 NO_VOTES: Final = (
     MarkDamaged, DiscardPayload, ClearOutbox, ClearDue, ClearEvents, Prove,
     PutFragment, DropFragments, MarkFragmentDamaged, ClearFragmentDebt,
@@ -84,6 +88,8 @@ class LocalReplica:
         self._payloads = payloads
         self._client = client
         self._world = replace(world, threads=world.threads.limited(THREADS_MAX))
+        self._index_reads = CachedReads(world)
+        self._openings = CachedReads(world)
         self._upload_steps: dict[bytes, float] = {}
         self.failed: str | None = None
         self.is_filled = True
@@ -108,14 +114,21 @@ class LocalReplica:
         """False, because no messages are needed."""
         return False
 
-    def _look(self, read: Callable[..., T], *arguments: object) -> T:
+    @property
+    def is_cold(self) -> bool:
+        """Whether reads of the index wait for a thread now."""
+        return self._index_reads.is_cold
+
+    async def _look(self, read: Callable[..., T], arguments: tuple[object, ...]) -> T:
         if self.failed is not None:
             raise ReplicaFailedError(self._number, self.failed)
+        look: Callable[..., T] = _in_snapshot
         try:
-            with self._index.snapshot() as snapshot:
-                return read(snapshot, *arguments)
-        except (DamagedError, IndexFailedError) as error:
-            raise ReplicaFailedError(self._number, str(error)) from error
+            if self._index_reads.is_cold:
+                return await self._index_reads.apart(look, self._index, read, arguments)
+            return self._index_reads.here(look, self._index, read, arguments)
+        except (DamagedError, IndexFailedError, trio.TooSlowError) as error:
+            raise ReplicaFailedError(self._number, str(error) or HANGS) from error
 
     async def read(self, what: Read[Answer, *Arguments], *arguments: *Arguments) -> Answer:
         """Answer from the index. A device that is not filled yet has no vote, and no digests."""
@@ -127,50 +140,40 @@ class LocalReplica:
                 function = _no_digests
         if what.reads_ahead:
             self._index.read_ahead()
-        answer: Answer = self._look(function, *arguments)
+        answer: Answer = await self._look(function, arguments)
         return answer
 
     async def owed_row(self, prefix: bytes, changed: bytes) -> OweRow | None:
         """Return the note that the row of a write may be missing, if there is one."""
-        return self._look(_owed_row, prefix, changed)
+        return await self._look(_owed_row, (prefix, changed))
 
     async def inline_payload(self, record: ObjectRecord) -> bytes:
         """Return a payload from the index."""
-        if self.failed is not None:
-            raise ReplicaFailedError(self._number, self.failed)
-        try:
-            with self._index.snapshot() as snapshot:
-                return _inline(snapshot, record)
-        except DamagedError as damage:
-            raise PayloadDamagedError(self._payloads.root, str(damage)) from damage
-        except IndexFailedError as error:
-            raise ReplicaFailedError(self._number, str(error)) from error
+        return await self._look(_inline, (record, self._payloads))
 
     async def open_payload(self, record: ObjectRecord) -> LocalPayload:
         """Open a payload file."""
-        try:
-            reader = await open_payload(
-                self._payloads, record.payload_id, record.stored_size_bytes, record.location.seal
-            )
-        except DiskError as error:
-            raise ReplicaFailedError(self._number, str(error)) from error
-        return LocalPayload(self._number, reader, self._world)
+        return await self._open(record.payload_id, record.stored_size_bytes, record.location.seal)
 
     async def open_fragment(self, prefix: bytes, write_id: bytes, number: int) -> LocalPayload:
         """Open the archive of a fragment."""
-        fragment = self._look(read_fragment, fragment_key(prefix, write_id, number))
+        fragment = await self._look(read_fragment, (fragment_key(prefix, write_id, number),))
         name = file_name(write_id, number)
         if fragment is None or fragment.is_damaged:
             raise FileNotFoundError(name.hex())
         try:
-            archive_bytes = fragment.layout.archive_bytes
-            reader = await open_payload(self._payloads, name, archive_bytes, fragment.seal)
-        except FileNotFoundError as error:
-            if self._look(read_fragment, fragment.key) != fragment:
-                raise  # it was deleted meanwhile
-            raise PayloadDamagedError(self._payloads.path(name), "is gone") from error
-        except DiskError as error:
-            raise ReplicaFailedError(self._number, str(error)) from error
+            return await self._open(name, fragment.layout.archive_bytes, fragment.seal)
+        except FileNotFoundError:
+            pass  # which is no damage if it was deleted meanwhile
+        if await self._look(read_fragment, (fragment.key,)) != fragment:
+            raise FileNotFoundError(name.hex())
+        raise PayloadDamagedError(self._payloads.path(name), "is gone")
+
+    async def _open(self, name: bytes, size_bytes: int, seal: bytes) -> LocalPayload:
+        try:
+            reader = await open_payload(self._payloads, self._openings, name, size_bytes, seal)
+        except (DiskError, trio.TooSlowError) as error:
+            raise ReplicaFailedError(self._number, str(error) or HANGS) from error
         return LocalPayload(self._number, reader, self._world)
 
     async def create_payload(self, write_id: bytes) -> LocalUpload:
@@ -178,7 +181,7 @@ class LocalReplica:
         if self.failed is not None:
             raise ReplicaFailedError(self._number, self.failed)
         if self._hangs():
-            raise ReplicaFailedError(self._number, "its disk hangs")
+            raise ReplicaFailedError(self._number, HANGS)
         return LocalUpload(self._payloads, write_id, self._world, self._upload_steps)
 
     def _hangs(self) -> bool:
@@ -217,6 +220,11 @@ class LocalReplica:
         return await self._client.commit_each(groups, deadline_s)
 
 
+def _in_snapshot(index: Index, read: Callable[..., T], arguments: tuple[object, ...]) -> T:
+    with index.snapshot() as snapshot:
+        return read(snapshot, *arguments)
+
+
 def _is_no_vote(ask: Mutation) -> bool:
     """Tell whether a mutation is no vote: a repair's copy, a fragment, or internal bookkeeping."""
     if isinstance(ask, PutObject):
@@ -234,8 +242,11 @@ def _owed_row(snapshot: Snapshot, prefix: bytes, changed: bytes) -> OweRow | Non
     return None if value is None else OweRow(key, *unpack(DUE, key, value))
 
 
-def _inline(snapshot: Snapshot, record: ObjectRecord) -> bytes:
+def _inline(snapshot: Snapshot, record: ObjectRecord, payloads: PayloadFolder) -> bytes:
     value = snapshot.get("inline", record.payload_id)
     if value is None:
         raise FileNotFoundError(record.payload_id.hex())
-    return unseal("inline", record.payload_id, value)
+    try:
+        return unseal("inline", record.payload_id, value)
+    except DamagedError as damage:
+        raise PayloadDamagedError(payloads.root, str(damage)) from damage

@@ -12,6 +12,7 @@ from atoll.world import DiskError, ExhaustedError, World
 from storage.device.payload import PayloadFolder, PayloadReader, PayloadWriter
 from storage.model.object import Location, Where
 from storage.replica.interface import ReplicaFailedError
+from storage.replica.page_cache import CachedReads
 
 ROOM_S_MAX: Final = 5.0
 ROOM_INTERVAL_S: Final = 0.05
@@ -20,13 +21,15 @@ T = TypeVar("T")
 
 
 async def open_payload(
-    payloads: PayloadFolder, name: bytes, size_bytes: int, seal: bytes
+    payloads: PayloadFolder, openings: CachedReads, name: bytes, size_bytes: int, seal: bytes
 ) -> PayloadReader:
     """Open a payload file; see `PayloadFolder.open`."""
     until = trio.current_time() + ROOM_S_MAX
     while True:
         try:
-            return payloads.open(name, size_bytes, seal)
+            if openings.is_cold:  # only warms the cache: a thread left behind must keep no file
+                await openings.apart(lambda: payloads.open(name, size_bytes, seal).close())
+            return openings.here(payloads.open, name, size_bytes, seal)
         except ExhaustedError:
             if trio.current_time() >= until:
                 raise

@@ -45,10 +45,12 @@ class Handler(NamedTuple):
         handle: gets the session, the arguments and the data. Its return value is sent. If it raises
             an `RpcError`, the caller gets the same error.
         is_at_once: whether it never waits; then it runs directly, without a task of its own.
+        unless: tells whether such a method would wait this time, after all.
     """
 
     handle: Handle
     is_at_once: bool = False
+    unless: Callable[[], bool] | None = None
 
 
 class RpcServer:
@@ -269,7 +271,7 @@ class _Served:
         handler = self._handlers.get(method) if isinstance(method, str) else None
         if handler is None:
             self._fail(message.call, CallRefusedError(f"there is no method {method!r}"))
-        elif handler.is_at_once:
+        elif handler.is_at_once and (handler.unless is None or not handler.unless()):
             self._finish(message.call, method, handler.handle, arguments, message.data)
         elif message.call in self._jobs:
             raise ProtocolError(f"call {message.call} is under way already")

@@ -15,6 +15,7 @@ from storage.placement.epochs import Epochs
 from storage.replica import reads
 from storage.replica.decoding import Decode
 from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload
+from storage.replica.local import LocalReplica
 from storage.rpc import errors
 from storage.rpc.block_sums import block_sums
 from storage.rpc.connection import Reply
@@ -55,11 +56,11 @@ class ReplicaService:
     def handlers(self) -> dict[str, Handler]:
         """Return the handlers for an `RpcServer`."""
         found = {
-            name: Handler(partial(self._read_index, name), is_at_once=True)
+            name: Handler(partial(self._read_index, name), is_at_once=True, unless=self._is_cold)
             for name in reads.BY_NAME
         }
         found |= {
-            "inline_payload": Handler(self._inline_payload, is_at_once=True),
+            "inline_payload": Handler(self._inline_payload, is_at_once=True, unless=self._is_cold),
             "commit": Handler(self._commit),
             "read_payload": Handler(self._read_payload),
             "read_fragment": Handler(self._read_fragment),
@@ -69,6 +70,12 @@ class ReplicaService:
             "abandon_payload": Handler(self._abandon_payload, is_at_once=True),
         }
         return found
+
+    def _is_cold(self) -> bool:
+        return any(
+            isinstance(one.replica, LocalReplica) and one.replica.is_cold
+            for one in self._exports.values()
+        )
 
     def replica(self, number: Any, device_id: Any) -> Replica:
         """Return the device that a call names.

@@ -353,3 +353,12 @@ async def test_a_reader_that_takes_nothing_costs_a_bounded_memory(tmp_path: Path
                 await trio.sleep(0.01)
             assert 2 << 20 < peak <= (4 << 20) + (2 << 20)
             await stream.aclose()
+
+
+async def test_a_device_with_a_cold_index_answers_other_nodes(autojump_clock: Clock) -> None:
+    async with replica_pair() as seen:
+        await seen.put(*seen.made.put("o", b"x"))
+        seen.local._index_reads._hits_needed = 2
+        record = await seen.remote.read(reads.NEWEST, PREFIX)
+        assert await seen.remote.inline_payload(record) == b"x"
+        assert not seen.local.is_cold

@@ -1,0 +1,64 @@
+"""Keeps reads that miss the page cache out of the event loop, where they hold up all clients.
+
+Nobody can ask beforehand whether a look into a mapped index, or the opening of a file, will wait
+for the disk. And a thread costs several times what a cached read does. But misses come in crowds.
+So after one miss all reads go to threads, until many in a row have needed no disk.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+import trio
+
+from atoll.world import World
+
+HITS_UNTIL_WARM: Final = 64
+MISS_S_MIN: Final = 0.0001
+"""A quicker read stalled nobody, so the kernel is not asked about it."""
+THREADS_MAX: Final = 8
+DEADLINE_S: Final = 30.0
+T = TypeVar("T")
+
+
+class CachedReads:
+    """Runs reads of one kind, on one device."""
+
+    def __init__(self, world: World) -> None:
+        self._clock = world.clock
+        self._disk = world.disk
+        self._threads = world.threads.limited(THREADS_MAX)
+        self._misses = world.disk.misses()
+        self._hits_needed = 0
+
+    @property
+    def is_cold(self) -> bool:
+        """Whether the next read should be made `apart`."""
+        return self._hits_needed > 0
+
+    def here(self, read: Callable[..., T], *arguments: object) -> T:
+        """Read in the event loop, and notice if that was a mistake."""
+        began_s = self._clock.monotonic_s()
+        answer = read(*arguments)
+        if self._clock.monotonic_s() - began_s > MISS_S_MIN:
+            misses = self._disk.misses()
+            if misses != self._misses:
+                self._misses, self._hits_needed = misses, HITS_UNTIL_WARM
+        return answer
+
+    async def apart(self, read: Callable[..., T], *arguments: object) -> T:
+        """Read in a thread. On cancel: the thread is left behind.
+
+        Raises:
+            trio.TooSlowError: the disk hangs.
+        """
+        answer: T
+        with trio.fail_after(DEADLINE_S):
+            answer, has_missed = await self._threads.run_apart(self._watch, read, arguments)
+        self._hits_needed = HITS_UNTIL_WARM if has_missed else self._hits_needed - 1
+        return answer
+
+    def _watch(self, read: Callable[..., T], arguments: tuple[object, ...]) -> tuple[T, bool]:
+        before = self._disk.misses()
+        return read(*arguments), self._disk.misses() != before

@@ -1,0 +1,77 @@
+"""Reads that miss the page cache leave the event loop, and come back when it is warm."""
+
+import os
+import threading
+
+import pytest
+import trio
+
+from atoll.world import real_world
+from storage.device.lmdb_index import LmdbIndex
+from storage.device.payload import PayloadFolder
+from storage.replica import page_cache
+from storage.replica.decoding import plain
+from storage.replica.interface import ReplicaFailedError
+from storage.replica.local import LocalReplica
+from storage.replica.reads import Read
+
+MAP_BYTES = 64 * 2**20
+VALUES = {bytes([n]): bytes([n]) * 20_000 for n in range(20)}
+GET = Read("get", lambda view, key: (view.get("inline", key), threading.get_ident()), (), plain)
+
+
+@pytest.fixture
+def index(tmp_path, monkeypatch):
+    """An index of which the page cache has nothing."""
+    monkeypatch.setattr(page_cache, "MISS_S_MIN", 0)
+    index = LmdbIndex(tmp_path, map_size_bytes=MAP_BYTES, writable=True, create=True)
+    with index.batch() as batch:
+        for key, value in VALUES.items():
+            batch.put("inline", key, value)
+    index.close()
+    index = LmdbIndex(tmp_path, map_size_bytes=MAP_BYTES)
+    with (tmp_path / "data.mdb").open("rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    yield index
+    index.close()
+
+
+@pytest.fixture
+async def replica(index, tmp_path):
+    """Its device, after one read that waited for the disk."""
+    world = real_world()
+    replica = LocalReplica(0, index, PayloadFolder(world.disk, tmp_path), None, world)
+    before = world.disk.misses()
+    await replica.read(GET, bytes([10]))
+    if world.disk.misses() == before:
+        pytest.skip("this file system keeps everything in memory")
+    return replica
+
+
+async def test_after_one_miss_threads_read_until_all_is_cached(replica):
+    for key, value in VALUES.items():
+        found, thread = await replica.read(GET, key)
+        assert found == value
+        assert thread != threading.get_ident()
+    threads = [(await replica.read(GET, key))[1] for _ in range(4 * page_cache.HITS_UNTIL_WARM)]
+    assert threading.get_ident() in threads
+
+
+async def test_a_read_that_hangs_stops_no_other_and_outlives_its_index(replica, index, monkeypatch):
+    go_on, ended = threading.Event(), threading.Event()
+
+    def hang(view):
+        go_on.wait()
+        try:
+            view.get("inline", b"\0")
+        finally:
+            ended.set()
+
+    with monkeypatch.context() as patch:
+        patch.setattr(page_cache, "DEADLINE_S", 0.5)
+        with pytest.raises(ReplicaFailedError, match="hangs"):
+            await replica.read(Read("hang", hang, (), plain))
+    assert (await replica.read(GET, b"\1"))[0] == VALUES[b"\1"]
+    index.close()
+    go_on.set()
+    assert await trio.to_thread.run_sync(ended.wait, 30)
