@@ -13,6 +13,7 @@ A crash within these steps leaves checkpoint and journal as they were.
 from __future__ import annotations
 
 import fcntl
+import select
 import struct
 from collections.abc import Callable
 from contextlib import ExitStack, closing
@@ -25,7 +26,9 @@ from storage.model.index import TABLES, IndexCorruptedError, IndexFailedError
 
 DATA_FILE: Final = "data.mdb"
 JOURNAL_FILE: Final = "journal"
+TURN_MS_MAX: Final = 300_000
 
+_PAUSE_MS: Final = 5
 _LMDB_MAGIC: Final = 0xBEEFC0DE
 _META: Final = struct.Struct("=40xI100xQ")
 """A meta page of LMDB 0.9 on a 64-bit machine: the size of pages, the last commit."""
@@ -83,8 +86,8 @@ def enter(world: World, folder: Path, open_env: Callable[[], Any], *, writable: 
     with ExitStack() as on_error, ExitStack() as stack:
         presence = on_error.enter_context((folder / DATA_FILE).open("rb", buffering=0))
         if JOURNAL_FILE in world.disk.entries(folder):
-            fcntl.flock(stack.enter_context(path.open("rb")), fcntl.LOCK_EX)  # one at a time
-            is_alone = _is_alone(presence)
+            _wait_for_turn(stack.enter_context(path.open("rb")))
+            is_alone = _try_lock(presence)
             if is_alone or writable:  # nobody writes the journal now
                 file = stack.enter_context(closing(world.disk.open(path)))
                 _settle(world, folder, file, open_env if is_alone else None)
@@ -93,9 +96,17 @@ def enter(world: World, folder: Path, open_env: Callable[[], Any], *, writable: 
     return presence
 
 
-def _is_alone(presence: BinaryIO) -> bool:
+def _wait_for_turn(journal: BinaryIO) -> None:
+    for _ in range(TURN_MS_MAX // _PAUSE_MS):  # flock(2) has no deadline of its own
+        if _try_lock(journal):
+            return
+        select.poll().poll(_PAUSE_MS)
+    raise IndexFailedError(f"another process has been recovering it for {TURN_MS_MAX / 1000:g} s")
+
+
+def _try_lock(file: BinaryIO) -> bool:
     try:
-        fcntl.flock(presence, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
     return True

@@ -27,6 +27,7 @@ from storage.writer.service import DiskService
 from storage.writer.writer import Writer
 
 HOUSEKEEPING_INTERVAL_S = 60.0
+QUICK_COMMIT_S = 0.003
 WATCH_INTERVAL_S = 0.5
 log = get_logger()
 
@@ -80,7 +81,7 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
         clock=world.clock,
         drift_ms_max=settings.clock_drift_ms_max,
     )
-    service = DiskService(writer, world)
+    service = DiskService(writer, world, QUICK_COMMIT_S)
     leftovers = Leftovers(index, folder.payloads, world, 2 * settings.request_deadline_s)
 
     number = (str(context.index),)
@@ -134,7 +135,7 @@ async def _keep_house(
     writer: Writer, index: Index, leftovers: Leftovers, context: RoleContext
 ) -> None:
     threads = context.world.threads
-    # Workers read the index in their event loops, where each cold page holds up all their clients.
+    # In one go the disk gives the index far sooner than page by page, as readers would ask for it.
     for _ in range(index.measure().get("pages", 0) * PAGESIZE // AHEAD_SIZE_BYTES):
         await threads.run(index.read_ahead)
     while True:

@@ -43,16 +43,20 @@ class DiskService:
 
     Args:
         writer: of the device.
-        world: for its threads.
+        world: for its threads and clock.
+        quick_s: while groups come one by one and take less than this, they are committed without
+            a thread. Nobody else waits then, and the way to a thread costs more than the sync.
 
     Attributes:
         batches: committed so far.
         groups: answered so far.
     """
 
-    def __init__(self, writer: Writer, world: World) -> None:
+    def __init__(self, writer: Writer, world: World, quick_s: float = 0.0) -> None:
         self._writer = writer
         self._world = world
+        self._quick_s = quick_s
+        self._is_quick = False
         self._waiting: deque[_Waiting] = deque()
         self._has_waiting = trio.Event()
         self._has_room = trio.Event()
@@ -142,10 +146,14 @@ class DiskService:
         if not self._waiting:
             self._has_waiting = trio.Event()
         self._has_room.set()
-        with trio.CancelScope(shield=True):  # the disk cannot be interrupted
-            answers = await self._world.threads.run_apart(
-                self._writer.apply, [one.group for one in batch]
-            )
+        groups, began_s = [one.group for one in batch], self._world.clock.monotonic_s()
+        if self._is_quick and len(groups) == 1:
+            answers = self._writer.apply(groups)
+        else:
+            with trio.CancelScope(shield=True):  # the disk cannot be interrupted
+                answers = await self._world.threads.run_apart(self._writer.apply, groups)
+        spent_s = self._world.clock.monotonic_s() - began_s
+        self._is_quick = len(groups) == 1 and spent_s < self._quick_s
         self.batches += 1
         self.groups += len(batch)
         for one, outcomes in zip(batch, answers, strict=True):
