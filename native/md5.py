@@ -1,18 +1,24 @@
-"""MD5 of several streams side by side. This file calls C, so it checks what memory safety needs."""
+"""MD5 of several streams side by side, and SHA-256 in the same pass.
+
+This file calls C, so it checks what memory safety needs.
+"""
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
-from typing import Final
+from math import isqrt
+from typing import Any, Final
 
 from atoll.invariant import invariant
 from native._kernels import ffi, lib
-from native.dispatch import LEVEL
+from native.dispatch import LEVEL, Level
 
 LANES: Final = 8
+CAN_SHA256: Final = LEVEL > Level.PORTABLE and bool(lib.kernels_have_sha256())
 _BLOCK_BYTES: Final = 64
 _START: Final = (0x67452301, 0xEFCDAB89, 0x98BADCFE, 0x10325476)
+_SHA256_START: Final = [isqrt(prime << 64) % 2**32 for prime in (2, 3, 5, 7, 11, 13, 17, 19)]
 _BYTES: Final = ffi.typeof("uint8_t[]")
 
 
@@ -22,7 +28,7 @@ class Md5:
     __slots__ = ("_rest", "_size_bytes", "_state")
 
     def __init__(self) -> None:
-        self._state = ffi.new("uint32_t[4]", _START)
+        self._state: Any = ffi.new("struct hash_state *", (_START, _SHA256_START))
         self._rest = b""
         self._size_bytes = 0
 
@@ -32,11 +38,22 @@ class Md5:
 
     def hexdigest(self) -> str:
         """Return the hash of all data so far."""
+        last = self._padded("<Q")
+        return struct.pack("<4I", *last.md5).hex()
+
+    def add_sha256(self) -> Sha256:
+        """Have a SHA-256 of the same data computed; only before any, and if `CAN_SHA256`."""
+        invariant(CAN_SHA256 and not self._size_bytes, "a SHA-256 can begin", at=self._size_bytes)
+        self._state.has_sha256 = True
+        return Sha256(self)
+
+    def _padded(self, length_format: str) -> Any:
+        """Return a copy of the state after the padding; the two hashes differ in its byte order."""
         last = Md5()
-        ffi.memmove(last._state, self._state, ffi.sizeof(self._state))
+        last._state[0] = self._state[0]
         zeros = bytes(-(self._size_bytes + 9) % _BLOCK_BYTES)
-        last.update(self._rest + b"\x80" + zeros + struct.pack("<Q", 8 * self._size_bytes))
-        return struct.pack("<4I", *last._state).hex()
+        last.update(self._rest + b"\x80" + zeros + struct.pack(length_format, 8 * self._size_bytes))
+        return last._state
 
     def _whole_blocks(self, data: bytes) -> memoryview:
         """Count data in; return its whole blocks, which the caller has to hash next."""
@@ -51,6 +68,18 @@ class Md5:
         whole = len(view) - len(view) % _BLOCK_BYTES
         self._rest += view[whole:]
         return view[:whole]
+
+
+class Sha256:
+    """The SHA-256 of what an `Md5` is given."""
+
+    def __init__(self, md5: Md5) -> None:
+        self._md5 = md5
+
+    def digest(self) -> bytes:
+        """Return the hash of all data so far."""
+        last = self._md5._padded(">Q")
+        return struct.pack(">8I", *last.sha256)
 
 
 def update_together(pairs: Sequence[tuple[Md5, bytes]]) -> None:

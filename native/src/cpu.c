@@ -1,6 +1,20 @@
 /* What this CPU can do. The compiler's own check includes the operating system's consent. */
 #include "kernels.h"
 
+#if defined(__x86_64__)
+#include <cpuid.h>
+#endif
+
+int kernels_have_sha256(void)
+{
+#if defined(__x86_64__)
+    unsigned a, b, c, d;
+    return __get_cpuid_count(7, 0, &a, &b, &c, &d) && (b & bit_SHA);
+#else
+    return 0;
+#endif
+}
+
 int kernels_best_level(void)
 {
 #if defined(__x86_64__)

@@ -44,11 +44,17 @@ uint64_t crc_update(int level, int kind, uint64_t crc, const uint8_t *data, size
 /* The CRC of a concatenation, from those of its parts and the second part's length in bytes. */
 uint64_t crc_combine(int kind, uint64_t first, uint64_t second, uint64_t second_length);
 
-/*
- * Continues 1 to 8 MD5 hashes side by side: states[i], four words, takes in `blocks` times 64 bytes
- * of data[i].
- */
-void md5_blocks(int level, size_t count, uint32_t *const *states, const uint8_t *const *data,
-                size_t blocks);
+/* Whether this CPU has the instructions of SHA-256. */
+int kernels_have_sha256(void);
+
+/* An MD5, and on such a CPU perhaps a SHA-256 of the same bytes. */
+struct hash_state {
+    uint32_t md5[4], sha256[8];
+    int has_sha256;
+};
+
+/* Continues 1 to 8 hashes side by side: states[i] takes in `blocks` times 64 bytes of data[i]. */
+void md5_blocks(int level, size_t count, struct hash_state *const *states,
+                const uint8_t *const *data, size_t blocks);
 
 #endif

@@ -1,6 +1,7 @@
 /*
  * MD5 (RFC 1321) of several streams at once. Each step of a hash needs the one before, so a single
- * stream leaves most of the CPU idle. In vectors, eight streams take little longer than one.
+ * stream leaves most of the CPU idle. In vectors, eight streams take less time than two. And
+ * a single stream has room for its SHA-256, which other units of the CPU compute meanwhile.
  */
 #include <endian.h>
 #include <string.h>
@@ -28,9 +29,10 @@ static const int FIRST[4] = {0, 1, 5, 0}, STRIDE[4] = {1, 5, 3, 7};
 
 /*
  * One block, for words and for vectors of them. Only b is new in each step, so all that does not
- * need it is summed up first; KEEP stops the compiler from ordering the sum otherwise.
+ * need it is summed up first; KEEP stops the compiler from ordering the sum otherwise. BESIDE
+ * is other work for step i.
  */
-#define COMPRESS(type, state, words, KEEP)                                                         \
+#define COMPRESS(type, state, words, KEEP, BESIDE)                                                 \
     do {                                                                                           \
         type a = state[0], b = state[1], c = state[2], d = state[3];                               \
         _Pragma("GCC unroll 64") for (int i = 0; i < 64; i++) {                                    \
@@ -45,6 +47,7 @@ static const int FIRST[4] = {0, 1, 5, 0}, STRIDE[4] = {1, 5, 3, 7};
                    : round == 1 ? b & old                                                          \
                    : round == 2 ? b ^ old                                                          \
                                 : (b | old) ^ c;                                                   \
+            BESIDE;                                                                                \
             a = d, d = c, c = b;                                                                   \
             b += sum << turn | sum >> (32 - turn);                                                 \
         }                                                                                          \
@@ -61,7 +64,7 @@ static void md5_one(uint32_t *kept, const uint8_t *data, size_t blocks)
         memcpy(words, data, BLOCK_BYTES);
         for (int word = 0; word < BLOCK_WORDS; word++)
             words[word] = le32toh(words[word]);
-        COMPRESS(uint32_t, state, words, KEEP_WORD);
+        COMPRESS(uint32_t, state, words, KEEP_WORD, (void)0);
     }
     for (int word = 0; word < 4; word++)
         kept[word] = state[word];
@@ -69,7 +72,7 @@ static void md5_one(uint32_t *kept, const uint8_t *data, size_t blocks)
 
 #if defined(__x86_64__)
 
-#include <immintrin.h>
+#include "sha256.h"
 
 #define AVX2 __attribute__((target("avx2")))
 
@@ -90,38 +93,95 @@ AVX2 static inline void load_across(lanes *words, const uint8_t *const *streams,
     words[3] = (lanes)_mm256_unpackhi_epi64(high01, high23);
 }
 
-AVX2 static void md5_avx2(size_t count, uint32_t *const *states, const uint8_t *const *data,
-                          size_t blocks)
+AVX2 static void md5_avx2(size_t count, struct hash_state *const *states,
+                          const uint8_t *const *data, size_t blocks)
 {
     const uint8_t *streams[LANES];
     lanes state[4], words[BLOCK_WORDS];
     for (size_t lane = 0; lane < LANES; lane++) { /* spare lanes repeat others */
         streams[lane] = data[lane % count];
         for (int word = 0; word < 4; word++)
-            state[word][lane] = states[lane % count][word];
+            state[word][lane] = states[lane % count]->md5[word];
     }
     for (size_t block = 0; block < blocks; block++) {
         for (int word = 0; word < BLOCK_WORDS; word += 4)
             load_across(words + word, streams, block * BLOCK_BYTES + 4 * word);
-        COMPRESS(lanes, state, words, KEEP_VECTOR);
+        COMPRESS(lanes, state, words, KEEP_VECTOR, (void)0);
     }
     for (size_t lane = 0; lane < count; lane++)
         for (int word = 0; word < 4; word++)
-            states[lane][word] = state[word][lane];
+            states[lane]->md5[word] = state[word][lane];
+}
+
+SHA static void md5_with_sha256(struct hash_state *kept, const uint8_t *data, size_t blocks)
+{
+    uint32_t state[4] = {kept->md5[0], kept->md5[1], kept->md5[2], kept->md5[3]};
+    struct sha256 hash = sha256_load(kept->sha256);
+    for (; blocks; blocks--, data += BLOCK_BYTES) {
+        uint32_t words[BLOCK_WORDS];
+        memcpy(words, data, BLOCK_BYTES);
+        COMPRESS(uint32_t, state, words, KEEP_WORD, {
+            if (i % 4 == 0) {
+                sha256_step(&hash, data, i / 4);
+                /* or the compiler would put one hash behind the other */
+                __asm__("" : "+r"(sum), "+x"(hash.abef));
+            }
+        });
+    }
+    for (int word = 0; word < 4; word++)
+        kept->md5[word] = state[word];
+    sha256_store(&hash, kept->sha256);
+}
+
+/* Two streams, which may be the same: each uses the time in which the other waits for a result. */
+SHA static void sha256_pair(uint32_t *first, const uint8_t *first_data, uint32_t *second,
+                            const uint8_t *second_data, size_t blocks)
+{
+    struct sha256 one = sha256_load(first), other = sha256_load(second);
+    for (size_t at = 0; at < blocks * BLOCK_BYTES; at += BLOCK_BYTES) {
+#pragma GCC unroll 16
+        for (int step = 0; step < 16; step++) {
+            sha256_step(&one, first_data + at, step);
+            sha256_step(&other, second_data + at, step);
+        }
+    }
+    sha256_store(&one, first);
+    sha256_store(&other, second);
+}
+
+static void sha256_in_pairs(size_t count, struct hash_state *const *states,
+                            const uint8_t *const *data, size_t blocks)
+{
+    size_t wanted[LANES], found = 0;
+    for (size_t lane = 0; lane < count; lane++)
+        if (states[lane]->has_sha256)
+            wanted[found++] = lane;
+    for (size_t i = 0; i < found; i += 2) {
+        size_t one = wanted[i], other = wanted[i + 1 < found ? i + 1 : i];
+        sha256_pair(states[one]->sha256, data[one], states[other]->sha256, data[other], blocks);
+    }
 }
 
 #endif
 
-void md5_blocks(int level, size_t count, uint32_t *const *states, const uint8_t *const *data,
-                size_t blocks)
+void md5_blocks(int level, size_t count, struct hash_state *const *states,
+                const uint8_t *const *data, size_t blocks)
 {
 #if defined(__x86_64__)
     if (level >= LEVEL_AVX2 && count > 1) {
         md5_avx2(count, states, data, blocks);
+        sha256_in_pairs(count, states, data, blocks);
         return;
     }
 #endif
     (void)level;
-    for (size_t lane = 0; lane < count; lane++)
-        md5_one(states[lane], data[lane], blocks);
+    for (size_t lane = 0; lane < count; lane++) {
+#if defined(__x86_64__)
+        if (states[lane]->has_sha256) {
+            md5_with_sha256(states[lane], data[lane], blocks);
+            continue;
+        }
+#endif
+        md5_one(states[lane]->md5, data[lane], blocks);
+    }
 }

@@ -64,6 +64,7 @@ class PayloadFolder:
         self.disk = disk
         self.root = root / "payload"
         self.quarantine = root / "quarantine"
+        self._folders: dict[int, Path] = {}
 
     def format(self) -> None:
         """Create the folders that do not exist yet."""
@@ -72,7 +73,10 @@ class PayloadFolder:
 
     def folder(self, write_id: bytes) -> Path:
         """Return a payload's folder. Writes of one quarter second share a folder and its sync."""
-        return self.root / f"{write_id[4]:02x}"
+        number = write_id[4]
+        if number not in self._folders:
+            self._folders[number] = self.root / f"{number:02x}"
+        return self._folders[number]
 
     def path(self, write_id: bytes) -> Path:
         """Return a payload's path."""
@@ -157,12 +161,12 @@ class PayloadWriter:
         """
         view = memoryview(data)
         self._file.write(view)
-        self._identity.update(view)
         self._size_bytes += len(view)
-        self._sum_up(view)
         if self._size_bytes - self._flushed_bytes >= FLUSH_SIZE_BYTES:
             self._flushed_bytes = self._size_bytes
             self._file.flush_soon()
+        self._identity.update(view)  # while the disk writes
+        self._sum_up(view)
 
     def _sum_up(self, view: memoryview) -> None:
         """Add the checksums of the blocks that are complete now; keep the rest for later."""

@@ -189,7 +189,7 @@ class ContainerMover:
         async def carry(name: str) -> None:
             try:
                 with self._epochs.request():
-                    await self._store.objects.carry(container, name, self._spend)
+                    await self._store.migration.carry(container, name, self._spend)
                 self.carried += 1
                 self._note(f"{self.carried} names carried over")
             except StoreError as error:

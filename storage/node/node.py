@@ -214,9 +214,9 @@ async def open_node(
             nursery.start_soon(peers.run, intervals.nodes_s)
             nursery.start_soon(watch.run, intervals.nodes_s)
             nursery.start_soon(follower.run, intervals.rings_s)
-            nursery.start_soon(spare_indexes, local, store.objects.intakes)
-            nursery.start_soon(store.objects.late_rows.run)
-            nursery.start_soon(store.objects.owed_rows.run)
+            nursery.start_soon(spare_indexes, local, store.payloads.intakes)
+            nursery.start_soon(store.records.writes.late_rows.run)
+            nursery.start_soon(store.records.writes.owed_rows.run)
             yield Node(
                 cluster,
                 identity,

@@ -26,84 +26,30 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Any, TypeVar, cast
+from typing import Concatenate, ParamSpec, TypeVar
 
-from storage.model.container import ContainerRecord, Stage
+from storage.model.container import ContainerRecord
 from storage.model.errors import MovedError, ObjectMissingError, PayloadLostError
 from storage.proxy.engine import Payload
 
-F = TypeVar("F", bound=Callable[..., Any])
-Names = Callable[[ContainerRecord, str], Awaitable[object]]
+P = ParamSpec("P")
+T = TypeVar("T")
 
 
-class Homes:
-    """Sends requests for a name to the policy in which the name lives.
-
-    Args:
-        look: looks up the current version of a name; raises MovedError if the name moved.
-        carry: see `storage.proxy.objects.policy_migration.NameMigration.carry`.
-    """
-
-    def __init__(self, look: Names, carry: Names) -> None:
-        self._look = look
-        self._carry = carry
-
-    def reading(self, ask: F) -> F:
-        """Wrap a function that reads a name. Its first arguments are the container and the name."""
-
-        def read(container: ContainerRecord, name: str, *rest: Any, **named: Any) -> Any:
-            if container.is_moving:
-                return self._read(ask, container, name, *rest, **named)
-            return ask(container, name, *rest, **named)
-
-        return cast(F, read)
-
-    def changing(self, ask: F) -> F:
-        """Wrap a function that changes a name, and that can be called again."""
-
-        def change(container: ContainerRecord, name: str, *rest: Any, **named: Any) -> Any:
-            if container.is_moving:
-                return self._change(ask, container, name, *rest, **named)
-            return ask(container, name, *rest, **named)
-
-        return cast(F, change)
-
-    def storing(self, ask: F) -> F:
-        """Wrap a function that stores an object, and whose body can be read only once."""
-
-        def store(container: ContainerRecord, name: str, *rest: Any, **named: Any) -> Any:
-            if container.is_moving:
-                return self._store(ask, container, name, *rest, **named)
-            return ask(container, name, *rest, **named)
-
-        return cast(F, store)
-
-    async def _read(
-        self, ask: F, container: ContainerRecord, name: str, *rest: Any, **named: Any
-    ) -> object:
-        try:
-            found = await ask(container, name, *rest, **named)
-            await self._look(container, name)  # still here, so what was read is valid
-        except MovedError:
-            return await ask(container.moved, name, *rest, **named)
-        return found
-
-    async def _change(
-        self, ask: F, container: ContainerRecord, name: str, *rest: Any, **named: Any
-    ) -> object:
-        try:
-            return await ask(container, name, *rest, **named)
-        except MovedError:
-            return await ask(container.moved, name, *rest, **named)
-
-    async def _store(
-        self, ask: F, container: ContainerRecord, name: str, *rest: Any, **named: Any
-    ) -> object:
-        move = container.move
-        if move is not None and move.stage is Stage.NOW:
-            await self._carry(container, name)
-            container = container.moved
-        return await ask(container, name, *rest, **named)
+async def change_at_home(
+    change: Callable[Concatenate[ContainerRecord, P], Awaitable[T]],
+    container: ContainerRecord,
+    /,
+    *rest: P.args,
+    **named: P.kwargs,
+) -> T:
+    """Change a name in the policy in which it lives; the change may be tried in both."""
+    try:
+        return await change(container, *rest, **named)
+    except MovedError:
+        if not container.is_moving:
+            raise
+    return await change(container.moved, *rest, **named)
 
 
 class OpenEither:

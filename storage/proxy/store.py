@@ -1,51 +1,65 @@
 """Implements `storage.proxy.engine.Engine` on top of the other modules of this folder."""
 
+# ruff: noqa: D102 - `Engine` describes the methods
+
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
+from atoll.invariant import invariant
 from atoll.world import World
+from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
+from storage.model.errors import StoreError
+from storage.model.listing import Entry, Query
 from storage.model.object import PAYLOAD, STORED_SIZE, ObjectRecord
 from storage.model.path import PathHasher
 from storage.model.policies import Policies
-from storage.model.timestamp import HybridClock
+from storage.model.row import Counters
+from storage.model.timestamp import HybridClock, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.placement.voters import Placement
-from storage.proxy.agreement.ballots import Ballots
-from storage.proxy.agreement.container_registers import ContainerRegisters
+from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.voters import Voters
-from storage.proxy.engine import OpenedPayload, Unseal
+from storage.proxy.engine import (
+    Attributes,
+    Body,
+    BytesBody,
+    Condition,
+    Deletion,
+    OpenedPayload,
+    Shown,
+    Unseal,
+    Versioning,
+)
 from storage.proxy.listings.accounts import Accounts
 from storage.proxy.listings.containers import Containers
 from storage.proxy.manifest import Manifest
+from storage.proxy.objects.amendments import Amendments
+from storage.proxy.objects.deletions import Deletions
+from storage.proxy.objects.mass_deletion import MassDeletion
 from storage.proxy.objects.objects import Objects
+from storage.proxy.objects.policy_migration import NameMigration
+from storage.proxy.objects.put import NewObject, Puts
+from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.payloads.sealed import OpenSealed, refuse
-from storage.proxy.policy_moves import Homes, OpenEither
+from storage.proxy.policy_moves import OpenEither, change_at_home
 from storage.proxy.quotas.ledger import Ledgers
 from storage.proxy.quotas.quotas import Quotas
 from storage.proxy.quotas.usage import Usages
-from storage.proxy.registers.reachable import Reachable
+from storage.proxy.registers.listing_repair import ListingRepair
+from storage.proxy.registers.records import assemble
 from storage.proxy.segments import Composites
 from storage.proxy.settings import EngineSettings
 
 
 class Store:
-    """The engine of one process. Its methods are described in `storage.proxy.engine.Engine`.
+    """The engine of one process: makes its parts, and hands each request to the right one.
 
-    Args:
-        world: clock and threads.
-        clock: of this process.
-        hasher: of paths.
-        placement: the rings.
-        voters: the devices.
-        settings: limits.
+    `Engine` describes the methods, and `EngineContext` the arguments.
 
     Attributes:
-        hasher: of paths.
         unseal: has the store's own keys; until it is set, sealed objects cannot be opened.
-        expire_object: see `storage.proxy.objects.deletions.Deletions.expire`.
-        relist: see `storage.proxy.registers.listing_repair.ListingRepair.relist`.
     """
 
     def __init__(
@@ -62,60 +76,57 @@ class Store:
         self.clock = clock
         self.hasher = hasher
         self._placement = placement
-        ballots = Ballots(world, clock, voters, settings.attempts_max)
-        registers = ContainerRegisters(
-            clock, hasher, placement, voters, ballots, settings.attempts_max
-        )
-        reachable = Reachable(world.clock, placement, voters)
-        self.containers = Containers(
-            clock, hasher, placement, voters, registers, settings, reachable
-        )
-        self.accounts = Accounts(clock, hasher, placement, voters, self.containers, settings)
-        usages = Usages(hasher, placement, voters, self.containers, self.accounts)
-        self.quotas = Quotas(world, Ledgers(self), usages, settings.request_deadline_s)
-        self.objects = Objects(
-            world,
-            clock,
-            hasher,
-            placement,
-            voters,
-            ballots,
-            registers,
-            settings,
-            self.quotas,
-            reachable,
-        )
-        self.container = self.containers.find
-        self.recent_container = self.containers.recent
-        self.counters = self.containers.counters
-        self.version_counters = self.containers.version_counters
-        self.update_container = self.containers.update
-        self.delete_container = self.containers.delete
-        self.list_objects = self.containers.entries
-        self.account = self.accounts.summary
-        self.counters_by_policy = self.accounts.counters_by_policy
-        self.update_account = self.accounts.update
-        self.delete_account = self.accounts.delete
-        self.list_containers = self.accounts.entries
-        homes = Homes(self.objects.find_current, self.objects.carry)
-        self.object = homes.reading(self.objects.find)
-        self.trace_object = homes.reading(self.objects.trace)
-        self.current_version = homes.reading(self.objects.find_current)
-        self._find_with_payload = homes.reading(self.objects.find_with_payload)
-        self.composites = Composites(self.container, self._find_with_payload)
-        self.put_object = homes.storing(self.objects.put)
-        self.put_composite = homes.storing(self.objects.put_composite)
-        self.amend_object = homes.changing(self.objects.amend)
-        self.delete_object = homes.changing(self.objects.deletions.delete)
-        self.delete_objects = self.objects.mass_deletion(self.delete_object).delete
-        self.delete_version = homes.changing(self.objects.deletions.delete_version)
-        self.expire_object = homes.changing(self.objects.deletions.expire)
-        self.relist = homes.changing(self.objects.relist)
+        context = EngineContext(world, clock, hasher, placement, voters, settings)
+        self.records = records = assemble(context)
+        self.payloads = StoredPayloads(context)
+        self.containers = Containers(records)
+        self.accounts = Accounts(context, records.containers, self.containers)
+        self.objects = Objects(records, self.payloads)
+        self.composites = Composites(self.containers.find, self.objects.find_with_payload)
+        usages = Usages(context, self.containers, self.accounts)
+        self.quotas = Quotas(context, Ledgers(self), usages)  # ledgers are objects of the store
+        self.migration = NameMigration(records, self.payloads)
+        self.deletions = Deletions(records)
+        self._puts = Puts(records, self.payloads, self.quotas, self.migration)
+        self._amendments = Amendments(records)
+        self._mass_deletion = MassDeletion(records, self.deletions)
+        self._listing_repair = ListingRepair(records)
 
     @property
     def policies(self) -> Policies:
         """The storage policies of the cluster."""
         return self._placement.known
+
+    # accounts
+
+    async def account(self, account: str) -> tuple[AccountRecord, Counters] | None:
+        return await self.accounts.summary(account)
+
+    async def counters_by_policy(self, record: AccountRecord) -> Mapping[int, Counters]:
+        return await self.accounts.counters_by_policy(record)
+
+    async def update_account(self, account: str, values: Mapping[str, str]) -> None:
+        await self.accounts.update(account, values)
+
+    async def delete_account(self, account: str) -> None:
+        await self.accounts.delete(account)
+
+    async def list_containers(self, account: str, query: Query) -> list[Entry]:
+        return await self.accounts.entries(account, query)
+
+    # containers
+
+    async def container(self, account: str, container: str) -> ContainerRecord | None:
+        return await self.containers.find(account, container)
+
+    async def recent_container(self, account: str, container: str) -> ContainerRecord | None:
+        return await self.containers.recent(account, container)
+
+    async def counters(self, container: ContainerRecord) -> Counters:
+        return await self.containers.counters(container)
+
+    async def version_counters(self, container: ContainerRecord) -> Counters:
+        return await self.containers.version_counters(container)
 
     async def create_container(
         self, account: str, container: str, values: Mapping[str, str], policy: int | None = None
@@ -125,6 +136,17 @@ class Store:
         if policy is None:
             policy = self.policies.default.number
         return await self.containers.create(account, container, values, policy)
+
+    async def update_container(
+        self, account: str, container: str, values: Mapping[str, str]
+    ) -> None:
+        await self.containers.update(account, container, values)
+
+    async def delete_container(self, account: str, container: str) -> None:
+        await self.containers.delete(account, container)
+
+    async def list_objects(self, container: ContainerRecord, query: Query) -> list[Entry]:
+        return await self.containers.entries(container, query)
 
     async def list_versions(
         self, container: ContainerRecord, query: VersionQuery
@@ -136,11 +158,26 @@ class Store:
             marked = held and held.created
         return await self.containers.versions(container, query, marked)
 
+    # reading objects
+
+    async def object(
+        self, container: ContainerRecord, name: str, version: bytes | None = None
+    ) -> ObjectRecord | None:
+        return await self.objects.find(container, name, version)
+
+    async def trace_object(
+        self, container: ContainerRecord, name: str, version: bytes
+    ) -> ObjectRecord | None:
+        return await self.objects.trace(container, name, version)
+
+    async def current_version(self, container: ContainerRecord, name: str) -> ObjectRecord | None:
+        return await self.objects.find_current(container, name)
+
     async def get_object(
         self, container: ContainerRecord, name: str, version: bytes | None = None
     ) -> tuple[ObjectRecord, OpenedPayload] | None:
         """Return an object's record, and a context manager that opens its payload."""
-        found = await self._find_with_payload(container, name, version)
+        found = await self.objects.find_with_payload(container, name, version)
         if found is None:
             return None
         record, stored = found
@@ -169,8 +206,114 @@ class Store:
 
     def _open_stored(self, container: ContainerRecord, record: ObjectRecord) -> OpenedPayload:
         name_hash = self.hasher(record.account, record.container, record.name)
-        stored = self.objects.payloads.open(record, container.policy, name_hash)
+        stored = self.payloads.open(record, container.policy, name_hash)
         if not container.is_moving:
             return stored
-        moved = self.objects.payloads.open(record, container.moved.policy, name_hash)
+        moved = self.payloads.open(record, container.moved.policy, name_hash)
         return OpenEither((moved, stored) if PAYLOAD in record.system else (stored, moved))
+
+    # writing objects
+
+    async def put_object(
+        self,
+        container: ContainerRecord,
+        name: str,
+        attributes: Attributes | Callable[[], Attributes],
+        body: Body,
+        *,
+        size_bytes: int | None = None,
+        etag: str | None = None,
+        condition: Condition | None = None,
+        versioned: Versioning = Versioning.OFF,
+    ) -> ObjectRecord:
+        new = NewObject(container, name, attributes, body, size_bytes, etag, condition, versioned)
+        return await self._puts.put(new)
+
+    async def put_composite(
+        self,
+        container: ContainerRecord,
+        name: str,
+        attributes: Attributes,
+        manifest: bytes,
+        *,
+        size_bytes: int,
+        etag: str,
+        condition: Condition | None = None,
+        versioned: Versioning = Versioning.OFF,
+    ) -> ObjectRecord:
+        invariant(bool(manifest), "a manifest has bytes", container=container.name, name=name)
+        body, shown = BytesBody(manifest), Shown(size_bytes, etag)
+        new = NewObject(
+            container, name, attributes, body, len(manifest), None, condition, versioned, shown
+        )
+        return await self._puts.put(new)
+
+    async def amend_object(
+        self,
+        container: ContainerRecord,
+        name: str,
+        change: Callable[[ObjectRecord], Attributes],
+        version: bytes | None = None,
+        *,
+        bypass_governance: bool = False,
+    ) -> ObjectRecord:
+        return await change_at_home(
+            self._amendments.amend,
+            container,
+            name,
+            change,
+            version,
+            bypass_governance=bypass_governance,
+        )
+
+    async def delete_object(
+        self,
+        container: ContainerRecord,
+        name: str,
+        condition: Condition | None = None,
+        *,
+        versioned: Versioning = Versioning.OFF,
+        marked: Mapping[str, str] | None = None,
+    ) -> Deletion:
+        return await change_at_home(
+            self.deletions.delete, container, name, condition, versioned=versioned, marked=marked
+        )
+
+    async def delete_objects(
+        self, container: ContainerRecord, names: Sequence[str]
+    ) -> list[Deletion | StoreError]:
+        return await self._mass_deletion.delete(container, names)
+
+    async def delete_version(
+        self,
+        container: ContainerRecord,
+        name: str,
+        version: bytes,
+        condition: Condition | None = None,
+        *,
+        bypass_governance: bool = False,
+    ) -> ObjectRecord:
+        return await change_at_home(
+            self.deletions.delete_version,
+            container,
+            name,
+            version,
+            condition,
+            bypass_governance=bypass_governance,
+        )
+
+    async def expire_object(
+        self, container: ContainerRecord, name: str, version: bytes, write_id: bytes
+    ) -> bool:
+        """Delete an expired object; see `Deletions.expire`."""
+        return await change_at_home(self.deletions.expire, container, name, version, write_id)
+
+    async def relist(
+        self,
+        container: ContainerRecord,
+        name: str,
+        versions: Iterable[Timestamp],
+        newest: Timestamp,
+    ) -> None:
+        """Write the rows of a name again; see `ListingRepair.relist`."""
+        await change_at_home(self._listing_repair.relist, container, name, versions, newest)

@@ -101,7 +101,7 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
     if due.kind == DueKind.RECLAIM_OBJECT:
         account, container_name, name, version, changed = due.names
         policy = int.from_bytes(due.subject[:POLICY_SIZE_BYTES])
-        is_settled = await store.objects.deletions.reclaim(
+        is_settled = await store.deletions.reclaim(
             (account, container_name, name), policy, version, Timestamp(changed)
         )
     else:

@@ -158,8 +158,8 @@ class RowRepair:
         if is_peer_enough:
             container = await peer.read(reads.CONTAINER, name_hash)
         else:
-            container = await self._store.containers.newest(name_hash)
-        container = container or await self._store.containers.settle(name_hash)
+            container = await self._store.records.containers.newest(name_hash)
+        container = container or await self._store.records.containers.settle(name_hash)
         if container is None:
             return report
         account_hash = self._store.hasher(container.account)
@@ -267,7 +267,7 @@ class RowRepair:
         """
         _RELEASED.reached()
         try:
-            await self._store.containers.release(rows.owner.name_hash)
+            await self._store.records.containers.release(rows.owner.name_hash)
         except StoreError as error:
             log.info("a container cannot be released yet", reason=str(error))
         rows.report.failed += 1

@@ -52,6 +52,11 @@ class RequestBody:
         elif content_sha256:
             self._hash = sha256()
 
+    def release_signed_hash(self) -> bytes:
+        """Return the signed hash of an unread body, if it has one. Now the caller must check it."""
+        self._hash = None
+        return self._content_sha256
+
     async def receive(self) -> bytes:
         """Return the next bytes; empty at the end.
 

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from storage.proxy.multipart.checksums import ChecksumAlgorithm, ChecksumType
+from storage.proxy.payloads.hashing import Hashes, Result
 from storage.s3.checksums import (
     BY_HEADER,
     BY_NAME,
@@ -82,13 +83,20 @@ class BodyChecks:
             ChecksumAlgorithm.SHA256 if signed_sha256 else None,
             ChecksumAlgorithm.MD5 if self.md5 and is_md5_checked else None,
         )
-        self._digests = {algorithm: algorithm.new() for algorithm in wanted if algorithm}
-        self._updates = [digest.update for digest in self._digests.values()]
+        self._fed = {algorithm: algorithm.new() for algorithm in wanted if algorithm}
+        self._digests: dict[ChecksumAlgorithm, Result] = dict(self._fed)
+
+    def hand_over(self, hashes: Hashes) -> None:
+        """Leave the hashing to the engine; see `Hashes.take_over`."""
+        if self._fed.pop(ChecksumAlgorithm.SHA256, None) is not None:
+            self._digests[ChecksumAlgorithm.SHA256] = hashes.add_sha256()
+        hashes.others += self._fed.values()
+        self._fed = {}
 
     def update(self, data: bytes) -> None:
         """Take the next bytes of the body."""
-        for update in self._updates:
-            update(data)
+        for digest in self._fed.values():
+            digest.update(data)
 
     def finish(self, trailers: Mapping[str, str] | None = None) -> Checksum | None:
         """Check the body after its end.

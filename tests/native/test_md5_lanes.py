@@ -10,7 +10,7 @@ import native.md5
 from atoll.world import real_world
 from native.dispatch import supported_levels
 from native.md5 import LANES, Md5, update_together
-from storage.proxy.payloads.etags import EtagLanes
+from storage.proxy.payloads.hashing import Hashes, HashLanes, hash_together
 
 
 @pytest.mark.parametrize("level", supported_levels())
@@ -27,15 +27,34 @@ def test_any_pieces_in_any_company(level, monkeypatch):
             assert one.hexdigest() == twins[one].hexdigest()
 
 
+@pytest.mark.parametrize("is_native", sorted({False, native.md5.CAN_SHA256}))
+def test_sha256_in_the_same_pass(is_native, monkeypatch):
+    monkeypatch.setattr("storage.proxy.payloads.hashing.CAN_SHA256", is_native)
+    rng = Random(3)
+    given = {Hashes(): b"" for _ in range(12)}
+    sha256s = {one: one.add_sha256() for one in list(given)[:8]}
+    for _ in range(200):
+        chosen = rng.sample(list(given), rng.randint(1, LANES))
+        pairs = [(one, rng.randbytes(rng.randrange(rng.choice((2, 70, 900))))) for one in chosen]
+        hash_together(pairs)
+        for one, piece in pairs:
+            given[one] += piece
+            assert one.md5.hexdigest() == hashlib.md5(given[one], usedforsecurity=False).hexdigest()
+            if one in sha256s:
+                assert sha256s[one].digest() == hashlib.sha256(given[one]).digest()
+
+
 async def test_uploads_that_are_cancelled_spoil_no_others():
-    lanes, rng = EtagLanes(real_world().threads), Random(2)
+    lanes, rng = HashLanes(real_world().threads), Random(2)
 
     async def upload(patience_s):
-        digest, piece = Md5(), rng.randbytes(100_001)
+        digest, piece = Hashes(), rng.randbytes(100_001)
         with trio.move_on_after(patience_s):
             for _ in range(10):
                 await lanes.update(digest, piece)
-            assert digest.hexdigest() == hashlib.md5(10 * piece, usedforsecurity=False).hexdigest()
+            assert (
+                digest.md5.hexdigest() == hashlib.md5(10 * piece, usedforsecurity=False).hexdigest()
+            )
 
     async with trio.open_nursery() as nursery:
         for number in range(30):

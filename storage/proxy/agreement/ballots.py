@@ -17,12 +17,11 @@ from collections.abc import Sequence
 import trio
 
 from atoll.branch import Branch
-from atoll.world import World
 from storage.model.errors import UnavailableError
 from storage.model.mutation import Mutation, Promise, Status
-from storage.model.timestamp import HybridClock, Timestamp
+from storage.model.timestamp import Timestamp
+from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.quorum import Verdict
-from storage.proxy.agreement.voters import Voters
 
 PAUSE_S_MIN = 0.001
 """The shortest pause before a retry: leaders that retry at once would keep outvoting each other."""
@@ -52,20 +51,13 @@ class Ballot:
 
 
 class Ballots:
-    """Begins rounds.
+    """Begins rounds."""
 
-    Args:
-        world: randomness for the pauses, so that one of several leaders gets through.
-        clock: of this process.
-        voters: the devices.
-        attempts_max: how many times a round is tried.
-    """
-
-    def __init__(self, world: World, clock: HybridClock, voters: Voters, attempts_max: int) -> None:
-        self._world = world
-        self._clock = clock
-        self._voters = voters
-        self._attempts_max = attempts_max
+    def __init__(self, context: EngineContext) -> None:
+        self._world = context.world
+        self._clock = context.clock
+        self._voters = context.voters
+        self._attempts_max = context.settings.attempts_max
 
     async def prepare(
         self, key: bytes, numbers: Sequence[int], *, is_deletion: bool = False

@@ -24,13 +24,12 @@ from storage.model.errors import (
     UnavailableError,
 )
 from storage.model.mutation import DeleteContainer, Mutation, PutContainer, Status
-from storage.model.path import PathHasher
-from storage.model.timestamp import ZERO, HybridClock, Timestamp
-from storage.placement.voters import Placement
+from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
 from storage.proxy.agreement.coalescing import Coalescing
+from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.quorum import Verdict, majority
-from storage.proxy.agreement.voters import Voters, Votes
+from storage.proxy.agreement.voters import Votes
 from storage.replica import reads
 
 REPAIR_PATIENCE_S = 0.25
@@ -51,32 +50,15 @@ _RELEASED = Branch("container: a deletion was given up, and rows are taken again
 
 
 class ContainerRegisters:
-    """The records of all containers.
+    """The records of all containers."""
 
-    Args:
-        clock: of this process.
-        hasher: of paths.
-        placement: the rings.
-        voters: the devices.
-        ballots: of the same store.
-        attempts_max: how often a change is sent.
-    """
-
-    def __init__(
-        self,
-        clock: HybridClock,
-        hasher: PathHasher,
-        placement: Placement,
-        voters: Voters,
-        ballots: Ballots,
-        attempts_max: int,
-    ) -> None:
-        self._clock = clock
-        self._hasher = hasher
-        self._placement = placement
-        self._voters = voters
+    def __init__(self, context: EngineContext, ballots: Ballots) -> None:
+        self._clock = context.clock
+        self._hasher = context.hasher
+        self._placement = context.placement
+        self._voters = context.voters
         self._ballots = ballots
-        self._attempts_max = attempts_max
+        self._attempts_max = context.settings.attempts_max
         self._questions = Coalescing(self._newest)
 
     async def newest(self, name_hash: bytes) -> ContainerRecord | None:

@@ -22,10 +22,10 @@ from storage.model.fragments import FragmentMap, Layout
 from storage.model.mutation import MarkFragmentDamaged
 from storage.model.object import ObjectRecord
 from storage.placement.voters import Placement
+from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.codec import THREAD_SIZE_BYTES_MIN, decode_into
-from storage.proxy.registers.name import Name
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError, StoredPayload
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError

@@ -31,12 +31,12 @@ from storage.model.policies import Policy
 from storage.model.timestamp import milliseconds
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
+from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.reading import FragmentReader, TooFewFragmentsError
 from storage.proxy.erasure.striping import announce
 from storage.proxy.payloads.side_by_side import FAILURES
-from storage.proxy.registers.name import Name
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError, Upload
 

@@ -7,7 +7,7 @@ fragments are missing.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 import trio
@@ -15,7 +15,7 @@ from blake3 import blake3
 from typing_extensions import Buffer
 
 from atoll.branch import Branch
-from atoll.world import DiskFullError, World
+from atoll.world import DiskFullError
 from storage.model.fragments import (
     FRAGMENT_VERSION,
     Fragment,
@@ -27,14 +27,13 @@ from storage.model.fragments import (
 from storage.model.mutation import DropFragments, PutFragment, Status
 from storage.model.object import FRAGMENTS, Location, Where
 from storage.model.policies import Policy
+from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.name import Name
 from storage.proxy.erasure.codec import THREAD_SIZE_BYTES_MIN, encode
-from storage.proxy.payloads.copies import Published
+from storage.proxy.payloads.copies import DISCARD_DEADLINE_S, Published
 from storage.proxy.payloads.side_by_side import FAILURES, SideBySide
-from storage.proxy.registers.name import Name
-from storage.proxy.settings import EngineSettings
 from storage.replica.interface import Replica, ReplicaFailedError, Upload
 
-DISCARD_DEADLINE_S = 5.0
 _INDEX = Path("index")
 STAND_IN_S = 1.0
 """A device that does not begin within this time is replaced by a handoff, if there is one."""
@@ -43,38 +42,18 @@ _SHORT = Branch("fragments: a write was finished without all of its fragments")
 
 
 class Striping:
-    """A payload that is written to the devices of a partition in fragments; see `copies.Spread`.
+    """Writes a payload to the devices of a partition in fragments; see `copies.Spread`."""
 
-    Args:
-        world: threads.
-        policy: of the container.
-        name: of the object.
-        write_id: names the fragments.
-        devices: that take the fragments, by number of the fragment.
-        handoffs: returns devices that can replace those that fail.
-        settings: deadlines.
-    """
-
-    def __init__(
-        self,
-        world: World,
-        policy: Policy,
-        name: Name,
-        write_id: bytes,
-        devices: Sequence[Replica],
-        handoffs: Callable[[], Iterable[Replica]],
-        settings: EngineSettings,
-    ) -> None:
-        self._world = world
+    def __init__(self, context: EngineContext, policy: Policy, name: Name, write_id: bytes) -> None:
+        self._context = context
         self._policy = policy
         self._name = name
         self._write_id = write_id
-        self._devices = list(devices)
-        self._handoffs = handoffs
-        self._settings = settings
+        numbers = context.placement.fragments(name.policy, name.hash)
+        self._devices = [context.voters.replicas[number] for number in numbers]
         self._piece_bytes = piece_size_bytes(policy.data_count)
         self._segment_bytes = self._piece_bytes * policy.data_count
-        self._uploads = SideBySide(policy.acknowledged_min, settings.device_patience_s)
+        self._uploads = SideBySide(policy.acknowledged_min, context.settings.device_patience_s)
         self._offered: set[int] = set()
         self._held = bytearray()
         self._identity = blake3()
@@ -82,10 +61,9 @@ class Striping:
 
     async def open(self) -> None:
         """Begin a file on each device."""
-        spare: Iterator[Replica] | None = None
+        spare = self._handoffs()
 
         async def create(number: int) -> Upload:
-            nonlocal spare
             name = file_name(self._write_id, number)
             while True:
                 failure: Exception | None = None
@@ -94,7 +72,6 @@ class Striping:
                         return await self._devices[number].create_payload(name)
                 except FAILURES as error:
                     failure = error
-                spare = spare or iter(self._handoffs())
                 stand_in = next(spare, None)
                 if stand_in is None:
                     raise failure or ReplicaFailedError(self._devices[number].number, "is silent")
@@ -102,6 +79,13 @@ class Striping:
                 self._devices[number] = stand_in
 
         await self._uploads.begin(range(len(self._devices)), create)
+
+    def _handoffs(self) -> Iterator[Replica]:
+        """Yield devices that can take fragments in place of those that fail."""
+        for number in self._context.placement.handoffs(self._name.policy, self._name.hash):
+            replica = self._context.voters.replicas.get(number)
+            if replica is not None and replica.is_reachable:
+                yield replica
 
     async def write(self, piece: bytes) -> None:
         """Append bytes; each complete segment is sent."""
@@ -132,7 +116,7 @@ class Striping:
                 (self._write_id, number),
                 layout,
                 description,
-                self._settings.write_deadline_s,
+                self._context.settings.write_deadline_s,
             )
 
         await self._uploads.each(publish)
@@ -172,7 +156,7 @@ class Striping:
         if len(segment) < THREAD_SIZE_BYTES_MIN:
             pieces = self._code(segment)
         else:
-            pieces = await self._world.threads.run(self._code, segment)
+            pieces = await self._context.world.threads.run(self._code, segment)
 
         await self._uploads.each(lambda number, upload: upload.write(pieces[number]))
 

@@ -24,19 +24,19 @@ from storage.model.errors import (
 from storage.model.listing import LIMIT_MAX, Entry, Query
 from storage.model.metadata import stamp
 from storage.model.mutation import ClearOutbox, Mutation, PutAccount, PutRow, Status, WithdrawRow
-from storage.model.path import NAME_HASH_SIZE_BYTES, RESERVED_PREFIX, PathHasher, collection_id
+from storage.model.path import NAME_HASH_SIZE_BYTES, RESERVED_PREFIX, collection_id
 from storage.model.quotas import ACCOUNT_QUOTAS
 from storage.model.reserved import bucket_of_parts
 from storage.model.row import MODIFIED, Counters, Row
-from storage.model.timestamp import ZERO, ClockDriftError, HybridClock, Timestamp, milliseconds
-from storage.placement.voters import Placement
+from storage.model.timestamp import ZERO, ClockDriftError, Timestamp, milliseconds
 from storage.proxy.agreement.coalescing import Coalescing
+from storage.proxy.agreement.container_registers import ContainerRegisters
+from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.leases import Leases, run_out
 from storage.proxy.agreement.quorum import Verdict, majority
-from storage.proxy.agreement.voters import Voters, Votes
+from storage.proxy.agreement.voters import Votes
 from storage.proxy.listings.containers import Containers
 from storage.proxy.listings.listings import Owner, exact_counters, list_merged
-from storage.proxy.settings import EngineSettings
 from storage.replica import reads
 from storage.replica.reads import Debt
 
@@ -45,32 +45,18 @@ _LAST_RESERVED = RESERVED_PREFIX + "\U0010ffff"
 
 
 class Accounts:
-    """The accounts of a store.
-
-    Args:
-        clock: of this process.
-        hasher: of paths.
-        placement: the rings.
-        voters: the devices.
-        containers: of the same store.
-        settings: limits.
-    """
+    """The accounts of a store."""
 
     def __init__(
-        self,
-        clock: HybridClock,
-        hasher: PathHasher,
-        placement: Placement,
-        voters: Voters,
-        containers: Containers,
-        settings: EngineSettings,
+        self, context: EngineContext, registers: ContainerRegisters, containers: Containers
     ) -> None:
-        self._clock = clock
-        self._hasher = hasher
-        self._placement = placement
-        self._voters = voters
+        self._clock = context.clock
+        self._hasher = context.hasher
+        self._placement = context.placement
+        self._voters = context.voters
+        self._registers = registers
         self._containers = containers
-        self._settings = settings
+        self._settings = context.settings
         self._questions = Coalescing(self._newest)
         self._leases = Leases(self.find)
 
@@ -299,7 +285,7 @@ class Accounts:
         container_hash = self._hasher(debt.account, name)
         for _ in range(self._settings.attempts_max):
             now = self._clock.now()
-            record = await self._containers.newest(container_hash)
+            record = await self._registers.newest(container_hash)
             account = await self.newest(account_hash)
             if record is None or account is None or (record.alive and not account.alive):
                 break

@@ -14,62 +14,31 @@ from storage.model.errors import (
 from storage.model.listing import Entry, Query
 from storage.model.metadata import merge, stamp
 from storage.model.mutation import ForgetRow
-from storage.model.path import PathHasher, collection_id
+from storage.model.path import collection_id
 from storage.model.reserved import is_reserved, parts_of
 from storage.model.row import Counters
-from storage.model.timestamp import ZERO, HybridClock, Timestamp
+from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery, versions_id
-from storage.placement.voters import Placement
-from storage.proxy.agreement.container_registers import DELETION, ContainerRegisters
+from storage.proxy.agreement.container_registers import DELETION
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.agreement.leases import Leases, run_out
 from storage.proxy.agreement.quorum import majority
-from storage.proxy.agreement.voters import Voters
 from storage.proxy.listings.listings import Owner, exact_counters, list_merged, list_versions_merged
-from storage.proxy.registers.reachable import Reachable
-from storage.proxy.settings import EngineSettings
+from storage.proxy.registers.records import Records
 from storage.replica import reads
 
 
 class Containers:
-    """The containers of a store.
+    """The containers of a store."""
 
-    Args:
-        clock: of this process.
-        hasher: of paths.
-        placement: the rings.
-        voters: the devices.
-        registers: the records of containers.
-        settings: limits.
-        reachable: answers readers if no majority does.
-
-    Attributes:
-        newest: returns what a majority knows of a container, even if it is deleted, by its name's
-            hash.
-        settle: see `ContainerRegisters.settle`.
-        release: see `ContainerRegisters.release`.
-    """
-
-    def __init__(
-        self,
-        clock: HybridClock,
-        hasher: PathHasher,
-        placement: Placement,
-        voters: Voters,
-        registers: ContainerRegisters,
-        settings: EngineSettings,
-        reachable: Reachable,
-    ) -> None:
-        self._clock = clock
-        self._hasher = hasher
-        self._placement = placement
-        self._voters = voters
-        self._registers = registers
-        self._reachable = reachable
-        self.newest = registers.newest
-        self.settle = registers.settle
-        self.release = registers.release
-        self._key_locks = KeyLocks(settings.request_deadline_s)
+    def __init__(self, records: Records) -> None:
+        self._clock = records.context.clock
+        self._hasher = records.context.hasher
+        self._placement = records.context.placement
+        self._voters = records.context.voters
+        self._registers = records.containers
+        self._reachable = records.reachable
+        self._key_locks = KeyLocks(records.context.settings.request_deadline_s)
         self._leases = Leases(self._living)
 
     # reading
@@ -79,7 +48,7 @@ class Containers:
         name_hash = self._hasher(account, container)
         record: ContainerRecord | None
         try:
-            record = await self.newest(name_hash)
+            record = await self._registers.newest(name_hash)
         except UnavailableError as error:
             record = await self._reachable.container(name_hash, error)
         return record if record is not None and record.alive else None
@@ -96,7 +65,7 @@ class Containers:
             return record if record is not None and record.alive else None
 
     async def _living(self, name_hash: bytes) -> ContainerRecord | None:
-        record: ContainerRecord | None = await self.newest(name_hash)
+        record: ContainerRecord | None = await self._registers.newest(name_hash)
         return record if record is not None and record.alive else None
 
     async def _let_leases_run_out(self, name_hash: bytes) -> None:

@@ -1,7 +1,7 @@
 """Checksums in records, and how those of composites follow from their parts.
 
 No byte is read again to compute a composite's checksum. The algorithms and both types are S3's
-("Checking object integrity", Amazon S3 User Guide). A
+("Checking object integrity", Amazon S3 User Guide).
 """
 
 from __future__ import annotations
@@ -11,24 +11,15 @@ import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from functools import reduce
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple
 
 import xxhash
 
 from native import crc
+from storage.proxy.payloads.hashing import Digest
 
 CHECKSUM_TYPE: Final = "x-checksum-type"
 """System metadata that holds a checksum's `ChecksumType`; a plain object has none."""
-
-
-class Digest(Protocol):
-    """A checksum that is being computed."""
-
-    def update(self, data: bytes, /) -> None:
-        """Take the next bytes."""
-
-    def digest(self) -> bytes:
-        """Return the checksum of all bytes so far, in network order."""
 
 
 class ChecksumAlgorithm(StrEnum):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from atoll.world import World, wall_s
+from atoll.world import wall_s
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
     ContainerMissingError,
@@ -24,49 +24,29 @@ from storage.model.object import (
     dated,
     tombstone,
 )
-from storage.model.timestamp import ZERO, HybridClock, Timestamp
+from storage.model.timestamp import ZERO, Timestamp
 from storage.model.versions import Sight
 from storage.proxy.agreement.ballots import Ballot
-from storage.proxy.agreement.key_locks import KeyLocks
-from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import Condition, Deletion, Versioning
-from storage.proxy.registers.agreement import Agreement
-from storage.proxy.registers.recorder import Judge, Recorder, null_id
+from storage.proxy.registers.agreement import Attempts
+from storage.proxy.registers.recorder import Judge, null_id
+from storage.proxy.registers.records import Records
 from storage.proxy.registers.rows import has_version_row
-from storage.proxy.registers.writes import HasVersionsError, Target, Writes
+from storage.proxy.registers.writes import HasVersionsError, Target
 from storage.replica import reads
 
 
 class Deletions:
-    """The deletions of a store.
+    """The deletions of a store."""
 
-    Args:
-        world: clock.
-        clock: of this process.
-        recorder: of the same store.
-        writes: of the same store.
-        agreement: of the same store.
-        voters: the devices.
-        key_locks: of the names that are being changed.
-    """
-
-    def __init__(
-        self,
-        world: World,
-        clock: HybridClock,
-        recorder: Recorder,
-        writes: Writes,
-        agreement: Agreement,
-        voters: Voters,
-        key_locks: KeyLocks,
-    ) -> None:
-        self._world = world
-        self._clock = clock
-        self._recorder = recorder
-        self._writes = writes
-        self._agreement = agreement
-        self._voters = voters
-        self._key_locks = key_locks
+    def __init__(self, records: Records) -> None:
+        self._world = records.context.world
+        self._clock = records.context.clock
+        self._recorder = records.recorder
+        self._writes = records.writes
+        self._agreement = records.agreement
+        self._voters = records.context.voters
+        self._key_locks = records.key_locks
 
     async def delete(
         self,
@@ -239,7 +219,7 @@ class Deletions:
             judge(held)
             return sight, held
 
-        async def attempt(ballot: Ballot | None) -> ObjectRecord:
+        async def attempt(ballot: Ballot | None) -> None:
             sight, held = await look(ballot)
             found.append(held)
             timestamp = self._clock.now() if ballot is None else ballot.timestamp
@@ -262,10 +242,17 @@ class Deletions:
             )
             asks: dict[int, Mutation] = dict.fromkeys(target.name.voters, ask)
             await self._writes.send(target, asks, rows, grave)
-            return grave
 
         async with self._key_locks.of(target.name.hash):
-            await self._agreement.reach(target, attempt, is_judged=True, look=look)
+            attempts = Attempts(self._agreement, target, is_judged=True)
+            while await attempts.need_another():
+                try:
+                    if attempts.has_rounds:
+                        await look()
+                    await attempt(await attempts.ballot())
+                    break
+                except Exception as error:
+                    attempts.failure = error
         return found[-1]
 
 

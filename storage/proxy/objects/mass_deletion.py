@@ -8,7 +8,7 @@ objects, are deleted one by one, which also finds the exact reason for a refusal
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple, cast
 
 import trio
@@ -18,11 +18,10 @@ from storage.model.container import ContainerRecord
 from storage.model.event import has_listeners
 from storage.model.mutation import Mutation, PutObject, Status
 from storage.model.object import ObjectRecord, dated, tombstone
-from storage.model.timestamp import HybridClock
-from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import Deletion
-from storage.proxy.registers.recorder import Recorder
-from storage.proxy.registers.writes import Writes
+from storage.proxy.objects.deletions import Deletions
+from storage.proxy.policy_moves import change_at_home
+from storage.proxy.registers.records import Records
 from storage.replica import reads
 from storage.replica.interface import NearReplica, ReplicaFailedError
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
@@ -31,7 +30,6 @@ SENT_TOGETHER = 50
 """Deletions in one message; while they are carried out, the next ones are prepared."""
 HANDS = 256
 """Objects that are deleted one by one at the same time."""
-DeleteOne = Callable[[ContainerRecord, str], Awaitable[Deletion]]
 
 
 class _Prepared(NamedTuple):
@@ -49,32 +47,15 @@ class _Prepared(NamedTuple):
 
 
 class MassDeletion:
-    """Deletes many objects.
+    """Deletes many objects."""
 
-    Args:
-        clock: of this process.
-        recorder: of the same store.
-        writes: of the same store.
-        voters: the devices.
-        delete_one: deletes one object; see `storage.proxy.engine.Engine.delete_object`.
-        deadline_s: for a device's answer.
-    """
-
-    def __init__(
-        self,
-        clock: HybridClock,
-        recorder: Recorder,
-        writes: Writes,
-        voters: Voters,
-        delete_one: DeleteOne,
-        deadline_s: float,
-    ) -> None:
-        self._clock = clock
-        self._recorder = recorder
-        self._writes = writes
-        self._voters = voters
-        self._delete_one = delete_one
-        self._deadline_s = deadline_s
+    def __init__(self, records: Records, deletions: Deletions) -> None:
+        self._clock = records.context.clock
+        self._recorder = records.recorder
+        self._writes = records.writes
+        self._voters = records.context.voters
+        self._deletions = deletions
+        self._deadline_s = records.context.settings.write_deadline_s
 
     async def delete(
         self, container: ContainerRecord, names: Sequence[str]
@@ -151,7 +132,9 @@ class MassDeletion:
         async def work() -> None:
             for number in left:
                 try:
-                    results[number] = await self._delete_one(container, names[number])
+                    results[number] = await change_at_home(
+                        self._deletions.delete, container, names[number]
+                    )
                 except errors.StoreError as error:
                     results[number] = error
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
-from typing import NamedTuple, cast
+from typing import cast
 
 import trio
 
@@ -35,19 +35,14 @@ from storage.model.object import (
     forwarding_mark,
     outranks,
 )
-from storage.model.path import PathHasher
-from storage.model.timestamp import ZERO, HybridClock
-from storage.proxy.agreement.ballots import Ballots, OutvotedError
-from storage.proxy.agreement.container_registers import ContainerRegisters
+from storage.model.timestamp import ZERO
+from storage.proxy.agreement.ballots import OutvotedError
+from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, majority
-from storage.proxy.agreement.voters import Voters
 from storage.proxy.objects.stored import StoredPayloads
-from storage.proxy.payloads.copies import Spread
-from storage.proxy.payloads.upload import Intakes
 from storage.proxy.registers.forwarding import forward
-from storage.proxy.registers.name import Name
-from storage.proxy.registers.registers import Registers
-from storage.proxy.registers.writes import Target, Writes
+from storage.proxy.registers.records import Records
+from storage.proxy.registers.writes import Target
 from storage.replica import reads
 
 Held = Mapping[int, Sequence[ObjectRecord]]
@@ -60,56 +55,19 @@ _STALE = Branch("move: a copy was taken back, for what it was made of is gone")
 log = get_logger()
 
 
-class Payloads(NamedTuple):
-    """Reads and writes payloads.
-
-    Attributes:
-        stored: opens payloads as they are stored.
-        intakes: takes in new payloads.
-        spread: returns the writer of a large payload.
-    """
-
-    stored: StoredPayloads
-    intakes: Intakes
-    spread: Callable[[Target, bytes], Spread]
-
-
 class NameMigration:
-    """Moves the names of one store.
+    """Moves the names of one store."""
 
-    Args:
-        clock: of this process.
-        hasher: of paths.
-        containers: their records.
-        registers: of the same store.
-        writes: of the same store.
-        ballots: of the same store.
-        voters: the devices.
-        payloads: of the same store.
-        attempts_max: how many times to try a name that changes meanwhile.
-    """
-
-    def __init__(
-        self,
-        clock: HybridClock,
-        hasher: PathHasher,
-        containers: ContainerRegisters,
-        registers: Registers,
-        writes: Writes,
-        ballots: Ballots,
-        voters: Voters,
-        payloads: Payloads,
-        attempts_max: int,
-    ) -> None:
-        self._clock = clock
-        self._hasher = hasher
-        self._containers = containers
-        self._registers = registers
-        self._writes = writes
-        self._ballots = ballots
-        self._voters = voters
+    def __init__(self, records: Records, payloads: StoredPayloads) -> None:
+        self._clock = records.context.clock
+        self._hasher = records.context.hasher
+        self._containers = records.containers
+        self._registers = records.registers
+        self._writes = records.writes
+        self._ballots = records.ballots
+        self._voters = records.context.voters
         self._payloads = payloads
-        self._attempts_max = attempts_max
+        self._attempts_max = records.context.settings.attempts_max
 
     async def carry(
         self, container: ContainerRecord, object_name: str, spend: Spend | None = None
@@ -197,13 +155,13 @@ class NameMigration:
         system = {name: text for name, text in record.system.items() if name != FRAGMENTS}
         copy = record._replace(system={**system, PAYLOAD: payload_id.hex()})
         size_bytes = record.stored_size_bytes
-        spread = self._payloads.spread(new, payload_id)
+        spread = self._payloads.spread(new.name, payload_id)
         try:
             async with (
-                self._payloads.stored.open(record, old.policy, old.hash) as payload,
+                self._payloads.open(record, old.policy, old.hash) as payload,
                 aclosing(cast(AsyncGenerator[bytes], payload.read(0, size_bytes))) as chunks,
-                self._payloads.intakes.take(_Body(chunks, spend), spread, size_bytes) as intake,
             ):
+                intake = await self._payloads.intakes.take(_Body(chunks, spend), spread, size_bytes)
                 inline, payload_digest, locations = intake.inline, intake.payload_digest, {}
                 if inline is None:
                     published = await spread.publish(describe_payload(new.name.prefix, copy))
@@ -215,6 +173,8 @@ class NameMigration:
             lost = copy._replace(location=Location(Where.DAMAGED))
             await self._store(new, lost, {}, b"", is_listed=is_listed)
             return False
+        finally:
+            spread.abandon()
         if payload_digest != record.payload_digest:
             raise UnavailableError(f"{record.name}: the copy is not what was stored")
         if inline is not None:

@@ -1,38 +1,43 @@
-"""Opens the stored payload of a record, whether it is stored in whole copies or in fragments."""
+"""Opens and writes payloads as their storage policy has them: in whole copies or in fragments."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
-from atoll.world import World
 from storage.model.fragments import map_of
 from storage.model.object import ObjectRecord
-from storage.placement.voters import Placement
-from storage.proxy.agreement.voters import Voters
+from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.name import Name
 from storage.proxy.engine import OpenedPayload
 from storage.proxy.erasure.reading import FragmentReader, OpenFragmented
+from storage.proxy.erasure.striping import Striping
 from storage.proxy.payloads.cache import PayloadCache
+from storage.proxy.payloads.copies import Copies, Spread
 from storage.proxy.payloads.reading import OpenPayload
-from storage.proxy.registers.name import Name
+from storage.proxy.payloads.upload import Intakes
 
 
 class StoredPayloads:
     """The stored payloads of a store.
 
-    Args:
-        world: threads.
-        placement: the rings.
-        voters: the devices.
-        cache_servers: addresses of memcached; usually none.
+    Attributes:
+        intakes: takes in new payloads.
+        cache: memcached; usually there is none.
     """
 
-    def __init__(
-        self, world: World, placement: Placement, voters: Voters, cache_servers: Sequence[str]
-    ) -> None:
-        self._world = world
-        self._placement = placement
-        self._voters = voters
-        self.cache = PayloadCache(world.threads, cache_servers) if cache_servers else None
+    def __init__(self, context: EngineContext) -> None:
+        self._context = context
+        self._world = context.world
+        self._placement = context.placement
+        self._voters = context.voters
+        servers = context.settings.cache_servers
+        self.cache = PayloadCache(context.world.threads, servers) if servers else None
+        self.intakes = Intakes(context.world, context.settings)
+
+    def spread(self, name: Name, write_id: bytes) -> Spread:
+        """Return the writer of a large payload. No device is asked before it is opened."""
+        policy = self._placement.erasure(name.policy)
+        if policy is None:
+            return Copies(self._context, name, write_id)
+        return Striping(self._context, policy, name, write_id)
 
     def open_cached(self, record: ObjectRecord, policy: int, name_hash: bytes) -> OpenedPayload:
         """Open a payload for a client, through the cache if there is one."""

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
+import trio
+
+from storage.model.mutation import DiscardPayload
 from storage.model.object import Location
+from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.payloads.side_by_side import SideBySide
-from storage.replica.interface import Replica, Upload
+from storage.replica.interface import Upload
+
+DISCARD_DEADLINE_S = 5.0
 
 
 class Published(NamedTuple):
@@ -49,35 +56,23 @@ class Spread(Protocol):
 
 
 class Copies:
-    """Writes whole copies of a payload to several devices; a majority is enough.
+    """Writes whole copies of a payload to several devices; a majority is enough."""
 
-    Args:
-        replicas: the devices.
-        write_id: names the payload.
-        discard: removes published copies.
-        patience_s: how long a majority waits for the remaining devices.
-    """
+    __slots__ = ("_name", "_payload_digest", "_uploads", "_voters", "_write_id")
 
-    __slots__ = ("_discard", "_payload_digest", "_replicas", "_uploads", "_write_id")
-
-    def __init__(
-        self,
-        replicas: Sequence[Replica],
-        write_id: bytes,
-        discard: Callable[[], Awaitable[None]],
-        patience_s: float,
-    ) -> None:
-        self._replicas = {replica.number: replica for replica in replicas}
+    def __init__(self, context: EngineContext, name: Name, write_id: bytes) -> None:
+        self._voters = context.voters
+        self._name = name
         self._write_id = write_id
-        self._discard = discard
-        self._uploads = SideBySide(majority(len(replicas)), patience_s)
+        self._uploads = SideBySide(majority(len(name.voters)), context.settings.device_patience_s)
         self._payload_digest = b""
 
     async def open(self) -> None:
-        """Begin a file on each device."""
+        """Begin a file on each device that is still in the cluster."""
+        known = self._voters.replicas
+        replicas = {number: known[number] for number in self._name.voters if number in known}
         await self._uploads.begin(
-            list(self._replicas),
-            lambda number: self._replicas[number].create_payload(self._write_id),
+            list(replicas), lambda number: replicas[number].create_payload(self._write_id)
         )
 
     async def write(self, piece: bytes) -> None:
@@ -96,7 +91,10 @@ class Copies:
 
     async def discard(self) -> None:
         """Remove the files."""
-        await self._discard()
+        name = self._name
+        ask = DiscardPayload(name.policy, name.hash, self._write_id)
+        with trio.move_on_after(DISCARD_DEADLINE_S, shield=True):
+            await self._voters.write({number: [ask] for number in name.voters}, name.voters)
 
     def abandon(self) -> None:
         """Discard the files that are not published yet."""

@@ -16,7 +16,7 @@ from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload
 
-PIECE_SIZE_BYTES = 4 * BLOCK_SIZE_BYTES
+PIECE_SIZE_BYTES = 8 * BLOCK_SIZE_BYTES
 PATIENCE_S = 1.0
 """If a replica takes longer, another one is tried, if there is one."""
 _TAKEN_OVER = Branch("payload: another replica took over while it was read")
@@ -86,7 +86,9 @@ class FilePayload:
         while True:
             error: Exception | None = None
             try:
-                with self._search.patience():
+                if self._search.is_last:
+                    return await self._stored.read_blocks(buffer, block)
+                with trio.move_on_after(PATIENCE_S):
                     return await self._stored.read_blocks(buffer, block)
             except (PayloadDamagedError, ReplicaFailedError) as failure:
                 error = failure
@@ -128,12 +130,12 @@ class _Search:
         while self._rest:
             self._replica = self._rest.pop(0)
             try:
-                with self.patience() as patience:
+                if self.is_last:
                     found = await self._open()
-                    if found is not None:
-                        return found
-                if patience.cancelled_caught:
-                    self._put_off()
+                else:
+                    found = await self._open_in_time()
+                if found is not None:
+                    return found
             except ReplicaFailedError:
                 self._has_failed = True
         if self._was_replaced:
@@ -142,14 +144,19 @@ class _Search:
             raise UnavailableError(f"no replica shows {self._record.write_id.hex()}")
         raise PayloadLostError(f"no undamaged payload of {self._record.write_id.hex()}")
 
-    def patience(self) -> trio.CancelScope:
-        """Return a time limit for the current replica; none if no other is left to try.
+    @property
+    def is_last(self) -> bool:
+        """Whether the current replica gets no time limit, because no other is left to try.
 
         A replica that took too long is asked again after all others, then without a limit.
         """
-        if not self._rest or self._replica is None or self._replica.number in self._late:
-            return trio.CancelScope()
-        return trio.move_on_after(PATIENCE_S)
+        return not self._rest or self._replica is None or self._replica.number in self._late
+
+    async def _open_in_time(self) -> InlinePayload | StoredPayload | None:
+        with trio.move_on_after(PATIENCE_S):
+            return await self._open()
+        self._put_off()
+        return None
 
     def _put_off(self) -> None:
         """Move the current replica to the end of the queue."""

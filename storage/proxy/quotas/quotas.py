@@ -22,7 +22,6 @@ import trio
 
 from atoll.log import get_logger
 from atoll.ticking import rest
-from atoll.world import World
 from storage.model.container import ContainerRecord
 from storage.model.errors import OutcomeUnknownError, StoreError
 from storage.model.event import occasion_now
@@ -40,7 +39,9 @@ from storage.model.quotas import (
 )
 from storage.model.reserved import bucket_of_parts, is_reserved
 from storage.model.timestamp import ClockDriftError
+from storage.proxy.agreement.context import EngineContext
 from storage.proxy.engine import Body
+from storage.proxy.payloads.hashing import Hashes
 from storage.proxy.quotas.lease import QuotaLease
 from storage.proxy.quotas.ledger import Ledgers
 from storage.proxy.quotas.usage import Usages
@@ -192,20 +193,13 @@ class Charge:
 
 
 class Quotas:
-    """The quotas of a store, as one process holds them.
+    """The quotas of a store, as one process holds them."""
 
-    Args:
-        world: clock and random.
-        ledgers: of all quotas.
-        usages: of all quotas.
-        deadline_s: the longest that a request may take.
-    """
-
-    def __init__(self, world: World, ledgers: Ledgers, usages: Usages, deadline_s: float) -> None:
-        self._world = world
+    def __init__(self, context: EngineContext, ledgers: Ledgers, usages: Usages) -> None:
+        self._world = context.world
         self._ledgers = ledgers
         self._usages = usages
-        self._deadline_s = deadline_s
+        self._deadline_s = context.settings.request_deadline_s
         self._leases: dict[Scope, QuotaLease] = {}
 
     async def charge(self, container: ContainerRecord, size_bytes: int | None) -> Charge:
@@ -313,6 +307,10 @@ class _MeteredBody:
         self._body = body
         self._cover = cover
         self._size_bytes = 0
+
+    def hand_over(self, hashes: Hashes) -> None:
+        """Leave the hashing to the engine; see `Hashes.take_over`."""
+        hashes.take_over(self._body)
 
     async def receive(self) -> bytes:
         """Return the next bytes, none at the end.

@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
-from storage.model.path import PathHasher
 from storage.model.quotas import (
     NOTHING,
     UNLIMITED,
@@ -18,8 +17,7 @@ from storage.model.quotas import (
 )
 from storage.model.reserved import parts_of
 from storage.model.row import Counters
-from storage.placement.voters import Placement
-from storage.proxy.agreement.voters import Voters
+from storage.proxy.agreement.context import EngineContext
 from storage.proxy.listings.accounts import Accounts
 from storage.proxy.listings.containers import Containers
 from storage.replica import reads
@@ -38,27 +36,12 @@ class Usage(NamedTuple):
 
 
 class Usages:
-    """Looks up quotas and their usage.
+    """Looks up quotas and their usage."""
 
-    Args:
-        hasher: of paths.
-        placement: the rings.
-        voters: the devices.
-        containers: of the store.
-        accounts: of the store.
-    """
-
-    def __init__(
-        self,
-        hasher: PathHasher,
-        placement: Placement,
-        voters: Voters,
-        containers: Containers,
-        accounts: Accounts,
-    ) -> None:
-        self._hasher = hasher
-        self._placement = placement
-        self._voters = voters
+    def __init__(self, context: EngineContext, containers: Containers, accounts: Accounts) -> None:
+        self._hasher = context.hasher
+        self._placement = context.placement
+        self._voters = context.voters
         self._containers = containers
         self._accounts = accounts
 

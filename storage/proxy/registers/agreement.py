@@ -10,7 +10,7 @@ client that is told that its write failed can rely on that.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from typing import cast
 
 import trio
 
@@ -24,128 +24,132 @@ from storage.model.errors import (
 from storage.model.lineage import Fate, fate_of, lineage_after, reissued
 from storage.model.mutation import Authority, Mutation, PutObject
 from storage.model.object import LINEAGE, Location, ObjectRecord, Where, buried, tombstone
-from storage.model.timestamp import HybridClock, Timestamp
+from storage.model.timestamp import Timestamp
 from storage.model.versions import Sight
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
+from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.quorum import Verdict
-from storage.proxy.agreement.voters import Voters
 from storage.proxy.registers.registers import Registers
 from storage.proxy.registers.writes import LostRaceError, Target, UnsettledError, Writes
-
-Attempt = Callable[[Ballot | None], Awaitable[ObjectRecord]]
-"""Reads the present state and sends a record, with the ballot of a round or without one."""
-Look = Callable[[], Awaitable[object]]
 
 _UNSETTLED = Branch("object: a round told what became of a write that some may have taken")
 _COUNTED = Branch("object: a write counted, though its answers did not say so")
 _FENCED = Branch("object: a write that came to nothing was kept from coming back")
 
 
-class Agreement:
-    """Writes the records of one store.
+class Attempts:
+    """The attempts of one write. Its writer loops while it `need_another`, and notes each failure.
 
     Args:
-        clock: of this process.
-        registers: of the same store.
-        writes: of the same store.
-        voters: the devices.
-        ballots: of the same store.
-        attempts_max: how many times a write is sent.
+        agreement: of the store.
+        target: of the write.
+        is_judged: whether the write depends on the present state.
+
+    Attributes:
+        has_rounds: false if one replica decides alone. Otherwise a writer should first see without
+            a round whether it must fail anyway, so that it disturbs no other rounds.
+        failure: of the last attempt.
     """
 
-    def __init__(
-        self,
-        clock: HybridClock,
-        registers: Registers,
-        writes: Writes,
-        voters: Voters,
-        ballots: Ballots,
-        attempts_max: int,
-    ) -> None:
-        self._clock = clock
-        self._registers = registers
-        self._writes = writes
-        self._voters = voters
-        self._ballots = ballots
-        self._attempts_max = attempts_max
+    def __init__(self, agreement: Agreement, target: Target, *, is_judged: bool) -> None:
+        self._agreement = agreement
+        self._target = target
+        self._is_judged = is_judged
+        self.has_rounds = len(target.name.voters) > 1 or target.container.is_moving
+        self.failure: Exception | None = None
+        self._unsettled: UnsettledError | None = None
+        self._failures = 0
+        self._began = trio.current_time() if self.has_rounds else 0.0
 
-    async def reach(
-        self, target: Target, attempt: Attempt, *, is_judged: bool, look: Look | None = None
-    ) -> ObjectRecord:
-        """Write a record, and retry until it counts; return the record as it was sent.
+    @property
+    def counted(self) -> ObjectRecord:
+        """The record of the attempt that counted although it seemed to fail."""
+        return cast(UnsettledError, self._unsettled).record
 
-        On cancel: the outcome is unknown.
+    async def ballot(self) -> Ballot | None:
+        """Begin a round, if this attempt needs one."""
+        target = self._target
+        if self.has_rounds and (
+            self._is_judged or target.container.is_moving or self._unsettled is not None
+        ):
+            return await self._agreement.ballots.prepare(target.name.prefix, target.name.voters)
+        return None
 
-        Args:
-            target: of the write.
-            attempt: see `Attempt`; an unexpected exception from it ends the write.
-            is_judged: whether the write depends on the present state.
-            look: reads without a round and raises if the write must fail anyway. This avoids
-                disturbing other rounds.
+    async def need_another(self) -> bool:
+        """Tell whether to send the write; if not, it has `counted`. On cancel: nobody knows.
 
         Raises:
             OutcomeUnknownError: no majority can tell whether the write counts.
             UnavailableError: the write has no effect: too few replicas answer, or too many writers
                 compete.
+            Exception: the failure itself, if it ends the write without effect.
         """
-        is_moving = target.container.is_moving
-        if len(target.name.voters) == 1 and not is_moving:
-            return await self._insist(target, attempt)
-        sent: UnsettledError | None = None
-        is_open = False
-        for number in range(self._attempts_max):
-            began = trio.current_time()
-            ballot = None
-            try:
-                if sent is not None and is_open:
-                    fate = await self._recall(target, sent, is_judged=is_judged)
-                    if fate is Fate.DONE:
-                        return sent.record
-                    is_open = False
-                if look is not None:
-                    await look()
-                if is_judged or is_moving or sent is not None:
-                    ballot = await self._ballots.prepare(target.name.prefix, target.name.voters)
-                return await attempt(ballot)
-            except UnsettledError as unsettled:
-                _UNSETTLED.reached()
-                if sent is not None:
-                    unsettled.timestamps.update(sent.timestamps)
-                sent, is_open = unsettled, True
-            except (LostRaceError, OutvotedError):
-                is_open = sent is not None  # a reader may have finished it meanwhile
-            except (UnavailableError, StoreFullError, ContainerMissingError) as error:
-                if sent is None:
-                    raise
-                raise OutcomeUnknownError(str(sent)) from error
-            except OutcomeUnknownError:
-                raise
-            except Exception:
-                fate = Fate.LOST
-                if sent is not None:
-                    fate = await self._conclude(target, sent, is_judged=is_judged)
-                if sent is not None and fate is Fate.DONE:
-                    return sent.record  # it was refused because it had counted already
-                if fate is Fate.LOST:
-                    raise
-                is_open = True
-            await self._ballots.pause(number, began)
-        if sent is not None:
-            raise OutcomeUnknownError(str(sent))
-        raise UnavailableError(f"{target.object_name}: too many writers at once")
+        while self.failure is not None:
+            failure, self.failure = self.failure, None
+            if await self._has_counted(failure):
+                return False
+            await self._pause()
+            if self._unsettled is not None:  # a reader may have finished it meanwhile
+                try:
+                    fate = await self._agreement.recall(
+                        self._target, self._unsettled, is_judged=self._is_judged
+                    )
+                    return fate is not Fate.DONE
+                except Exception as error:
+                    self.failure = error
+        return True
 
-    async def _insist(self, target: Target, attempt: Attempt) -> ObjectRecord:
-        """Write a record that has one replica, which decides alone."""
-        for _ in range(self._attempts_max):
-            try:
-                return await attempt(None)
-            except LostRaceError:
-                continue
-            except UnsettledError as error:
-                raise OutcomeUnknownError(str(error)) from error
-        raise UnavailableError(f"{target.object_name}: too many writers at once")
+    async def _has_counted(self, failure: Exception) -> bool:
+        """Tell whether an attempt was refused because an earlier one counted; raise if all ends."""
+        sent = self._unsettled
+        if isinstance(failure, UnsettledError):
+            if not self.has_rounds:
+                raise OutcomeUnknownError(str(failure)) from failure
+            _UNSETTLED.reached()
+            if sent is not None:
+                failure.timestamps.update(sent.timestamps)
+            self._unsettled = failure
+            return False
+        if isinstance(failure, (LostRaceError, OutvotedError)):
+            return False
+        if sent is None:
+            raise failure
+        if isinstance(failure, (UnavailableError, StoreFullError, ContainerMissingError)):
+            raise OutcomeUnknownError(str(sent)) from failure
+        if isinstance(failure, OutcomeUnknownError):
+            raise failure
+        fate = await self._agreement.conclude(self._target, sent, is_judged=self._is_judged)
+        if fate is Fate.LOST:
+            raise failure
+        return fate is Fate.DONE
 
-    async def _recall(self, target: Target, sent: UnsettledError, *, is_judged: bool) -> Fate:
+    async def _pause(self) -> None:
+        """Let other writers through, and give up after too many attempts."""
+        if self.has_rounds:
+            await self._agreement.ballots.pause(self._failures, self._began)
+            self._began = trio.current_time()
+        self._failures += 1
+        if self._failures < self._agreement.attempts_max:
+            return
+        if self._unsettled is not None:
+            raise OutcomeUnknownError(str(self._unsettled))
+        raise UnavailableError(f"{self._target.object_name}: too many writers at once")
+
+
+class Agreement:
+    """Finds out what became of writes that no majority confirmed."""
+
+    def __init__(
+        self, context: EngineContext, registers: Registers, writes: Writes, ballots: Ballots
+    ) -> None:
+        self._clock = context.clock
+        self._registers = registers
+        self._writes = writes
+        self._voters = context.voters
+        self.ballots = ballots
+        self.attempts_max = context.settings.attempts_max
+
+    async def recall(self, target: Target, sent: UnsettledError, *, is_judged: bool) -> Fate:
         """Find out whether a write that some replicas may have taken is done or lost.
 
         If a majority has something newer, its replicas do not take the write any more. Otherwise
@@ -159,7 +163,7 @@ class Agreement:
         sight, since = await self._registers.sight(name, record.version_id), self._clock.now()
         fate = _fate(sent, sight, is_judged=is_judged)
         if fate is not Fate.DONE and not _is_overtaken(record, sight):
-            ballot = await self._ballots.prepare(name.prefix, name.voters)
+            ballot = await self.ballots.prepare(name.prefix, name.voters)
             sight = await self._registers.sight(name, record.version_id, ballot)
             fate, since = _fate(sent, sight, is_judged=is_judged), ballot.timestamp
         if fate is Fate.UNKNOWN:
@@ -173,10 +177,10 @@ class Agreement:
             await self._writes.list(target, [gone])
         return fate
 
-    async def _conclude(self, target: Target, sent: UnsettledError, *, is_judged: bool) -> Fate:
+    async def conclude(self, target: Target, sent: UnsettledError, *, is_judged: bool) -> Fate:
         """Find out the fate of a write that is refused now. If it is lost, ensure it stays lost."""
         try:
-            fate = await self._recall(target, sent, is_judged=is_judged)
+            fate = await self.recall(target, sent, is_judged=is_judged)
             if fate is Fate.DONE or await self._fence(target, sent.record):
                 return fate
         except OutvotedError:
@@ -199,7 +203,7 @@ class Agreement:
         if _is_overtaken(lost, await self._registers.sight(name, lost.version_id)):
             return True
         _FENCED.reached()
-        ballot = await self._ballots.prepare(name.prefix, name.voters)
+        ballot = await self.ballots.prepare(name.prefix, name.voters)
         sight = await self._registers.sight(name, lost.version_id, ballot)
         held, timestamp = sight.version, ballot.timestamp
         if ballot.is_spent:

@@ -13,9 +13,9 @@ from storage.model.errors import MovedError
 from storage.model.mutation import Authority, Mutation, PutObject, WithdrawObject
 from storage.model.object import FORWARDED, ObjectRecord
 from storage.proxy.agreement.ballots import Ballot, OutvotedError
+from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Verdict, majority
 from storage.proxy.agreement.voters import Voters
-from storage.proxy.registers.name import Name
 
 _FINISHED = Branch("object: somebody else's mark that a name moved on was brought to a majority")
 _TAKEN_BACK = Branch("object: a mark that a name moved on was taken back, something newer is there")

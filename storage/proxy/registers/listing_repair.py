@@ -15,38 +15,22 @@ import trio
 from atoll.branch import Branch
 from storage.model.container import ContainerRecord
 from storage.model.errors import UnavailableError
-from storage.model.timestamp import HybridClock, Timestamp
-from storage.proxy.agreement.ballots import Ballots, OutvotedError
-from storage.proxy.registers.registers import Registers
-from storage.proxy.registers.writes import Writes
+from storage.model.timestamp import Timestamp
+from storage.proxy.agreement.ballots import OutvotedError
+from storage.proxy.registers.records import Records
 
 _RELISTED = Branch("rows: a name was listed anew, as its records have it")
 
 
 class ListingRepair:
-    """Writes the rows of names again.
+    """Writes the rows of names again."""
 
-    Args:
-        clock: of this process.
-        registers: of the same store.
-        writes: of the same store.
-        ballots: of the same store.
-        attempts_max: how many rounds are tried.
-    """
-
-    def __init__(
-        self,
-        clock: HybridClock,
-        registers: Registers,
-        writes: Writes,
-        ballots: Ballots,
-        attempts_max: int,
-    ) -> None:
-        self._clock = clock
-        self._registers = registers
-        self._writes = writes
-        self._ballots = ballots
-        self._attempts_max = attempts_max
+    def __init__(self, records: Records) -> None:
+        self._clock = records.context.clock
+        self._registers = records.registers
+        self._writes = records.writes
+        self._ballots = records.ballots
+        self._attempts_max = records.context.settings.attempts_max
 
     async def relist(
         self,

@@ -13,16 +13,14 @@ from functools import reduce
 
 from atoll.branch import Branch
 from atoll.log import get_logger
-from atoll.world import Clock
 from storage.model.container import UNSURE, ContainerRecord, newer_container
 from storage.model.errors import MovedError, UnavailableError
 from storage.model.object import ObjectRecord, outranks
 from storage.model.policies import Reads
 from storage.model.reserved import BUCKET_NAMES, SYSTEM_ACCOUNT
 from storage.model.timestamp import ZERO
-from storage.placement.voters import Placement
-from storage.proxy.agreement.voters import Voters
-from storage.proxy.registers.name import Name
+from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.name import Name
 from storage.replica import reads
 
 TELL_INTERVAL_S = 60.0
@@ -33,18 +31,12 @@ log = get_logger()
 
 
 class Reachable:
-    """Asks the voters that can be reached.
+    """Asks the voters that can be reached."""
 
-    Args:
-        clock: monotonic time.
-        placement: the rings.
-        voters: the devices.
-    """
-
-    def __init__(self, clock: Clock, placement: Placement, voters: Voters) -> None:
-        self._clock = clock
-        self._placement = placement
-        self._voters = voters
+    def __init__(self, context: EngineContext) -> None:
+        self._clock = context.world.clock
+        self._placement = context.placement
+        self._voters = context.voters
         self._told_s = -TELL_INTERVAL_S
 
     def allows(self, container: ContainerRecord) -> bool:

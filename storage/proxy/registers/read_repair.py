@@ -24,10 +24,11 @@ from storage.model.timestamp import ZERO
 from storage.model.versions import Standing
 from storage.proxy.agreement.ballots import Ballot, OutvotedError
 from storage.proxy.agreement.container_registers import ContainerRegisters
+from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, blocking, majority
-from storage.proxy.agreement.voters import Voters, Votes
+from storage.proxy.agreement.voters import Votes
 from storage.proxy.payloads.copying import copy_payload, set_aside
-from storage.proxy.registers.name import Name
 from storage.proxy.registers.rows import Listing, Rows
 from storage.replica.interface import ReplicaFailedError
 from storage.writer.client import DeviceUnavailableError
@@ -60,17 +61,11 @@ class Looked(NamedTuple):
 
 
 class ReadRepair:
-    """Brings records to a majority, or takes them back.
+    """Brings records to a majority, or takes them back."""
 
-    Args:
-        rows: of the same store.
-        voters: the devices.
-        containers: their records.
-    """
-
-    def __init__(self, rows: Rows, voters: Voters, containers: ContainerRegisters) -> None:
+    def __init__(self, context: EngineContext, rows: Rows, containers: ContainerRegisters) -> None:
         self._rows = rows
-        self._voters = voters
+        self._voters = context.voters
         self._containers = containers
 
     async def finish(

@@ -12,8 +12,9 @@ current. The device refuses the write if this has changed since.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 
-from atoll.world import World, wall_s
+from atoll.world import wall_s
 from storage.model.container import ContainerRecord
 from storage.model.lineage import lineage_after
 from storage.model.mutation import Mutation, PutObject, PutRow
@@ -21,9 +22,10 @@ from storage.model.object import LINEAGE, NULL_VERSION, Location, ObjectRecord, 
 from storage.model.timestamp import ZERO, HybridClock
 from storage.model.versions import Sight, Standing
 from storage.proxy.agreement.ballots import Ballot, OutvotedError
+from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.engine import Condition, Versioning
-from storage.proxy.registers.agreement import Agreement
+from storage.proxy.registers.agreement import Agreement, Attempts
 from storage.proxy.registers.registers import Registers
 from storage.proxy.registers.rows import has_version_row
 from storage.proxy.registers.writes import HasVersionsError, LostRaceError, Target, Writes
@@ -32,29 +34,32 @@ Judge = Callable[[ObjectRecord | None], None]
 """Gets the current record, whatever its state; raises if the write must not go on."""
 
 
-class Recorder:
-    """Reads the state of names and stores records.
+@dataclass(slots=True)
+class _Write:
+    """What all attempts to store a record share; see `Recorder.store`."""
 
-    Args:
-        world: clock.
-        clock: of this process.
-        registers: of the same store.
-        writes: of the same store.
-        agreement: of the same store.
-        key_locks: of the names that are being changed.
-    """
+    target: Target
+    record: ObjectRecord
+    judge: Judge | None
+    is_judged: bool
+    keeps_versions: bool
+    locations: Mapping[int, Location]
+    payload: bytes
+
+
+class Recorder:
+    """Reads the state of names and stores records."""
 
     def __init__(
         self,
-        world: World,
-        clock: HybridClock,
+        context: EngineContext,
         registers: Registers,
         writes: Writes,
         agreement: Agreement,
         key_locks: KeyLocks,
     ) -> None:
-        self._world = world
-        self._clock = clock
+        self._world = context.world
+        self._clock = context.clock
         self._registers = registers
         self._writes = writes
         self._agreement = agreement
@@ -144,47 +149,56 @@ class Recorder:
         """
         is_judged = judge is not None and is_exact
         keeps_versions = versioned is not Versioning.OFF
-
-        async def attempt(ballot: Ballot | None) -> ObjectRecord:
-            nonlocal keeps_versions
-            sight, expected, has_looked = None, bytes(ZERO), False
-            if keeps_versions or ballot is not None:
-                sight = await self.see(target, NULL_VERSION, ballot)
-                expected = _changed(sight.standing.head)
-                if judge is not None:
-                    judge(sight.standing.head)
-            elif judge is not None or self._writes.lacks_voters(target):
-                has_looked = True
-                expected = await self.look(target, judge)
-            sent = _stamped(record, self._clock, ballot, sight if is_judged else None)
-            cared = sight if keeps_versions else None
-            ask = PutObject(
-                target.name.policy,
-                target.name.hash,
-                sent,
-                payload,
-                expected if is_judged else None,
-                None if cared is None else null_id(cared),
-                ballot=b"" if ballot is None else ballot.timestamp,
-            )
-            asks = _placed(ask, target.name.voters, locations or {})
-            rows = _rows(target, sent, cared)
-            try:
-                is_fresh = has_looked or sight is not None
-                await self._writes.send(target, asks, rows, sent, is_fresh=is_fresh)
-            except HasVersionsError:
-                if not record.is_visible:
-                    raise
-                keeps_versions = True
-                raise LostRaceError from None
-            return sent
-
+        write = _Write(target, record, judge, is_judged, keeps_versions, locations or {}, payload)
         if not is_judged:
-            return await self._agreement.reach(target, attempt, is_judged=False)
+            return await self._insist(write)
         async with self._key_locks.of(target.name.hash):
-            return await self._agreement.reach(
-                target, attempt, is_judged=True, look=lambda: self.look(target, judge)
-            )
+            return await self._insist(write)
+
+    async def _insist(self, write: _Write) -> ObjectRecord:
+        attempts = Attempts(self._agreement, write.target, is_judged=write.is_judged)
+        while await attempts.need_another():
+            try:
+                if write.is_judged and attempts.has_rounds:
+                    await self.look(write.target, write.judge)
+                return await self._attempt(write, await attempts.ballot())
+            except Exception as error:
+                attempts.failure = error
+        return attempts.counted
+
+    async def _attempt(self, write: _Write, ballot: Ballot | None) -> ObjectRecord:
+        """Read what the write depends on, draw a timestamp, and send record and rows."""
+        target, judge = write.target, write.judge
+        sight, expected, has_looked = None, bytes(ZERO), True
+        if write.keeps_versions or ballot is not None:
+            sight = await self.see(target, NULL_VERSION, ballot)
+            expected = _changed(sight.standing.head)
+            if judge is not None:
+                judge(sight.standing.head)
+        elif judge is not None or self._writes.lacks_voters(target):
+            expected = await self.look(target, judge)
+        else:
+            has_looked = False
+        sent = _stamped(write.record, self._clock, ballot, sight if write.is_judged else None)
+        cared = sight if write.keeps_versions else None
+        ask = PutObject(
+            target.name.policy,
+            target.name.hash,
+            sent,
+            write.payload,
+            expected if write.is_judged else None,
+            None if cared is None else null_id(cared),
+            ballot=b"" if ballot is None else ballot.timestamp,
+        )
+        asks, rows = _placed(ask, target.name.voters, write.locations), _rows(target, sent, cared)
+        try:
+            await self._writes.send(target, asks, rows, sent, is_fresh=has_looked)
+        except HasVersionsError:
+            if not sent.is_visible:
+                raise
+            write.keeps_versions = True
+            raise LostRaceError from None
+        return sent
 
 
 def _changed(record: ObjectRecord | None) -> bytes:

@@ -32,10 +32,10 @@ from storage.model.object import (
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.versions import Sight, Standing
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
+from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
-from storage.proxy.agreement.voters import Voters
 from storage.proxy.registers.forwarding import obey
-from storage.proxy.registers.name import Name
 from storage.proxy.registers.read_repair import (
     Found,
     Looked,
@@ -59,29 +59,16 @@ _LED = Branch("object: a reader led a round to finish what another one kept from
 
 
 class Registers:
-    """The records of all names.
-
-    Args:
-        rows: of the same store.
-        voters: the devices.
-        ballots: of the same store.
-        read_repair: of the same store.
-        attempts_max: how many rounds a reader tries, to finish a minority's record.
-    """
+    """The records of all names."""
 
     def __init__(
-        self,
-        rows: Rows,
-        voters: Voters,
-        ballots: Ballots,
-        read_repair: ReadRepair,
-        attempts_max: int,
+        self, context: EngineContext, rows: Rows, ballots: Ballots, read_repair: ReadRepair
     ) -> None:
         self._rows = rows
         self._read_repair = read_repair
-        self._voters = voters
+        self._voters = context.voters
         self._ballots = ballots
-        self._attempts_max = attempts_max
+        self._attempts_max = context.settings.attempts_max
 
     async def current(self, name: Name) -> ObjectRecord | None:
         """Return the newest visible version that a majority holds.

@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from storage.model.mutation import Mutation, PutRow, WithdrawRow
 from storage.model.object import ObjectRecord
-from storage.model.path import PathHasher
 from storage.model.row import Row
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import (
@@ -18,9 +17,8 @@ from storage.model.version_rows import (
     versions_id,
 )
 from storage.model.versions import Standing
-from storage.placement.voters import Placement
+from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.quorum import Verdict
-from storage.proxy.agreement.voters import Voters
 
 VERSIONS_MAX = 32
 """How many versions of a name are listed again at once."""
@@ -152,18 +150,12 @@ class Listing(NamedTuple):
 
 
 class Rows:
-    """The rows of all names.
+    """The rows of all names."""
 
-    Args:
-        hasher: of paths.
-        placement: the rings.
-        voters: the devices.
-    """
-
-    def __init__(self, hasher: PathHasher, placement: Placement, voters: Voters) -> None:
-        self._hasher = hasher
-        self._placement = placement
-        self._voters = voters
+    def __init__(self, context: EngineContext) -> None:
+        self._hasher = context.hasher
+        self._placement = context.placement
+        self._voters = context.voters
 
     def listing(
         self,

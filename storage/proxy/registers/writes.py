@@ -21,7 +21,6 @@ from storage.model.errors import (
 from storage.model.event import event_of, has_listeners
 from storage.model.mutation import (
     AmendObject,
-    DiscardPayload,
     Mutation,
     OweEvent,
     OweRow,
@@ -32,14 +31,13 @@ from storage.model.mutation import (
     WithdrawRow,
 )
 from storage.model.object import ObjectRecord
-from storage.model.path import PathHasher
-from storage.model.timestamp import ZERO, HybridClock
-from storage.placement.voters import Placement
+from storage.model.timestamp import ZERO
 from storage.proxy.agreement.container_registers import ContainerRegisters
+from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, blocking, majority
-from storage.proxy.agreement.voters import Voters, Votes
+from storage.proxy.agreement.voters import Votes
 from storage.proxy.registers.late_rows import LateRows
-from storage.proxy.registers.name import Name
 from storage.proxy.registers.owed_rows import OwedRows
 from storage.proxy.registers.rows import NameRows
 
@@ -99,32 +97,18 @@ class Target:
 class Writes:
     """Sends the writes of a store.
 
-    Args:
-        clock: of this process.
-        hasher: of paths.
-        placement: the rings.
-        voters: the devices.
-        containers: their records.
-
     Attributes:
         late_rows: rows that no client waits for.
         owed_rows: notes that devices may delete.
     """
 
-    def __init__(
-        self,
-        clock: HybridClock,
-        hasher: PathHasher,
-        placement: Placement,
-        voters: Voters,
-        containers: ContainerRegisters,
-    ) -> None:
-        self.late_rows = LateRows(voters)
-        self.owed_rows = OwedRows(voters)
-        self._clock = clock
-        self._hasher = hasher
-        self._placement = placement
-        self._voters = voters
+    def __init__(self, context: EngineContext, containers: ContainerRegisters) -> None:
+        self.late_rows = LateRows(context.voters)
+        self.owed_rows = OwedRows(context.voters)
+        self._clock = context.clock
+        self._hasher = context.hasher
+        self._placement = context.placement
+        self._voters = context.voters
         self._containers = containers
 
     def name(self, container: ContainerRecord, name: str) -> Name:
@@ -323,13 +307,6 @@ class Writes:
             groups[number] += rows_back if number in target.container_voters else []
         with trio.move_on_after(WITHDRAW_DEADLINE_S):
             await self._voters.write(groups, list(groups))
-
-    async def discard(self, target: Target, write_id: bytes) -> None:
-        """Remove published files that no record will name; the sweep removes what this misses."""
-        name = target.name
-        ask = DiscardPayload(name.policy, name.hash, write_id)
-        with trio.CancelScope(shield=True, deadline=trio.current_time() + WITHDRAW_DEADLINE_S):
-            await self._voters.write({number: [ask] for number in name.voters}, name.voters)
 
 
 def _is_outdated(votes: Votes, target: Target, record: ObjectRecord) -> bool:

@@ -11,6 +11,7 @@ from storage.model.row import STORAGE_CLASS
 from storage.proxy.engine import Attributes
 from storage.proxy.multipart.checksums import ChecksumAlgorithm, ChecksumPlan
 from storage.proxy.multipart.multipart import PartPage
+from storage.proxy.payloads.hashing import Hashes
 from storage.s3.access.owner import owner_content
 from storage.s3.attributes.headers import (
     checksum_system,
@@ -167,7 +168,7 @@ class PartBody:
         S3Error: InvalidDigest or InvalidRequest.
     """
 
-    __slots__ = ("_checked", "_planned", "etag", "headers", "length_bytes")
+    __slots__ = ("_checked", "_is_handed_over", "_planned", "etag", "headers", "length_bytes")
 
     def __init__(self, request: Request, plan: ChecksumPlan | None) -> None:
         algorithm = _algorithm(plan)
@@ -175,6 +176,7 @@ class PartBody:
         self.length_bytes, self.etag = checked.length_bytes, checked.etag
         self.headers: list[Header] = []
         self._planned = None
+        self._is_handed_over = False
         if checked.algorithm is not algorithm:
             if algorithm is not ChecksumAlgorithm.CRC64NVME:
                 found, expected = checked.algorithm.value.lower(), algorithm.value.lower()
@@ -185,10 +187,17 @@ class PartBody:
                 raise S3Error("InvalidRequest", text)
             self._planned = algorithm.new()
 
+    def hand_over(self, hashes: Hashes) -> None:
+        """Leave the hashing to the engine; see `Hashes.take_over`."""
+        self._checked.hand_over(hashes)
+        if self._planned is not None:
+            hashes.others.append(self._planned)
+        self._is_handed_over = True
+
     async def receive(self) -> bytes:
         """Return the next bytes; empty at the end. See `CheckedBody`."""
         data = await self._checked.receive()
-        if self._planned is not None:
+        if self._planned is not None and not self._is_handed_over:
             self._planned.update(data)
         return data
 

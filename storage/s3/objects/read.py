@@ -10,7 +10,8 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, UnavailableError
 from storage.model.link import is_link
 from storage.model.object import SEAL, ObjectRecord
-from storage.proxy.engine import Payload
+from storage.proxy.engine import OpenedPayload, Payload
+from storage.proxy.payloads.reading import InlinePayload
 from storage.s3.attributes.headers import (
     checksum_headers,
     object_headers,
@@ -30,6 +31,7 @@ from storage.s3.response import Response
 from storage.s3.routes import Handler
 from storage.s3.services import Services
 
+_UNREAD: Final[OpenedPayload] = InlinePayload(b"")
 LOOKS_MAX: Final = 8
 """How often a GET starts over because the object was replaced while it was read."""
 
@@ -59,7 +61,11 @@ class Reads:
         container, key, parameters = request.existing, request.key, request.parameters
         version = asked_version(parameters) if parameters else None
         for _ in range(LOOKS_MAX):
-            found = await self._engine.get_object(container, key, version)
+            if request.method == "HEAD":
+                alone = await self._engine.object(container, key, version)
+                found = None if alone is None else (alone, _UNREAD)
+            else:
+                found = await self._engine.get_object(container, key, version)
             if found is None:
                 raise await self._finder.absent(request, version)
             asked, opening = found

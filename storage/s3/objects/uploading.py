@@ -8,6 +8,7 @@ from typing import Final
 
 from storage.proxy.engine import Body
 from storage.proxy.multipart.checksums import ChecksumAlgorithm
+from storage.proxy.payloads.hashing import Hashes
 from storage.s3.checksums import BY_HEADER, Checksum
 from storage.s3.errors import S3Error, too_large
 from storage.s3.integrity import BodyChecks
@@ -17,11 +18,7 @@ _SHA256: Final = re.compile(rb"[0-9A-Fa-f]{64}")
 
 
 class CheckedBody:
-    """An upload that is hashed while it is received.
-
-    Pieces come directly from the network and have at most 64 KiB. Hashing one takes microseconds,
-    which is less than switching to a thread would take. The engine computes the MD5, by far the
-    slowest hash, in a thread at the same time.
+    """An upload that is hashed while it is received. Nothing of it may be kept before `finish`.
 
     Args:
         request: the request with the body.
@@ -42,7 +39,8 @@ class CheckedBody:
         self, request: Request, default: ChecksumAlgorithm = ChecksumAlgorithm.CRC64NVME
     ) -> None:
         self._body = request.body
-        self._checks = checks = BodyChecks(request.headers, default=default)
+        signed = self._body.release_signed_hash()
+        self._checks = checks = BodyChecks(request.headers, signed_sha256=signed, default=default)
         self.length_bytes = self._body.length_bytes
         self.etag = checks.md5.hex() or None
         self.algorithm = default
@@ -51,12 +49,16 @@ class CheckedBody:
         for name in checks.trailer_names:
             self.algorithm = BY_HEADER[name]
 
+    def hand_over(self, hashes: Hashes) -> None:
+        """Leave the hashing to the engine; see `Hashes.take_over`."""
+        self._checks.hand_over(hashes)
+
     async def receive(self) -> bytes:
         """Return the next bytes; empty at the end.
 
         Raises:
             BodyIncompleteError: the connection broke.
-            S3Error: the signature of the body is wrong.
+            S3Error: the signature of a chunk is wrong.
         """
         data = await self._body.receive()
         if data:
@@ -67,7 +69,7 @@ class CheckedBody:
         """Check the body after its end, and return the checksum to store with it.
 
         Raises:
-            S3Error: BadDigest or InvalidRequest.
+            S3Error: XAmzContentSHA256Mismatch, BadDigest or InvalidRequest.
         """
         return self._checks.finish(self._body.trailers)
 
@@ -84,11 +86,18 @@ class StreamedBody:
         self._source = source
         self._algorithm = algorithm
         self._digest = algorithm.new()
+        self._is_handed_over = False
+
+    def hand_over(self, hashes: Hashes) -> None:
+        """Leave the hashing to the engine; see `Hashes.take_over`."""
+        hashes.others.append(self._digest)
+        self._is_handed_over = True
 
     async def receive(self) -> bytes:
         """Return the next bytes; empty at the end."""
         data = await self._source.receive()
-        self._digest.update(data)
+        if not self._is_handed_over:
+            self._digest.update(data)
         return data
 
     def finish(self) -> Checksum:

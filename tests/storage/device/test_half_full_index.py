@@ -38,7 +38,7 @@ async def test_payloads_go_where_there_is_room(autojump_clock: MockClock) -> Non
         device = SimpleNamespace(index=index, replica=SimpleNamespace(failed=None))
         local = cast(Any, SimpleNamespace(by_number={0: device}))
         is_half_full = False
-        nursery.start_soon(spare_indexes, local, store.objects.intakes)
+        nursery.start_soon(spare_indexes, local, store.payloads.intakes)
 
         async def place_of(size_bytes: int) -> int:
             await trio.sleep(INDEX_LOOK_INTERVAL_S + 1)

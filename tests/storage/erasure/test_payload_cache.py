@@ -32,7 +32,7 @@ def memcached(monkeypatch):
 async def cached(memcached, policy="ec:4+2"):
     with closing(cache.PayloadCache(real_world().threads, [memcached.address])) as made:
         async with coded(policy) as store:
-            store.memory.store.objects.payloads.cache = made
+            store.memory.store.payloads.cache = made
             record = await store.put("o", DATA)
             assert await store.get("o") == DATA
             yield store, record

@@ -230,7 +230,7 @@ def test_a_version_that_comes_late_is_listed(seed: int) -> None:
         for number in (1, 2):
             assert await cluster.memory.devices[number].replica.commit([lost], 1.0) == [ACCEPTED]
         cluster.network.cut = {(0, 0)}
-        await lister.objects.relist(container, "o", [late.created], late.changed)
+        await lister.relist(container, "o", [late.created], late.changed)
         assert await lister.list_versions(container, VersionQuery()) == []
         cluster.network.cut = {(1, 1)}
         assert await read(reader, container) == b"late"

@@ -40,7 +40,7 @@ def essence(record: ObjectRecord) -> tuple[object, ...]:
 
 async def records_of(env: Moving, container: ContainerRecord) -> list[ObjectRecord]:
     """Return the records of the name that most of its voters hold, oldest first."""
-    name = env.store.objects.carry.__self__._writes.name(container, "o")
+    name = env.store.migration._writes.name(container, "o")
     held = [
         record
         for number in name.voters
@@ -53,7 +53,7 @@ async def records_of(env: Moving, container: ContainerRecord) -> list[ObjectReco
 
 async def step(env: Moving, container: ContainerRecord, kind: str, how: Any, number: int) -> None:
     store = env.store
-    migration: NameMigration = store.objects.carry.__self__
+    migration: NameMigration = store.migration
     if kind == "put":
         body = BytesBody(bytes(number))
         await store.put_object(container, "o", PLAIN, body, versioned=how)
@@ -90,7 +90,7 @@ def test_a_name_arrives_as_it_was(steps: list[tuple[str, Any, int]]) -> None:
                 except ObjectMissingError:
                     continue
             before = await records_of(env, container)
-            await env.store.objects.carry(container, "o")
+            await env.store.migration.carry(container, "o")
             after = await records_of(env, container.moved)
             assert list(map(essence, after)) == list(map(essence, before))
             for record in after:

@@ -207,7 +207,7 @@ async def test_whoever_read_a_record_before_its_name_went_on_has_the_payload() -
             container = await env.container()
             if stage is Stage.NOW:
                 found = await env.store.object(container, "o")
-                await env.store.objects.carry(container, "o")
+                await env.store.migration.carry(container, "o")
                 assert found is not None
                 async with env.store.open(container, found) as payload:
                     assert b"".join([bytes(x) async for x in payload.read(0, len(BIG))]) == BIG

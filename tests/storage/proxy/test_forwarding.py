@@ -93,7 +93,7 @@ async def caught(policy: str = "three") -> AsyncIterator[Caught]:
 async def test_a_late_write_to_the_old_policy_is_refused(policy: str) -> None:
     async with caught(policy) as at:
         store = at.env.store
-        await store.objects.carry(at.now, "o")
+        await store.migration.carry(at.now, "o")
         with pytest.raises(MovedError):
             await store.put_object(at.soon, "o", PLAIN, BytesBody(b"late"))
         await store.delete_object(at.soon, "o", versioned=Versioning.ENABLED)
@@ -105,12 +105,12 @@ async def test_a_name_goes_on_between_the_look_and_the_write(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with caught() as at:
-        writes, store = at.env.store.objects._writes, at.env.store
+        writes, store = at.env.store.records.writes, at.env.store
         send, other = writes.send, at.behind(1)
 
         async def send_late(*arguments: Any, **named: Any) -> None:
             monkeypatch.setattr(writes, "send", send)
-            await other.objects.carry(at.now, "o")
+            await other.migration.carry(at.now, "o")
             await send(*arguments, **named)
 
         monkeypatch.setattr(writes, "send", send_late)
@@ -120,9 +120,9 @@ async def test_a_name_goes_on_between_the_look_and_the_write(
 
 async def test_a_clock_that_is_behind_marks_the_end_all_the_same() -> None:
     async with caught() as at:
-        await at.behind(5).objects.carry(at.now, "o")
+        await at.behind(5).migration.carry(at.now, "o")
         with pytest.raises(MovedError):
-            await at.env.store.objects.find(at.now, "o")
+            await at.env.store.objects._read(at.now, "o")
         await at.env.put("o", b"new")
         assert await at.env.get("o") == b"new"
 
@@ -139,7 +139,7 @@ async def test_a_mark_that_one_device_holds_is_finished_by_a_reader() -> None:
     async with caught() as at:
         await at.leave_mark()
         with pytest.raises(MovedError):
-            await at.env.store.objects.find(at.now, "o")
+            await at.env.store.objects._read(at.now, "o")
         assert len(await at.marks()) == 3
 
 

@@ -43,7 +43,7 @@ async def listed_by(memory: MemoryStore, container: ContainerRecord) -> dict[int
 async def test_all_voters_get_the_rows_in_the_end() -> None:
     async with memory_store(devices=4, replicas=3) as memory:
         container = await container_of(memory, "c")
-        late = memory.store.objects.late_rows
+        late = memory.store.records.writes.late_rows
         async with trio.open_nursery() as nursery:
             nursery.start_soon(late.run)
             await trio.testing.wait_all_tasks_blocked()
@@ -58,7 +58,7 @@ async def test_a_name_that_was_written_twice_is_counted_once() -> None:
     async with memory_store(devices=4, replicas=3) as memory:
         container = await container_of(memory, "c")
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(memory.store.objects.late_rows.run)
+            nursery.start_soon(memory.store.records.writes.late_rows.run)
             await trio.testing.wait_all_tasks_blocked()
             async with trio.open_nursery() as writers:
                 for name in NAMES * 4:

@@ -78,7 +78,7 @@ async def test_devices_forget_what_was_listed(
         container = await memory.store.container("a", "c")
         assert container is not None
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(memory.store.objects.owed_rows.run)
+            nursery.start_soon(memory.store.records.writes.owed_rows.run)
             for name in NAMES:
                 await memory.store.put_object(container, name, PLAIN, BytesBody(b"x"))
             assert notes_of(memory)

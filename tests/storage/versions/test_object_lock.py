@@ -129,9 +129,7 @@ async def test_a_locked_version_does_not_expire(env: Compared, kind: str) -> Non
     report = await settle_due(env.env.world, env.store, replicas)
     assert (report.expired, report.postponed) == (0, 0)
     assert await env.read("o", None) == b"locked"
-    assert not await env.store.objects.deletions.expire(
-        env.container, "o", NULL_VERSION, record.write_id
-    )
+    assert not await env.store.deletions.expire(env.container, "o", NULL_VERSION, record.write_id)
     if kind == "hold":
         free = {**record.system, HOLD: "OFF"}
         await env.store.amend_object(

@@ -319,3 +319,29 @@ async def test_a_large_body_that_is_not_as_signed(s3: S3, client: Client) -> Non
     pieces = [body[at : at + 65536] for at in range(0, len(body), 65536)]
     answer = await s3.send("PUT", "/bucket/key", "", sent, pieces)
     assert (answer.status, answer.code) == (400, "XAmzContentSHA256Mismatch")
+
+
+@pytest.mark.parametrize("size_bytes", [5, 300_000])
+@pytest.mark.parametrize("is_part", [False, True])
+@pytest.mark.parametrize("is_encrypted", [False, True])
+async def test_the_signed_hash_is_checked_whoever_computes_it(
+    s3, client, size_bytes, is_part, is_encrypted
+):
+    if is_encrypted:
+        rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
+        await client.call(
+            "PutBucketEncryption",
+            Bucket=BUCKET,
+            ServerSideEncryptionConfiguration={"Rules": [rule]},
+        )
+    upload = await client.call("CreateMultipartUpload", Bucket=BUCKET, Key="key")
+    query = f"partNumber=1&uploadId={upload['UploadId']}" if is_part else ""
+    signed = client.sign("PUT", "/bucket/key", query, {"host": "s3.localhost"}, bytes(size_bytes))
+    sent = {"host": "s3.localhost", "content-length": str(size_bytes), **signed}
+    answer = await s3.send("PUT", "/bucket/key", query, sent, [bytes(size_bytes - 1), b"x"])
+    assert (answer.status, answer.code) == (400, "XAmzContentSHA256Mismatch")
+    assert (await client.request("HEAD", "/bucket/key")).status == 404
+    parts = await client.call("ListParts", Bucket=BUCKET, Key="key", UploadId=upload["UploadId"])
+    assert not parts.get("Parts")
+    answer = await s3.send("PUT", "/bucket/key", query, sent, [bytes(size_bytes - 1), b"\0"])
+    assert answer.status == 200

@@ -1,0 +1,134 @@
+"""Changes the metadata of objects."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from storage.model.container import ContainerRecord
+from storage.model.errors import (
+    ObjectMissingError,
+    VersionMissingError,
+)
+from storage.model.lineage import lineage_after
+from storage.model.mutation import AmendObject, Authority
+from storage.model.object import (
+    LINEAGE,
+    NULL_VERSION,
+    OF_PAYLOAD,
+    ObjectRecord,
+    dated,
+)
+from storage.proxy.agreement.ballots import Ballot
+from storage.proxy.engine import Attributes
+from storage.proxy.objects.put import of_new_write
+from storage.proxy.registers.agreement import Attempts
+from storage.proxy.registers.records import Records
+from storage.proxy.registers.writes import Target
+
+
+class Amendments:
+    """Writes records that keep the payload of the ones before them."""
+
+    def __init__(self, records: Records) -> None:
+        self._clock = records.context.clock
+        self._key_locks = records.key_locks
+        self._registers = records.registers
+        self._writes = records.writes
+        self._agreement = records.agreement
+        self._recorder = records.recorder
+
+    async def amend(
+        self,
+        container: ContainerRecord,
+        name: str,
+        change: Callable[[ObjectRecord], Attributes],
+        version: bytes | None = None,
+        *,
+        bypass_governance: bool = False,
+    ) -> ObjectRecord:
+        """Replace an object's metadata; see `storage.proxy.engine.Engine.amend_object`."""
+        target = self._writes.target(container, name)
+        authority = Authority.BYPASS if bypass_governance else Authority.CLIENT
+        async with self._key_locks.of(target.name.hash):
+            attempts = Attempts(self._agreement, target, is_judged=True)
+            while await attempts.need_another():
+                try:
+                    ballot = await attempts.ballot()
+                    return await self._amend(target, change, version, authority, ballot)
+                except Exception as error:
+                    attempts.failure = error
+            return attempts.counted
+
+    async def _amend(
+        self,
+        target: Target,
+        change: Callable[[ObjectRecord], Attributes],
+        version: bytes | None,
+        authority: Authority,
+        ballot: Ballot | None,
+    ) -> ObjectRecord:
+        held, is_current = await self._find_to_amend(target, version, ballot)
+        self._clock.observe(held.changed)
+        attributes = change(held)
+        timestamp = self._clock.now() if ballot is None else ballot.timestamp
+        system = _amended(held.system, attributes.system)
+        if ballot is not None:
+            system[LINEAGE] = lineage_after(held, timestamp)
+        record = dated(
+            held._replace(
+                changed=timestamp,
+                content_type=attributes.content_type,
+                metadata=dict(attributes.metadata),
+                system=system,
+            ),
+            held.written,
+            self._clock.told(timestamp),
+        )
+        where = target.name
+        ask = AmendObject(
+            where.policy,
+            where.hash,
+            record,
+            held.changed,
+            is_current,
+            authority,
+            b"" if ballot is None else ballot.timestamp,
+        )
+        rows = [target.rows.current(record, record.changed)] if is_current else []
+        if record.content_type != held.content_type and not record.is_null:
+            rows.append(target.rows.version(record))
+        asks = dict.fromkeys(where.voters, ask)
+        await self._writes.send(target, asks, rows, record)
+        return record
+
+    async def _find_to_amend(
+        self, target: Target, version: bytes | None, ballot: Ballot | None
+    ) -> tuple[ObjectRecord, bool]:
+        """Return a version, and whether it is the current one.
+
+        Raises:
+            ObjectMissingError: there is no such version.
+        """
+        if ballot is not None:
+            sight = await self._recorder.see(target, version or NULL_VERSION, ballot)
+            current, other = sight.standing.head, sight.version
+        else:
+            current, other = await self._registers.current(target.name), None
+            if version is not None and (current is None or current.version_id != version):
+                other = await self._registers.version(target.name, version)
+        is_current = version is None or (current is not None and current.version_id == version)
+        held = current if is_current else other
+        if held is None or not self._recorder.lives(held, target.container):
+            missing = ObjectMissingError if version is None else VersionMissingError
+            raise missing(target.object_name)
+        return held, is_current
+
+
+def _amended(held: Mapping[str, str], asked: Mapping[str, str]) -> dict[str, str]:
+    """Return the new system metadata, keeping the present entries that belong to the payload."""
+    system = of_new_write(asked)
+    for name in OF_PAYLOAD:
+        system.pop(name, None)
+        if name in held:
+            system[name] = held[name]
+    return system

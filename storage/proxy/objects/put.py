@@ -1,0 +1,172 @@
+"""A PUT from top to bottom: connect, transfer, decide, answer. Begin with `Puts.put`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
+
+from storage.model.container import ContainerRecord, Stage
+from storage.model.errors import EtagMismatchError, OutcomeUnknownError
+from storage.model.object import (
+    FRAGMENTS,
+    LINEAGE,
+    PAYLOAD,
+    RECORD_VERSION,
+    STORED_SIZE,
+    Location,
+    ObjectRecord,
+    State,
+    Where,
+    describe_payload,
+)
+from storage.model.timestamp import ZERO, Timestamp
+from storage.proxy.engine import Attributes, Body, Condition, Shown, Versioning
+from storage.proxy.objects.policy_migration import NameMigration
+from storage.proxy.objects.stored import StoredPayloads
+from storage.proxy.payloads.copies import Spread
+from storage.proxy.payloads.upload import Intake
+from storage.proxy.quotas.quotas import Charge, Quotas
+from storage.proxy.registers.recorder import Judge
+from storage.proxy.registers.records import Records
+from storage.proxy.registers.writes import Target
+
+_INLINE: Final = Location(Where.INLINE)
+_OF_ANOTHER_WRITE: Final = (FRAGMENTS, LINEAGE, PAYLOAD)
+
+
+class NewObject(NamedTuple):
+    """What is to be stored; `storage.proxy.engine.Engine.put_object` describes the fields.
+
+    If the body is a manifest, `composite` has the size and ETag that readers see.
+    """
+
+    container: ContainerRecord
+    name: str
+    attributes: Attributes | Callable[[], Attributes]
+    body: Body
+    size_bytes: int | None
+    etag: str | None
+    condition: Condition | None
+    versioned: Versioning
+    composite: Shown | None = None
+
+
+class Puts:
+    """Stores objects."""
+
+    def __init__(
+        self, records: Records, payloads: StoredPayloads, quotas: Quotas, migration: NameMigration
+    ) -> None:
+        self._clock = records.context.clock
+        self._writes = records.writes
+        self._recorder = records.recorder
+        self._payloads = payloads
+        self._quotas = quotas
+        self._migration = migration
+
+    async def put(self, new: NewObject) -> ObjectRecord:
+        """Store an object, and answer with its record once it is durable and listed."""
+        # Connect: find the devices, and refuse what must fail before the client sends its body.
+        container = await self._home(new) if new.container.is_moving else new.container
+        target = self._writes.target(container, new.name)
+        judge = self._recorder.of_living(container, new.condition)
+        if judge is not None:
+            await self._recorder.look(target, judge)
+        is_plain = new.composite is None  # the segments of a composite were charged already
+        charge = await self._quotas.charge(container, new.size_bytes if is_plain else 0)
+
+        async with charge:
+            judge = charge.guard(judge)
+            write_id = self._clock.now()
+            files = self._payloads.spread(target.name, write_id)
+            try:
+                # Transfer: a small body stays in memory, a large one goes to unnamed files.
+                body = charge.meter(new.body) if is_plain else new.body
+                intake = await self._payloads.intakes.take(body, files, new.size_bytes)
+                record = _describe(new, write_id, intake)
+
+                # Decide: the devices take record and row together, if the condition still holds.
+                if intake.inline is None:
+                    return await self._decide_on_files(new, target, record, judge, charge, files)
+                await charge.confirm(record.counted_size_bytes)
+                return await self._recorder.store(
+                    target, record, judge, new.versioned, payload=intake.inline
+                )
+            finally:
+                files.abandon()
+
+    async def _home(self, new: NewObject) -> ContainerRecord:
+        """Take the name along if its container is moving; see `storage.proxy.policy_moves`."""
+        move = new.container.move
+        if move is None or move.stage is not Stage.NOW:
+            return new.container
+        await self._migration.carry(new.container, new.name)
+        return new.container.moved
+
+    async def _decide_on_files(
+        self,
+        new: NewObject,
+        target: Target,
+        record: ObjectRecord,
+        judge: Judge | None,
+        charge: Charge,
+        files: Spread,
+    ) -> ObjectRecord:
+        """Make the files durable first, and remove them if surely no record names them."""
+        try:
+            published = await files.publish(describe_payload(target.name.prefix, record))
+            await charge.confirm(record.counted_size_bytes)
+        except BaseException:
+            await files.discard()
+            raise
+        record.system.update(published.system)
+        record = record._replace(payload_digest=published.payload_digest)
+        try:
+            return await self._recorder.store(
+                target, record, judge, new.versioned, locations=published.locations
+            )
+        except (OutcomeUnknownError, ExceptionGroup):
+            raise
+        except Exception:  # not if cancelled: the record may have been sent
+            await files.discard()
+            raise
+
+
+def _describe(new: NewObject, write_id: Timestamp, intake: Intake) -> ObjectRecord:
+    """Return the record of a body that has arrived, still without timestamps.
+
+    Raises:
+        EtagMismatchError: it is not what the client announced.
+    """
+    attributes = new.attributes() if callable(new.attributes) else new.attributes
+    if new.etag is not None and new.etag != intake.etag:
+        raise EtagMismatchError(intake.etag, new.etag)
+    system = of_new_write(attributes.system)
+    if new.composite is None and attributes.shown is not None:
+        system[STORED_SIZE] = str(intake.size_bytes)
+    shown = attributes.shown if new.composite is None else new.composite
+    return ObjectRecord(
+        RECORD_VERSION,
+        new.container.account,
+        new.container.name,
+        new.name,
+        new.container.id,
+        write_id,
+        ZERO,
+        ZERO,
+        State.DATA,
+        intake.size_bytes if shown is None else shown.size_bytes,
+        intake.etag if shown is None or shown.etag is None else shown.etag,
+        attributes.content_type,
+        dict(attributes.metadata),
+        system,
+        intake.payload_digest,
+        location=Location() if intake.inline is None else _INLINE,
+        is_null=new.versioned is not Versioning.ENABLED,
+        manifest_size_bytes=0 if new.composite is None else intake.size_bytes,
+    )
+
+
+def of_new_write(system: Mapping[str, str]) -> dict[str, str]:
+    """Return system metadata without the entries that belong to another write."""
+    return {name: value for name, value in system.items() if name not in _OF_ANOTHER_WRITE}

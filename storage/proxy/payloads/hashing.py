@@ -1,0 +1,140 @@
+"""Computes the hashes of all large uploads of a process together, off the event loop.
+
+MD5 is the dearest hash of a PUT. Eight of them side by side cost less than two, and beside a single
+one a SHA-256 costs almost nothing. So one thread hashes at a time, and the pieces that arrive
+meanwhile share its next turn.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from itertools import islice
+from typing import Protocol
+
+import trio
+
+from atoll.world import Threads
+from native.dispatch import LEVEL, Level
+from native.md5 import CAN_SHA256, LANES, Md5, update_together
+from storage.proxy.engine import Body
+
+THREAD_SIZE_BYTES_MIN = 128 * 1024
+"""Less is hashed in the time that the way to a thread and back takes."""
+
+
+class Result(Protocol):
+    """A hash that somebody else feeds."""
+
+    def digest(self) -> bytes:
+        """Return the hash of all bytes so far, in network order."""
+
+
+class Digest(Result, Protocol):
+    """A hash that is being computed."""
+
+    def update(self, data: bytes, /) -> None:
+        """Take the next bytes."""
+
+
+class Hashes:
+    """All hashes of one upload.
+
+    Attributes:
+        md5: for the ETag.
+        others: get each piece right after it, in the same thread.
+    """
+
+    def __init__(self) -> None:
+        self.md5 = Md5()
+        self.others: list[Digest] = []
+
+    def add_sha256(self) -> Result:
+        """Compute a SHA-256 too, in the cheapest way that this CPU has."""
+        if CAN_SHA256:
+            return self.md5.add_sha256()
+        self.others.append(hashlib.sha256())
+        return self.others[-1]
+
+    def take_over(self, body: Body) -> None:
+        """Compute what an unread body would compute itself, if it has a method `hand_over`.
+
+        That method gets these hashes and adds its own. They are complete when the engine asks for
+        the object's attributes.
+        """
+        hand_over = getattr(body, "hand_over", None)
+        if hand_over is not None:
+            hand_over(self)
+
+
+def hash_together(pairs: Sequence[tuple[Hashes, bytes]]) -> None:
+    """Add a piece to each of up to `LANES` uploads."""
+    update_together([(hashes.md5, piece) for hashes, piece in pairs])
+    for hashes, piece in pairs:
+        for digest in hashes.others:
+            digest.update(piece)
+
+
+class HashLanes:
+    """Hashes pieces of uploads in a thread."""
+
+    def __init__(self, threads: Threads) -> None:
+        self._threads = threads.limited(LANES)  # disks that hang must not use them up
+        self._waiting: dict[Hashes, bytes] = {}
+        self._turn: trio.Event | None = None
+
+    async def update(self, hashes: Hashes, piece: bytes) -> None:
+        """Add a piece. On cancel: these hashes are of no use any more; others are."""
+        if LEVEL == Level.PORTABLE:  # without vectors, only threads hash side by side
+            await self._threads.run_apart(hash_together, [(hashes, piece)])
+            return
+        self._waiting[hashes] = piece
+        try:
+            while hashes in self._waiting:
+                await (self._hash_oldest() if self._turn is None else self._turn.wait())
+        finally:
+            self._waiting.pop(hashes, None)
+
+    async def _hash_oldest(self) -> None:
+        turn = self._turn = trio.Event()
+        try:
+            await trio.lowlevel.checkpoint()  # those of the last turn bring their next pieces
+            pairs = list(islice(self._waiting.items(), LANES))
+            with trio.CancelScope(shield=True):  # others rely on it; it takes milliseconds of CPU
+                await self._threads.run_apart(hash_together, pairs)
+            for hashes, _ in pairs:
+                self._waiting.pop(hashes, None)
+        finally:
+            self._turn = None
+            turn.set()
+
+
+class HashQueue:
+    """Takes the pieces of one upload to the lanes, in order, by a task in the given nursery."""
+
+    def __init__(self, lanes: HashLanes, hashes: Hashes, nursery: trio.Nursery) -> None:
+        self._lanes = lanes
+        self._hashes = hashes
+        self._nursery = nursery
+        self._pieces: trio.MemorySendChannel[bytes] | None = None
+        self._size_bytes = 0
+
+    async def send(self, piece: bytes) -> None:
+        """Add a piece; wait while the one before is waiting too."""
+        self._size_bytes += len(piece)
+        if self._size_bytes < THREAD_SIZE_BYTES_MIN:
+            hash_together([(self._hashes, piece)])
+            return
+        if self._pieces is None:
+            self._pieces, waiting = trio.open_memory_channel[bytes](1)
+            self._nursery.start_soon(self._hash, waiting)
+        await self._pieces.send(piece)
+
+    async def _hash(self, waiting: trio.MemoryReceiveChannel[bytes]) -> None:
+        async for piece in waiting:
+            await self._lanes.update(self._hashes, piece)
+
+    def close(self) -> None:
+        """Let the task end after the last piece."""
+        if self._pieces is not None:
+            self._pieces.close()

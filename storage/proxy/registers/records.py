@@ -1,0 +1,58 @@
+"""Puts together the parts that read and write records."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from storage.proxy.agreement.ballots import Ballots
+from storage.proxy.agreement.container_registers import ContainerRegisters
+from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.key_locks import KeyLocks
+from storage.proxy.registers.agreement import Agreement
+from storage.proxy.registers.reachable import Reachable
+from storage.proxy.registers.read_repair import ReadRepair
+from storage.proxy.registers.recorder import Recorder
+from storage.proxy.registers.registers import Registers
+from storage.proxy.registers.rows import Rows
+from storage.proxy.registers.writes import Writes
+
+
+@dataclass(frozen=True, slots=True)
+class Records:
+    """What operations on objects work with. Each part uses only those before it.
+
+    Attributes:
+        context: the cluster.
+        key_locks: of the names that this process is changing.
+        reachable: answers readers if no majority does.
+        ballots: begins rounds of agreement.
+        containers: reads and changes the records of containers.
+        registers: reads the records of a name from a majority.
+        writes: sends a record with its rows, once.
+        agreement: finds out what became of a write that no majority confirmed.
+        recorder: stores a record as the newest of its name.
+    """
+
+    context: EngineContext
+    key_locks: KeyLocks
+    reachable: Reachable
+    ballots: Ballots
+    containers: ContainerRegisters
+    registers: Registers
+    writes: Writes
+    agreement: Agreement
+    recorder: Recorder
+
+
+def assemble(context: EngineContext) -> Records:
+    """Make the parts for one store."""
+    key_locks = KeyLocks(context.settings.request_deadline_s)
+    reachable, ballots, rows = Reachable(context), Ballots(context), Rows(context)
+    containers = ContainerRegisters(context, ballots)
+    registers = Registers(context, rows, ballots, ReadRepair(context, rows, containers))
+    writes = Writes(context, containers)
+    agreement = Agreement(context, registers, writes, ballots)
+    recorder = Recorder(context, registers, writes, agreement, key_locks)
+    return Records(
+        context, key_locks, reachable, ballots, containers, registers, writes, agreement, recorder
+    )
