@@ -28,7 +28,7 @@ import trio
 
 from atoll import role
 from atoll.large_pages import use_large_pages
-from atoll.registry import load, load_registry
+from atoll.registry import USERS, load, load_registry
 from atoll.supervisor.log_file import STANDARD_STREAMS
 from atoll.world import Disk, unix_address
 
@@ -233,8 +233,9 @@ def main(registry: str, listener_fd: int, *options: str) -> None:
     """Import the store's roles, then accept orders."""
     if _LARGE_PAGES in options:
         use_large_pages()
-    roles = load_registry(registry).ROLES
-    for path in (*(roles[name] for name in roles if name not in _OF_SERVICES), *_PRELOADED):
+    known = load_registry(registry)
+    roles = [path for name, path in known.ROLES.items() if name not in _OF_SERVICES]
+    for path in (*roles, *USERS, *_PRELOADED):
         load(path)
     gc.collect()
     gc.freeze()

@@ -10,8 +10,6 @@ from __future__ import annotations
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Sequence
 
-from cryptography.fernet import Fernet, InvalidToken, MultiFernet
-
 from atoll.world import Random
 from identity.tokens.claim import Claim, pack_claim, unpack_claim
 
@@ -47,6 +45,9 @@ class TokenSealer:
     """
 
     def __init__(self, keys: Sequence[str]) -> None:
+        from cryptography.fernet import Fernet, InvalidToken, MultiFernet  # heavy
+
+        self._refusals = InvalidToken, ValueError  # the latter: it is not even ASCII
         staged, *others = keys
         self._fernet = MultiFernet([Fernet(key) for key in (*reversed(others), staged)])
 
@@ -62,7 +63,7 @@ class TokenSealer:
         padded = token + "=" * (-len(token) % 4)
         try:
             data = self._fernet.decrypt(padded)
-        except (InvalidToken, ValueError):  # ValueError: it is not even ASCII
+        except self._refusals:
             return None
         if urlsafe_b64encode(urlsafe_b64decode(padded)) != padded.encode():
             return None  # the last character has unused bits; only one spelling is valid
