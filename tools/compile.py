@@ -17,6 +17,9 @@ from atoll.compiled import MODULES, ROOT, STAMP, is_current, source_of, stamp
 OPTIMIZATION = "1"
 """Takes a third of the time of "3" and makes no slower a program; measured on GETs of 4 KiB."""
 
+CHECKS = ["--follow-imports=silent", "--ignore-missing-imports"]
+"""The environment in which pip builds lacks what only other modules need."""
+
 FLAGS = ["-fvisibility=hidden", "-fno-plt", "-freorder-blocks-and-partition"]
 """The functions call each other directly, as nobody else can name them; and what runs only when
 something is raised, a quarter of the code, stands apart from the rest."""
@@ -54,7 +57,7 @@ def main() -> None:
     os.chdir(ROOT)
     with TemporaryDirectory() as folder:
         extensions = mypycify(
-            [str(source_of(module).relative_to(ROOT)) for module in MODULES],
+            [*CHECKS, *(str(source_of(module).relative_to(ROOT)) for module in MODULES)],
             opt_level=OPTIMIZATION,
             debug_level="0",
             multi_file=True,
