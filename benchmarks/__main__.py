@@ -21,6 +21,7 @@ from benchmarks.report import Row, lines
 
 SUITES = (
     "peers",
+    "curves",
     "ring",
     "native",
     "http_floor",

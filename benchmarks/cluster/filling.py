@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 
 from blake3 import blake3
@@ -37,7 +38,7 @@ def fill(data: Path, account: str, container: str, objects: int) -> None:
         objects: how many.
     """
     world = real_world()
-    devices = sorted(data.glob("node-*/devices/d*"))
+    devices = sorted([*data.glob("devices/d*"), *data.glob("node-*/devices/d*")])
     clock = HybridClock(world.clock, process_id(0, SLOT, 0), drift_ms_max=10_000)
     times = [clock.now() for _ in range(objects)]  # the same on each device
     for path in devices:
@@ -65,9 +66,9 @@ def _fill_device(
         if record is None:
             raise RefusedRequestError(f"{names[1]}: there is no such container")
         writer = Writer(index, folder.payloads, reclaim_age_s=1, reserve_bytes=0)
-        groups = list(_groups(hasher, names, record.id, times))
-        for start in range(0, len(groups), GROUPS):
-            outcomes = writer.apply(groups[start : start + GROUPS])
+        groups = _groups(hasher, names, record.id, times)
+        while batch := list(islice(groups, GROUPS)):
+            outcomes = writer.apply(batch)
             accepted = all(one.status == Status.ACCEPTED for group in outcomes for one in group)
             invariant(accepted, "objects are accepted")
     finally:

@@ -7,24 +7,28 @@ as Atoll does. MinIO syncs a PUT but no DELETE, SeaweedFS neither, Swift both.
 
 from __future__ import annotations
 
+import os
 import statistics
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
+from subprocess import CalledProcessError
 from tempfile import TemporaryDirectory
 
 from benchmarks.cloud import Cloud
-from benchmarks.load import RefusedRequestError
+from benchmarks.load import NotInstalledError, RefusedRequestError
 from benchmarks.peers.client import BUCKET, Client
+from benchmarks.peers.profile import busy_s, sampler
 from benchmarks.peers.stores import START_DEADLINE_S, Peer, install
 from benchmarks.peers.work import HUGE, SIZES, WORKS, Work
-from benchmarks.report import Comparison, Row, ratio_row, value_row
+from benchmarks.report import Comparison, Row, ratio_row, row, value_row
 from benchmarks.s3.wire import exchange
 from benchmarks.signing import Signer
 
 ATOLL = "Atoll"
+TURNS = 3
 
 
 def run(quick: bool) -> list[Row]:
@@ -38,14 +42,29 @@ def run(quick: bool) -> list[Row]:
             value_row("start of the store alone, s", cloud.start(), at_most=1.5),
             value_row("its memory at rest, MiB", cloud.memory_mib(), at_most=150),
         ]
+        cloud.stop()
+        rows.append(row("a later start, which builds no rings, s", cloud.start()))
+        rows.append(value_row("its memory at rest, MiB", cloud.memory_mib(), at_most=150))
         clients = {ATOLL: filled(cloud.signer(), folder)}
         for number, peer in enumerate(peers):
             home = folder / str(number)
             home.mkdir()
             clients[peer.name] = filled(stack.enter_context(peer.run(home)), folder)
         for work in WORKS:
-            rows += _compare(work, clients, peers, 1 if quick else 3)
+            judged, *others = _compare(work, clients, peers, 1 if quick else TURNS)
+            rows += [judged, *others]
+            if not judged["ok"]:
+                with suppress(NotInstalledError, CalledProcessError):  # perf is absent or forbidden
+                    rows.append(_profile(work, clients[ATOLL], folder / "samples"))
     return rows
+
+
+def _profile(work: Work, client: Client, file: Path) -> Row:
+    answered = work.do(client, TURNS, sampler(file))
+    busy, all_s = busy_s(file), answered.duration_s * len(os.sched_getaffinity(0))
+    shares = ", ".join(f"{kind} {spent_s / all_s:.0%}" for kind, spent_s in busy.most_common())
+    own_ms = (busy.total() - busy["client"]) / answered.requests * 1e3
+    return row(f"    reason: {work.limit}. Of the cores: {shares}. CPU ms a request", own_ms)
 
 
 def filled(signer: Signer, folder: Path) -> Client:

@@ -58,6 +58,7 @@ class Client:
         connections: int,
         size_bytes: int = 0,
         duration_s: float = UNTIL_DONE_S,
+        under: Sequence[str] = (),
     ) -> Answered:
         """Send requests in their order, until all are answered or the time is over.
 
@@ -70,14 +71,14 @@ class Client:
         arguments = (self._signer.port, connections, duration_s, file, body)
         os.sync()  # what the last store left unsynced must not hold up this one
         done = subprocess.run(
-            [_generator(self._folder), *map(str, arguments)], capture_output=True, text=True
+            [*under, _generator(self._folder), *map(str, arguments)], capture_output=True, text=True
         )
         if done.returncode:
             raise RefusedRequestError(done.stderr)
         requests, spent_s = done.stdout.split()
         return Answered(int(requests), float(spent_s))
 
-    def copy(self, name: str, size_bytes: int) -> Answered:
+    def copy(self, name: str, size_bytes: int, under: Sequence[str] = ()) -> Answered:
         """Upload a file by `aws s3 cp`: parts of 8 MiB, ten at a time."""
         body, _ = _body(self._folder, size_bytes)
         environment = {
@@ -90,7 +91,7 @@ class Client:
         }
         os.sync()
         begin_s = time.monotonic()
-        command = [AWS, "s3", "cp", "--only-show-errors", body, f"s3://{BUCKET}/{name}"]
+        command = [*under, AWS, "s3", "cp", "--only-show-errors", body, f"s3://{BUCKET}/{name}"]
         subprocess.run(command, env=environment, check=True)
         return Answered(1, time.monotonic() - begin_s)
 

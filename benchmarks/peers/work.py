@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from benchmarks.load import KIB, MIB
-from benchmarks.peers.client import Client
+from benchmarks.peers.client import Answered, Client
 
 DURATION_S = 1.0
 READS_MAX = 40_000
@@ -41,29 +42,42 @@ class Work(NamedTuple):
     connections: int
     target: float
 
+    @property
+    def limit(self) -> str:
+        """What limits Atoll here; the suite's description explains these words."""
+        if self.size is IN_PARTS:
+            return "the client"
+        if self.size.size_bytes < MIB:
+            return "the interpreter" if self.method in ("GET", "HEAD") else "two processes"
+        return "verified copies" if self.method == "GET" else "hashes and page cache"
+
     def measure(self, client: Client, turn: int) -> float:
         """Return the requests a second that a store answers."""
+        return self.do(client, turn).per_s
+
+    def do(self, client: Client, turn: int, under: Sequence[str] = ()) -> Answered:
+        """Prepare, run the load that counts under a command such as a profiler, and tidy up."""
         if self.method in ("GET", "HEAD"):
             heads = client.sign(self.method, self.size.stored_names())
             client.send(heads, self.connections, duration_s=DURATION_S / 4)  # warms its caches
             heads *= READS_MAX // len(heads)
-            return client.send(heads, self.connections, duration_s=DURATION_S).per_s
+            return client.send(heads, self.connections, duration_s=DURATION_S, under=under)
         size_bytes = self.size.size_bytes
         prefix = f"{self.method}-{size_bytes}-{self.connections}-{turn}"
         names = [f"{prefix}-{number}" for number in range(self.size.written)]
         if self.size is IN_PARTS:
-            put = client.copy(names[0], size_bytes)
+            put = client.copy(names[0], size_bytes, under)
         else:
             connections = self.connections if self.method == "PUT" else 32
             heads = client.sign("PUT", names, size_bytes)
-            put = client.send(heads, connections, size_bytes, DURATION_S)
+            put = client.send(heads, connections, size_bytes, DURATION_S, under)
         written = names[: put.requests]
         if self.method == "DELETE":
             heads = client.sign("DELETE", written)
-            return client.send(heads, self.connections, duration_s=DURATION_S).per_s
+            return client.send(heads, self.connections, duration_s=DURATION_S, under=under)
         if size_bytes >= MIB:
             client.send(client.sign("DELETE", written), 8)  # or the disk would fill
-        return put.per_s
+        return put
 
 
 _TARGETS = {  # at 1 and at 32 connections
