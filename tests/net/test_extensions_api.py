@@ -272,3 +272,14 @@ async def test_pages_lead_back_and_tags_change_one_by_one(cloud: Neutron) -> Non
         for method in ("PUT", "GET", "DELETE", "GET")
     ]
     assert steps == [201, 204, 204, 404]
+
+
+async def test_a_subport_that_its_host_cannot_make_is_in_error(cloud: Neutron) -> None:
+    admin, host, subnet = cloud.admin, Listener(cloud, "h"), await cloud.admin.subnet("10.0.0.0/24")
+    parent, child = await admin.port(subnet, host="h"), (await admin.port(subnet))["id"]
+    subports = [{"port_id": child, "segmentation_id": 5}]
+    trunk = await admin.make("trunk", port_id=parent["id"], sub_ports=subports)
+    paths = f"ports/{child}", f"trunks/{trunk['id']}"
+    for problems, states in (({child: "no 8021q"}, ["ERROR", "DEGRADED"]), ({}, ["ACTIVE"] * 2)):
+        await host.follow(problems=problems)
+        assert [(await admin.get(path))["status"] for path in paths] == states

@@ -88,8 +88,14 @@ def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
         work.rows(statement.order_by(table.c.segmentation_id)), "trunk_id", keeps_key=False
     )
     parents = work.by_id(model.ports, (row["port_id"] for row in rows))
+    failed = work.where(model.ports, model.ports.c.device_id.in_(children), status="ERROR")
+    degraded = {port["device_id"]: "DEGRADED" for port in failed}
     return [
-        {**shown, "status": parents[shown["port_id"]]["status"], "sub_ports": children[shown["id"]]}
+        {
+            **shown,
+            "status": degraded.get(shown["id"], parents[shown["port_id"]]["status"]),
+            "sub_ports": children[shown["id"]],
+        }
         for shown in standard(work, rows, "port_id", "admin_state_up")
     ]
 

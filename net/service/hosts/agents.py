@@ -52,9 +52,11 @@ def greet(work: Work, name: str, about: Mapping[str, Any]) -> list[str]:
 def hear(work: Work, name: str, report: Mapping[str, Any]) -> None:
     """Take note of how things stand on a host."""
     told = {key: report.get(key) or [] for key in ("problems", "unknown")}
-    _store(work, _heard(work, name), {"report": told, "leases": report.get("leases") or {}})
+    host = _heard(work, name)
+    _store(work, host, {"report": told, "leases": report.get("leases") or {}})
     if report.get("epoch") == work.epoch:
         delivery.acknowledge(work, name, report.get("done") or {})
+    _blame_ports(work, name, set(host["report"].get("problems", ())), set(told["problems"]))
     for row in work.where(model.balancers, host=name):
         news = (report.get("balancers") or {}).get(row["id"], {})
         if news != row["report"]:
@@ -147,6 +149,14 @@ def show(work: Work, row: Ref) -> Ref:
         "resources_synced": None,
         "configurations": row["report"] | {name: fact for name, fact in facts.items() if fact},
     }
+
+
+def _blame_ports(work: Work, name: str, before: set[str], now: set[str]) -> None:
+    """Show ports in ERROR for as long as their host names them among its problems."""
+    for ids, old, new in ((now, "ACTIVE", "ERROR"), (before - now, "ERROR", "ACTIVE")):
+        if ids:
+            named = update(model.ports).where(model.ports.c.id.in_(ids))
+            work.execute(named.filter_by(host=name, status=old).values(status=new))
 
 
 def _heard(work: Work, name: str) -> Ref:
