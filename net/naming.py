@@ -42,6 +42,16 @@ def unit_lock(cloud: str) -> Path:
     return run_folder(cloud) / "unit.lock"
 
 
+def host_table(cloud: str) -> str:
+    """Return the name of a cloud's table in the host's namespace."""
+    return f"atoll_{short(cloud)}"
+
+
+def host_stamps(cloud: str) -> str:
+    """Return the name of the table that tells which of its rules are loaded."""
+    return f"{host_table(cloud)}_stamp"
+
+
 def namespace(cloud: str, id_: str) -> str:
     """Return the name of the namespace of a network or router."""
     return f"atoll-{short(cloud)}-{id_}"

@@ -11,39 +11,47 @@ import shlex
 from collections.abc import Collection, Sequence
 from shutil import which
 
-from atoll.log import get_logger
+from net.agent.kernel.nftables import generation
 from net.agent.kernel.programs import ProgramError, run
-from net.naming import short
+from net.naming import short, uplink
 
 CHAINS = ("DOCKER-USER", "ufw-user-forward")
 """Chains for rules of people's own, which Docker and ufw ask first."""
 
 _ZONE = "--zone=trusted"
 
-log = get_logger()
 
+class Firewalls:
+    """The firewalls of this machine, as one cloud needs them."""
 
-def admit(cloud: str, uplinks: Collection[str]) -> None:
-    """Have the firewalls of this machine let some interfaces forward, and no former ones.
+    def __init__(self, cloud: str) -> None:
+        """Have asked none yet."""
+        self._cloud = cloud
+        self._trusted: tuple[set[str], int] | None = None
 
-    Args:
-        cloud: its id.
-        uplinks: names of our interfaces.
+    def admit(self, uplinks: Collection[str]) -> None:
+        """Have them let some interfaces of ours forward, and no former ones.
 
-    Raises:
-        OSError: a firewall does not take a rule.
-    """
-    if which("iptables"):
-        for chain in CHAINS:
-            told = _run("iptables", "-w", "-S", chain)
-            if told is not None:
-                for change in changes(cloud, chain, uplinks, told.splitlines()):
-                    if _run("iptables", "-w", *change) is None:
-                        raise OSError(f"iptables refuses {shlex.join(change)}")
-    if which("firewall-cmd") and _run("firewall-cmd", "--state") is not None:
-        for name in uplinks:
-            if _run("firewall-cmd", _ZONE, f"--query-interface={name}") is None:
-                _run("firewall-cmd", _ZONE, f"--change-interface={name}")
+        Raises:
+            OSError: a firewall does not take a rule.
+        """
+        for chain in CHAINS if which("iptables") else ():
+            if (told := _run("iptables", "-w", "-S", chain)) is not None:
+                for change in changes(self._cloud, chain, uplinks, told.splitlines()):
+                    run("iptables", "-w", *change)
+        # firewalld's command is dear, so it is asked only after the machine's rules have changed.
+        if which("firewall-cmd") and self._trusted != (state := (set(uplinks), generation())):
+            self._trust(set(uplinks))
+            self._trusted = state
+
+    def _trust(self, uplinks: set[str]) -> None:
+        told = _run("firewall-cmd", _ZONE, "--list-interfaces")
+        if told is None:
+            return  # it does not run
+        ours = {name for name in told.split() if name.startswith(uplink(self._cloud, ""))}
+        for verb, names in (("remove", ours - uplinks), ("change", uplinks - ours)):
+            if names:
+                run("firewall-cmd", _ZONE, *(f"--{verb}-interface={name}" for name in names))
 
 
 def changes(

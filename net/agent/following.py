@@ -18,8 +18,10 @@ from atoll.failures import Failure
 from atoll.log import get_logger
 from atoll.world import World
 from net.agent.answering import Answering
+from net.agent.kernel.notifications import watch_table
 from net.agent.report import Plugged, Report
 from net.agent.watching import Watch
+from net.naming import host_table
 
 if TYPE_CHECKING:
     from net.agent.host import Host
@@ -104,6 +106,7 @@ class Agent:
             await nursery.start(self._listen)
             nursery.start_soon(self._answering.run)
             nursery.start_soon(self._watch.run)
+            nursery.start_soon(self._guard)
             await nursery.start(self._bus.serve, f"{CONTROL}.{self._name}", self._probe)
             check_at = ask_at = trio.current_time()
             while True:
@@ -185,6 +188,14 @@ class Agent:
             observed = await self._world.threads.run(self._observer.look)
             self._is_told &= observed == self._observed
             self._observed = observed
+
+    async def _guard(self) -> None:
+        """Load the host's own rules again as soon as somebody has changed or flushed them."""
+        while self._host is None:
+            await self._settled.wait()
+        from net.agent.host import UPLINKS
+
+        await watch_table(host_table(self._host.cloud), lambda: self._settle({UPLINKS}))
 
     async def _probe(self, message: Message) -> Body:
         """Tell whether a port has a guest, and whether that answers at an address."""
@@ -278,6 +289,6 @@ class Agent:
         }
         try:
             await self._call({"report": told})
-            self._told, self._is_told = report.done, True
+            self._told, self._is_told = report.done, report is self._report
         except Failure as error:
             log.warning("cannot tell how things stand", reason=str(error))

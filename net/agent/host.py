@@ -14,22 +14,29 @@ from pathlib import Path
 from atoll.log import get_logger
 from net import naming
 from net.agent.doors import Doors, open_doors
-from net.agent.firewalls import admit
+from net.agent.firewalls import Firewalls
 from net.agent.inside import inside, namespaces
 from net.agent.judging import Judge, narrows, translates
 from net.agent.kernel.changing import carry_out, demolish
 from net.agent.kernel.connections import cut
 from net.agent.kernel.neighbours import announce
 from net.agent.kernel.nftables import RulesError
-from net.agent.kernel.reading import read
+from net.agent.kernel.reading import Unchanged, read
 from net.agent.plan import Give, Plug, ServerStep, Step, Tune, plan, unknown_taps
 from net.agent.report import Plugged, Report
 from net.agent.rules.table import Stamp, digest
-from net.agent.servers.processes import find_servers
+from net.agent.servers.processes import find_servers, server_pid
 from net.agent.shape import Link, Shape, place
 from net.agent.shapes.haproxy import balancer_folder
 from net.agent.shapes.host import SETTINGS, host_place, host_shape, our_part
-from net.agent.shapes.network import STATIC, check_guarantees, network_shape
+from net.agent.shapes.network import (
+    SETTINGS as NETWORK_SETTINGS,
+)
+from net.agent.shapes.network import (
+    STATIC,
+    check_guarantees,
+    network_shape,
+)
 from net.agent.shapes.router import router_shape
 from net.plugins.interface import Site, load_plugin
 from net.plugins.links import guests
@@ -84,6 +91,8 @@ class Host:
         self._taps: dict[str, list[str]] = {}  # that nobody told us of, by network
         self._plugged: dict[str, dict[str, Plugged]] = {}  # `ports`, by network
         self._waiting: set[str] = set()  # ids with an interface whose other end is new or missing
+        self._unchanged = Unchanged(NETWORK_SETTINGS)
+        self._firewalls = Firewalls(cloud)
 
     def take(self, document: Document) -> None:
         """Note what is wanted of a network or router.
@@ -99,6 +108,7 @@ class Host:
             if isinstance(old.thing, Network) and isinstance(document.thing, Network):
                 document = replace(document, thing=with_forgotten(document.thing, old.thing))
         self.wanted[document.id] = document
+        self._unchanged.forget(naming.namespace(self.cloud, document.id))
 
     def settle(self, ids: Collection[str] | None = None) -> Report:
         """Make the kernel agree, and tell how things stand.
@@ -113,6 +123,8 @@ class Host:
         networks = self.networks()
         with self._blaming(UPLINKS):
             self._settle_host(networks, there, is_check=ids is None)
+        if ids is None:
+            due = {id_ for id_ in due if before[id_] or before[PLUGIN] or not self._is_intact(id_)}
         self._settle_some(due, networks, there)
         if self._waiting:
             self._settle_some(self.wanted.keys() & self._waiting, networks, there)
@@ -142,6 +154,7 @@ class Host:
 
     def close(self) -> None:
         """Let go of all sockets; the networks stay."""
+        self._unchanged.clear()
         for id_ in tuple(self.doors):
             self._close_doors(id_)
 
@@ -152,6 +165,13 @@ class Host:
             yield
         except (OSError, RulesError, ValueError) as error:
             self._problems.setdefault(id_, {})[part or id_] = str(error)[:1000]
+
+    def _is_intact(self, id_: str) -> bool:
+        """Return whether nothing has happened to a network since it was last found in order."""
+        with suppress(OSError):  # its namespace has just gone
+            is_unchanged = naming.namespace(self.cloud, id_) in self._unchanged
+            return is_unchanged and all(map(server_pid, self.servers.get(id_, ())))
+        return False
 
     def _settle_namespaces(self, ids: Iterable[str]) -> Collection[str]:
         """Make and remove namespaces; return all that there are."""
@@ -164,6 +184,7 @@ class Host:
                 elif where.namespace not in there:
                     demolish(where)  # servers may live on in one that somebody has removed
                     self._close_doors(id_)
+                    self._unchanged.forget(where.namespace)
                     carry_out(where, bare)
         return namespaces()
 
@@ -197,6 +218,7 @@ class Host:
         """Make a network's namespace as it is wanted; return the ports that have a tap."""
         id_, where = document.id, place(self.cloud, document.id)
         shape = self._shape(document, network)
+        self._unchanged.mark(where.namespace)  # our own steps count as changes, and are checked
         steps = self._plan(document, shape, there)
         self._wait_for(id_, shape, steps, there)
         self.servers[id_] = []
@@ -252,6 +274,8 @@ class Host:
         where = host_place(self.cloud)
         machine = read(where, SETTINGS)
         wireless = frozenset(n for n in machine.links if (INTERFACES / n / "phy80211").exists())
+        if machine.links != self._site.interfaces:
+            self._unchanged.clear()  # segments depend on them
         self._site = replace(self._site, interfaces=machine.links, wireless=wireless)
         shape, problems = self._host_shape(networks, machine)
         links = {**machine.links, **shape.links}.values()
@@ -264,7 +288,7 @@ class Host:
         carry_out(where, steps)
         self._announce(UPLINKS, where.namespace, shape, steps)
         if steps or (is_check and shape.links):
-            admit(self.cloud, [name for name, link in shape.links.items() if link.addresses])
+            self._firewalls.admit([name for name, link in shape.links.items() if link.addresses])
         if problems:
             raise ValueError("; ".join(problems))
 
@@ -331,6 +355,7 @@ class Host:
         if where.namespace in there and (stamp := read(where, {}).stamp):
             _check_age(document, stamp.epoch, stamp.revision)
         self._offer(id_, {})
+        self._unchanged.forget(where.namespace)
         self._close_doors(id_)
         self._waiting.discard(id_)
         for known in (self._taps, self._news, self._in_force, self.servers):

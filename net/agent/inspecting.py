@@ -15,7 +15,6 @@ from net.agent.kernel.nftables import RulesError, run
 from net.agent.kernel.reading import attached
 from net.agent.observing import leased
 from net.agent.report import Report
-from net.agent.rules.host import host_table
 from net.plugins.links import guests
 from net.wanted import Router
 
@@ -93,7 +92,7 @@ def _leases(host: Host, _: Report) -> Rows:
 
 def _rules(host: Host, _: Report) -> Rows:
     with suppress(RulesError):  # there is no such table
-        yield {"id": UPLINKS, "rules": run(f"list table inet {host_table(host.cloud)}")}
+        yield {"id": UPLINKS, "rules": run(f"list table inet {naming.host_table(host.cloud)}")}
     for name in sorted(namespaces()):
         if id_ := naming.parse_namespace(host.cloud, name):
             yield {"id": id_, "rules": inside(name, partial(run, "list ruleset"))}

@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 from net import naming
-from net.agent.firewalls import admit
+from net.agent.firewalls import Firewalls
 from net.agent.inside import inside, namespaces
 from net.agent.kernel.changing import demolish
 from net.agent.kernel.nftables import run
-from net.agent.rules.host import host_stamps, host_table
 from net.agent.rules.table import without_table
 from net.agent.servers.processes import dismiss_all
 from net.agent.shape import place
+from net.naming import host_stamps, host_table
 
 
 def remove_networks(cloud: str, *, keeps_agent: bool = False) -> None:
@@ -26,7 +26,7 @@ def remove_networks(cloud: str, *, keeps_agent: bool = False) -> None:
         id_ = naming.parse_namespace(cloud, name)
         if id_ is not None:
             demolish(place(cloud, id_))  # and with it the host's own interfaces there
-    admit(cloud, ())
+    Firewalls(cloud).admit(())
     tables = without_table("inet", host_table(cloud)) + without_table("inet", host_stamps(cloud))
     inside(naming.HOST, lambda: run(tables))
     folder = naming.run_folder(cloud)

@@ -19,11 +19,13 @@ class Place:
         namespace: its name.
         folder: of the files of its servers.
         stamps: name of the table that tells which of our rules are loaded.
+        table: name of our one table, where others have rules too.
     """
 
     namespace: str
     folder: Path
     stamps: str = "stamp"
+    table: str = ""
 
 
 def place(cloud: str, id_: str) -> Place:

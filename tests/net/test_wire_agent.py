@@ -9,13 +9,14 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
 from click.testing import CliRunner
-from documents import CLOUD, OPEN, document, guest_port, id_, lan
+from documents import CLOUD, OPEN, document, external, guest_port, id_, lan
 from guest import Guest
-from lab import ip
+from lab import ip, lab
 
 from atoll.bus import Body, Bus, BusSettings, Message, open_bus
 from atoll.errors import OperatorError, RefusedError
@@ -26,11 +27,13 @@ from net.agent.following import CHANGED, CONTROL, Agent
 from net.agent.ground import prepare_ground
 from net.agent.handing import hand_out_taps
 from net.agent.host import Host
+from net.agent.inside import inside
+from net.agent.kernel import nftables, programs, reading
 from net.agent.removal import remove_networks
 from net.agent.servers.processes import server_pid
 from net.agent.unit import root_config
 from net.cli import net_group
-from net.naming import link_local, namespace, run_folder
+from net.naming import host_table, link_local, namespace, run_folder
 from net.naming import tap as tap_name
 from net.settings import NetSettings
 from net.taps import take_tap, taps_socket
@@ -145,6 +148,41 @@ async def test_what_comes_undone_is_made_again() -> None:
                 if b"chain forwarding" in rules and server_pid(pid.parent) not in (None, old):
                     break
                 await trio.sleep(0.05)
+
+
+async def test_the_hosts_own_rules_come_back_without_waiting_for_a_check() -> None:
+    async with running_agent(interval_s=3600) as control:
+        await control.want(document(9, external()))
+        await control.told(done={id_(9): 1})
+        for harm in ("flush ruleset", f"flush chain inet {host_table(CLOUD)} to_the_host"):
+            await trio.run_process(["nft", harm])
+            with trio.fail_after(60):
+                while "dport 4789 ip saddr" not in programs.run("nft", "list ruleset"):
+                    await trio.sleep(0.05)
+
+
+def test_a_check_reads_only_the_networks_that_have_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+    there, spy = namespace(CLOUD, id_(1)), Mock(wraps=reading.read)
+    monkeypatch.setattr("net.agent.host.read", spy)
+
+    def is_skipped() -> bool:
+        spy.reset_mock()
+        wire.settle()
+        return there not in [call.args[0].namespace for call in spy.call_args_list]
+
+    with lab() as wire:
+        wire.settle(document(1, lan(guest_port(11, OPEN))))
+        for harm in (
+            partial(programs.run, "ip", "link", "set", tap_name(id_(11)), "nomaster"),
+            partial(programs.run, "ip", "address", "add", "10.9.9.9/24", "dev", "lan"),
+            partial(nftables.run, "flush table bridge ports"),
+            partial((reading.SETTINGS / "bridge/bridge-nf-call-iptables").write_text, "0"),
+        ):
+            assert wire.comes(is_skipped)
+            inside(there, harm)
+            assert wire.host.drift()
+            wire.settle()
+            assert not wire.host.drift()
 
 
 async def test_what_cannot_be_is_told_and_the_rest_is_done() -> None:

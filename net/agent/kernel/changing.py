@@ -91,7 +91,7 @@ def _do(step: plan.Step, place: Place) -> None:
             if not path.startswith("ipv6/") or (SETTINGS / "ipv6").exists():
                 (SETTINGS / path).write_text(value)
         case plan.Load(rules, stamp):
-            load_rules(rules, stamp, place.stamps)
+            load_rules(rules, stamp, place)
         case plan.Plug(name, _):
             make_tap(name)
         case plan.Tune(name, link):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import struct
 from dataclasses import replace
@@ -10,7 +11,9 @@ from typing import Any
 
 from cffi import FFI
 
-from net.agent.rules.table import Stamp, chain, read_stamp, table
+from net.agent.kernel.notifications import NETLINK_NETFILTER
+from net.agent.rules.table import Stamp, chain, digest, read_stamp, table
+from net.agent.shape import Place
 
 _DECLARATIONS = """
 struct nft_ctx *nft_ctx_new(uint32_t flags);
@@ -21,49 +24,54 @@ const char *nft_ctx_get_output_buffer(struct nft_ctx *ctx);
 const char *nft_ctx_get_error_buffer(struct nft_ctx *ctx);
 int nft_run_cmd_from_buffer(struct nft_ctx *nft, const char *buf);
 """
-_NETLINK_NETFILTER, _GET_GENERATION, _REQUEST = 12, 0x0A10, 1
+_GET_GENERATION, _REQUEST = 0x0A10, 1
+_COUNTED = r"packets (\d+) bytes (\d+)"
 
 
 class RulesError(Exception):
     """The kernel, or nftables itself, does not take a command; nothing was changed."""
 
 
-def load_rules(rules: str, stamp: Stamp, stamps: str) -> None:
+def load_rules(rules: str, stamp: Stamp, place: Place) -> None:
     """Put rules in the place of those there are, all at once, in this thread's namespace.
 
     Args:
         rules: whole tables; none leaves the rules as they are, under another stamp.
         stamp: says later which rules these are.
-        stamps: name of the table that the stamp is kept in.
+        place: where that is kept.
 
     Raises:
         RulesError: they are not taken.
     """
-    run(rules + table("inet", stamps, chain(str(stamp)), chain(f"g{_generation() + 1}")))
+    run(rules + table("inet", place.stamps, chain(str(stamp)), chain(f"g{generation() + 1}")))
+    if place.table:
+        run(f"add chain inet {place.stamps} {_seal(place)}")
 
 
-def loaded_stamp(stamps: str, *, is_shared: bool) -> Stamp | None:
-    """Return which rules are loaded in this thread's namespace.
-
-    Args:
-        stamps: name of the table that the stamp is kept in.
-        is_shared: whether others have rules there too. If not, any change since the rules were
-            loaded leaves the stamp without a digest.
-    """
-    try:
-        told = run(f"list table inet {stamps}")
-    except RulesError:
-        return None  # there is no such table
-    words = told.split()
+def loaded_stamp(place: Place) -> Stamp | None:
+    """Return which rules are loaded in this thread's namespace; once changed, without a digest."""
+    words = _listing(place.stamps).split()
     stamp = next(filter(None, map(read_stamp, words)), None)
-    if stamp is None or is_shared or f"g{_generation()}" in words:
-        return stamp
-    return replace(stamp, digest="")
+    return stamp if stamp is None or _seal(place) in words else replace(stamp, digest="")
 
 
-def _generation() -> int:
+def _seal(place: Place) -> str:
+    """Return a name that changes with our rules, and not with those of others."""
+    if place.table:
+        return "d" + digest(re.sub(_COUNTED, "", _listing(place.table)))
+    return f"g{generation()}"
+
+
+def _listing(name: str) -> str:
+    try:
+        return run(f"list table inet {name}")
+    except RulesError:
+        return ""  # there is no such table
+
+
+def generation() -> int:
     """Return the kernel's count of changes to this namespace's rules; the library hides it."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as sock:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as sock:
         sock.send(struct.pack("IHH12x", 20, _GET_GENERATION, _REQUEST))
         return int.from_bytes(sock.recv(4096)[24:28])  # the first attribute
 

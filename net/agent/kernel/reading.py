@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from net.agent.inside import inside
-from net.agent.kernel.nftables import loaded_stamp
+from net.agent.kernel.nftables import generation, loaded_stamp
+from net.agent.kernel.notifications import Tripwire
 from net.agent.kernel.programs import run
 from net.agent.servers.processes import find_servers
 from net.agent.shape import Link, Place, Shape, Way
@@ -45,11 +46,44 @@ def read(place: Place, settings: Mapping[str, str]) -> Shape:
             },
             ways=frozenset(way for listed in routes for way in _ways(listed)),
             settings={path: _setting(path, value) for path, value in settings.items()},
-            stamp=loaded_stamp(place.stamps, is_shared=is_host),
+            stamp=loaded_stamp(place),
             servers=find_servers(place.folder),
         )
 
     return inside(place.namespace, there)
+
+
+class Unchanged:
+    """Knows which namespaces are as they were, without reading their interfaces."""
+
+    def __init__(self, settings: Mapping[str, str]) -> None:
+        """Know none yet; the kernel does not tell of changes to `settings`, so they are read."""
+        self._settings = settings
+        self._marks: dict[str, tuple[Tripwire, object]] = {}
+
+    def __contains__(self, namespace: str) -> bool:
+        if namespace not in self._marks:
+            return False
+        wire, rest = self._marks[namespace]
+        return not wire.is_tripped() and inside(namespace, self._rest) == rest
+
+    def mark(self, namespace: str) -> None:
+        """Compare a namespace from now on with how it is."""
+        self.forget(namespace)
+        self._marks[namespace] = inside(namespace, lambda: (Tripwire(), self._rest()))
+
+    def forget(self, namespace: str) -> None:
+        """Let go of a namespace."""
+        if namespace in self._marks:
+            self._marks.pop(namespace)[0].close()
+
+    def clear(self) -> None:
+        """Let go of all."""
+        for namespace in tuple(self._marks):
+            self.forget(namespace)
+
+    def _rest(self) -> object:
+        return generation(), [_setting(*one) for one in self._settings.items()]
 
 
 def attached(namespace: str) -> set[str]:

@@ -1,8 +1,8 @@
 """What we say in the host's own namespace: guests go out as the host, and get no further into it.
 
 This is a table of our own beside those of others, which are left alone. A service that empties all
-tables may take it away until the next look: that cuts guests off from outside, and leaves tunnels
-open to the underlay. Routers keep guests away from the host themselves.
+tables takes it away until the agent, whom the kernel tells at once, has loaded it again. Routers
+keep guests away from the host themselves.
 """
 
 from __future__ import annotations
@@ -20,22 +20,12 @@ from net.agent.rules.table import (
     table,
     without_table,
 )
-from net.naming import short
+from net.naming import host_table
 from net.values import Interface
 from net.wanted import Segment
 
 VXLAN_PORT = 4789
 _VNI = "@th,96,24"
-
-
-def host_table(cloud: str) -> str:
-    """Return the name of a cloud's table in the host's namespace."""
-    return f"atoll_{short(cloud)}"
-
-
-def host_stamps(cloud: str) -> str:
-    """Return the name of the table that tells which of them are loaded."""
-    return f"{host_table(cloud)}_stamp"
 
 
 def host_rules(

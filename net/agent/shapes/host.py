@@ -6,9 +6,10 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from net import naming
-from net.agent.rules.host import host_rules, host_stamps
+from net.agent.rules.host import host_rules
 from net.agent.rules.table import Stamp, digest
 from net.agent.shape import End, Link, Place, Shape
+from net.naming import host_stamps, host_table
 from net.wanted import Network
 
 SETTINGS: Mapping[str, str] = {"ipv4/ip_forward": "1"}
@@ -16,7 +17,9 @@ SETTINGS: Mapping[str, str] = {"ipv4/ip_forward": "1"}
 
 def host_place(cloud: str) -> Place:
     """Return where a cloud's things in the host's namespace are."""
-    return Place(naming.HOST, naming.run_folder(cloud) / "host", host_stamps(cloud))
+    return Place(
+        naming.HOST, naming.run_folder(cloud) / "host", host_stamps(cloud), host_table(cloud)
+    )
 
 
 def host_shape(
