@@ -20,6 +20,46 @@ Text = Annotated[str, Field(pattern=TEXT)]
 Token = Annotated[str, Field(pattern=TOKEN)]
 Pem = Annotated[str, Field(max_length=65_536)]
 Seconds = Annotated[int, Field(ge=1, le=2_000_000)]
+Ciphers = Annotated[str, Field(pattern=r"^[A-Za-z0-9_:+!.-]{1,2048}$")]
+TlsVersion = Literal["TLSv1.2", "TLSv1.3"]
+Alpn = Literal["http/1.0", "http/1.1", "h2"]
+ListenerProtocol = Literal["TCP", "UDP", "HTTP", "HTTPS", "TERMINATED_HTTPS"]
+PoolProtocol = Literal["TCP", "UDP", "HTTP", "HTTPS", "PROXY", "PROXYV2"]
+MonitorKind = Literal["TCP", "HTTP", "HTTPS", "TLS-HELLO", "PING", "UDP-CONNECT"]
+Header = Literal[
+    "X-Forwarded-For",
+    "X-Forwarded-Port",
+    "X-Forwarded-Proto",
+    "X-SSL-Client-Verify",
+    "X-SSL-Client-Has-Cert",
+    "X-SSL-Client-DN",
+    "X-SSL-Client-CN",
+    "X-SSL-Issuer",
+    "X-SSL-Client-SHA1",
+    "X-SSL-Client-Not-Before",
+    "X-SSL-Client-Not-After",
+]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tls(Strict):
+    """How a listener speaks TLS to clients, or a pool to members; what is empty has a default.
+
+    Attributes:
+        ciphers: for TLS 1.2, as OpenSSL names them.
+        suites: for TLS 1.3.
+        authority: certificates of those who vouch for the other side; without, it is not checked.
+        revoked: their revocation lists.
+        is_optional: whether a client may come without a certificate.
+    """
+
+    ciphers: Ciphers | None = None
+    suites: Ciphers | None = None
+    versions: tuple[TlsVersion, ...] = ()
+    alpn: tuple[Alpn, ...] = ()
+    authority: Pem | None = None
+    revoked: Pem | None = None
+    is_optional: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +91,7 @@ class Monitor(Strict):
         domain: sent as `Host`.
     """
 
-    kind: Literal["TCP", "HTTP", "HTTPS", "TLS-HELLO"]
+    kind: MonitorKind
     delay_s: Seconds = 5
     timeout_s: Seconds = 5
     rise: Annotated[int, Field(ge=1, le=10)] = 3
@@ -71,16 +111,24 @@ class Pool(Strict):
         persistence: what leads a client to the same member again.
         cookie: the application's, for `APP_COOKIE`.
         uses_tls: whether members are spoken to by TLS.
+        certificates: at most one, with its chain and key, which members are shown.
     """
 
     id: Id
-    protocol: Literal["TCP", "HTTP", "HTTPS", "PROXY", "PROXYV2"] = "TCP"
+    protocol: PoolProtocol = "TCP"
     algorithm: Literal["ROUND_ROBIN", "LEAST_CONNECTIONS", "SOURCE_IP"] = "ROUND_ROBIN"
     members: Annotated[tuple[Member, ...], Field(max_length=5000)] = ()
     monitor: Monitor | None = None
     persistence: Literal["SOURCE_IP", "HTTP_COOKIE", "APP_COOKIE"] | None = None
     cookie: Token | None = None
     uses_tls: bool = False
+    tls: Tls = field(default_factory=Tls)
+    certificates: Annotated[tuple[Pem, ...], Field(max_length=1)] = field(default=(), repr=False)
+
+    @property
+    def is_probed(self) -> bool:
+        """Whether the agent checks its members, as HAProxy has no such check."""
+        return self.monitor is not None and self.monitor.kind in ("PING", "UDP-CONNECT")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,22 +170,32 @@ class Listener(Strict):
         policies: the first that fits counts.
         certificates: each with its chain and key. The first is the default, others go by SNI.
         allowed: addresses of clients; none means all.
+        is_closed: whether no client at all is allowed.
         headers: that are added to requests.
+        hsts: the value of `Strict-Transport-Security` in answers.
     """
 
     id: Id
-    protocol: Literal["TCP", "HTTP", "HTTPS", "TERMINATED_HTTPS"]
+    protocol: ListenerProtocol
     port: PortNumber
     pool: Id | None = None
     policies: Annotated[tuple[Policy, ...], Field(max_length=1000)] = ()
     certificates: Annotated[tuple[Pem, ...], Field(max_length=25)] = field(default=(), repr=False)
-    allowed: Annotated[tuple[Range, ...], Field(max_length=1000)] = ()
-    headers: tuple[Literal["X-Forwarded-For", "X-Forwarded-Port", "X-Forwarded-Proto"], ...] = ()
+    allowed: Annotated[tuple[Range, ...], Field(max_length=200_000)] = ()
+    is_closed: bool = False
+    headers: tuple[Header, ...] = ()
     connections_max: Amount | None = None
     client_timeout_ms: Amount = 50_000
     connect_timeout_ms: Amount = 5000
     member_timeout_ms: Amount = 50_000
     inspect_timeout_ms: Amount = 0
+    tls: Tls = field(default_factory=Tls)
+    hsts: Text | None = None
+
+    def admits(self, client: Address) -> bool:
+        """Return whether a client is allowed."""
+        is_allowed = not self.allowed or any(client in one for one in self.allowed)
+        return is_allowed and not self.is_closed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -152,3 +210,17 @@ class Balancer(Strict):
     address: Address
     listeners: Annotated[tuple[Listener, ...], Field(max_length=200)] = ()
     pools: Annotated[tuple[Pool, ...], Field(max_length=1000)] = ()
+
+    @property
+    def udp_listeners(self) -> list[Listener]:
+        """Those that the kernel serves."""
+        return [one for one in self.listeners if one.protocol == "UDP"]
+
+    @property
+    def tcp_listeners(self) -> list[Listener]:
+        """Those that HAProxy serves."""
+        return [one for one in self.listeners if one.protocol != "UDP"]
+
+    def pool_of(self, listener: Listener) -> Pool:
+        """Return a listener's default pool, or one without members."""
+        return next((one for one in self.pools if one.id == listener.pool), Pool(id=listener.id))

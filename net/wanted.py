@@ -37,7 +37,7 @@ from net.values import (
 )
 
 PORTS_MAX = 10_000
-ICMP, ICMP6 = 1, 58
+ICMP, TCP, UDP, ICMP6 = 1, 6, 17, 58
 WITH_PORTS = frozenset((6, 17, 33, 132, 136))
 """TCP, UDP, DCCP, SCTP and UDP-Lite, which all begin with the ports of sender and receiver."""
 

@@ -98,8 +98,7 @@ class Agent:
         try:
             await self._follow()
         finally:
-            if self._host is not None:
-                self._host.close()
+            self._close()
 
     async def _follow(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -165,13 +164,17 @@ class Agent:
             remove: removes what is on the host; it blocks.
         """
         async with self._touching:
-            if self._host is not None:
-                self._host.close()
+            self._close()
             self._host = self._observer = None
             self._epoch, self._revision = -1, 0
             self._report, self._told = Report({}, {}, ()), {}
             self._answering.offer({})
             await self._world.threads.run(remove)
+
+    def _close(self) -> None:
+        for part in (self._host, self._observer):
+            if part is not None:
+                part.close()
 
     async def _settle(self, ids: set[str] | None) -> None:
         """Have the kernel agree in some things or in all, and see how the servers do."""

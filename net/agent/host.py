@@ -16,7 +16,7 @@ from net import naming
 from net.agent.doors import Doors, open_doors
 from net.agent.firewalls import Firewalls
 from net.agent.inside import inside, namespaces
-from net.agent.judging import Judge, narrows, translates
+from net.agent.judging import Judge, as_judged, keeps, narrows
 from net.agent.kernel.changing import carry_out, demolish
 from net.agent.kernel.connections import cut
 from net.agent.kernel.neighbours import announce
@@ -60,6 +60,7 @@ class Host:
         doors: sockets by which guests ask for metadata and names, by network.
         servers: folders of the daemons that were started, by network, router or `PLUGIN`.
         unsettled: ids of what is to be settled once more, soon.
+        failing: ids of members of load balancers that are down.
     """
 
     def __init__(
@@ -83,6 +84,7 @@ class Host:
         self.doors: dict[str, Doors] = {}
         self.servers: dict[str, list[Path]] = {}
         self.unsettled: set[str] = set()
+        self.failing: set[str] = set()
         self._hosts: set[Address] = set()  # all addresses of this one, and those of its peers
         self._in_force: dict[str, Thing] = {}  # what the open connections were judged by
         self._done: dict[str, int] = {}
@@ -263,9 +265,9 @@ class Host:
         failed = self._problems.get(id_, {})
         folders = (server.folder for server in shape.servers)
         self.servers[id_] = [one for one in folders if owners.get(one, id_) not in failed]
-        if self._in_force.get(id_) != (translating := replace(router, balancers=())):
-            inside(where.namespace, partial(cut, partial(translates, router)))
-        self._in_force[id_], self._done[id_] = translating, document.revision
+        if self._in_force.get(id_) != (judged := as_judged(router, self.failing)):
+            inside(where.namespace, partial(cut, partial(keeps, judged)))
+        self._in_force[id_], self._done[id_] = judged, document.revision
 
     def _settle_host(
         self, networks: dict[str, Network], there: Collection[str], *, is_check: bool
@@ -301,7 +303,7 @@ class Host:
 
     def _shape(self, document: Document, thing: Thing) -> Shape:
         if isinstance(thing, Router):
-            shape = router_shape(self.cloud, document.id, thing, self._hosts)
+            shape = router_shape(self.cloud, document.id, thing, self._hosts, self.failing)
         else:
             wiring = self.plugin.links(self._site, document.id, thing)
             shape = network_shape(self._site, document.id, thing, wiring)

@@ -6,11 +6,12 @@ that there are get judged anew, here.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
 
+from net.agent.rules.balancers import entrances
 from net.values import Address
-from net.wanted import ICMP, ICMP6, Group, Network, Router, Rule
+from net.wanted import ICMP, ICMP6, TCP, UDP, Group, Network, Router, Rule
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +77,40 @@ def narrows(old: Network, new: Network) -> bool:
     ) or any(ports.get(port.id) != port for port in old.ports)
 
 
-def translates(router: Router, flow: Flow) -> bool:
+def as_judged(router: Router, failing: Collection[str]) -> Router:
+    """Return what of a router its connections depend on, given the members that are down."""
+    balancers = (
+        replace(
+            balancer,
+            pools=tuple(
+                replace(pool, members=tuple(one for one in pool.members if one.id not in failing))
+                for pool in balancer.pools
+                if pool.protocol == "UDP"
+            ),
+        )
+        for balancer in router.balancers
+        if any(one.protocol == "UDP" or one.allowed or one.is_closed for one in balancer.listeners)
+    )
+    return replace(router, balancers=tuple(balancers))
+
+
+def keeps(router: Router, flow: Flow) -> bool:
+    """Return whether a router and its load balancers would take a connection the same way now."""
+    after = flow.translated or flow
+    end = after.target, after.number
+    for balancer in router.balancers:
+        for listener in balancer.tcp_listeners if flow.protocol == TCP else ():
+            if end == (balancer.address, listener.port) and not listener.admits(flow.source):
+                return False
+        for listener in balancer.udp_listeners if flow.protocol == UDP else ():
+            ways = entrances(router, balancer.address, listener.port)
+            if any(flow.target == address and flow.number in ports for address, ports in ways):
+                members = ((one.address, one.port) for one in balancer.pool_of(listener).members)
+                return listener.admits(flow.source) and end in members
+    return _translates(router, flow)
+
+
+def _translates(router: Router, flow: Flow) -> bool:
     """Return whether a router still has the translation that a connection began with."""
     after = flow.translated or flow
     floating = [(one.outside, one.inside) for one in router.floating]

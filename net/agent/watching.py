@@ -21,10 +21,11 @@ MISSES_MAX = 3
 """A host is unreachable when it left so many pings in a row unanswered."""
 WATCHED_MAX = 16
 
-_ECHOES = {
+ECHOES = {
     4: (trio.socket.AF_INET, trio.socket.IPPROTO_ICMP, b"\x08\0\xf7\xff\0\0\0\0"),
     6: (trio.socket.AF_INET6, trio.socket.IPPROTO_ICMPV6, b"\x80\0\0\0\0\0\0\0"),
 }
+"""Version of IP → family, protocol and message of a ping."""
 
 
 class Watch:
@@ -64,7 +65,7 @@ class Watch:
             await self._call({"beat": {"unreachable": lost}})
 
     async def _ping(self, address: IPv4Address | IPv6Address) -> None:
-        family, protocol, echo = _ECHOES[address.version]
+        family, protocol, echo = ECHOES[address.version]
         misses = self._misses.get(address, 0) + 1
         with suppress(OSError), trio.move_on_after(BEAT_S):  # no route is no answer
             with trio.socket.socket(family, trio.socket.SOCK_RAW, protocol) as sock:

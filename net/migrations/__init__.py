@@ -3,6 +3,10 @@
 from typing import Any
 
 import sqlalchemy as sa
+from alembic import op
+
+NewColumns = list[tuple[str, Any, object]]
+"""Name, type and value of each; one without a value may be null."""
 
 
 def column(name: str, type_: Any, *, nullable: bool = False, **more: Any) -> sa.Column[Any]:
@@ -31,3 +35,12 @@ def standard() -> list[sa.Column[Any]]:
         column("created_at", sa.String(20)),
         column("updated_at", sa.String(20)),
     ]
+
+
+def add_columns(table: str, columns: NewColumns) -> None:
+    """Add columns to a table that has rows."""
+    for name, type_, value in columns:
+        default = (
+            None if value is None else sa.literal(value) if isinstance(value, int) else str(value)
+        )
+        op.add_column(table, column(name, type_, nullable=value is None, server_default=default))

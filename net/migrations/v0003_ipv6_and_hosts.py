@@ -6,12 +6,12 @@ from typing import Any
 import sqlalchemy as sa
 from alembic import op
 
-from net.migrations import column, reference
+from net.migrations import NewColumns, add_columns, column, reference
 
 revision = "0003"
 down_revision = "0002"
 
-_COLUMNS: dict[str, list[tuple[str, Any, object]]] = {
+_COLUMNS: dict[str, NewColumns] = {
     "host": [
         ("leases", sa.JSON(), {}),
         ("address", sa.String(64), ""),
@@ -51,7 +51,6 @@ _COLUMNS: dict[str, list[tuple[str, Any, object]]] = {
     ],
     "floating_ip": [("qos_policy_id", sa.String(36), None)],
 }
-"""Table → name, type and value of its new columns; one without a value may be null."""
 _INDEXES = (
     ("floating_ip", "qos_policy_id"),
     ("network", "qos_policy_id"),
@@ -69,7 +68,7 @@ _INDEXES = (
 def upgrade() -> None:
     """Add the columns, and move addresses and documents to their new tables."""
     for table, columns in _COLUMNS.items():
-        _add(table, columns)
+        add_columns(table, columns)
     op.drop_column("subnet", "last_address")
     op.create_table(
         "delivery",
@@ -142,15 +141,7 @@ def downgrade() -> None:
     for table, columns in _COLUMNS.items():
         for name, _, _ in columns:
             op.drop_column(table, name)
-    _add("subnet", [("last_address", sa.BigInteger(), 0)])
-
-
-def _add(table: str, columns: list[tuple[str, Any, object]]) -> None:
-    for name, type_, value in columns:
-        default = (
-            None if value is None else sa.literal(value) if isinstance(value, int) else str(value)
-        )
-        op.add_column(table, column(name, type_, nullable=value is None, server_default=default))
+    add_columns("subnet", [("last_address", sa.BigInteger(), 0)])
 
 
 def _rows(query: str) -> list[Any]:

@@ -37,6 +37,16 @@ def _part(name: str, *columns: Column[Any]) -> Table:
     )
 
 
+def _tls(*references: str) -> tuple[Column[Any], ...]:
+    return (
+        Column("tls_ciphers", String(2048)),
+        array("tls_versions"),
+        array("alpn_protocols"),
+        *(Column(f"{name}_container_ref", String(255)) for name in references),
+        Column("sealed_certificates", LargeBinary),
+    )
+
+
 balancers = Table(
     "loadbalancer",
     METADATA,
@@ -67,9 +77,12 @@ listeners = _part(
     number("timeout_member_connect", 5000),
     number("timeout_member_data", 50_000),
     number("timeout_tcp_inspect"),
-    Column("default_tls_container_ref", String(255)),
+    *_tls("default_tls", "client_ca_tls", "client_crl"),
     array("sni_container_refs"),
-    Column("sealed_certificates", LargeBinary),
+    Column("client_authentication", String(16)),
+    Column("hsts_max_age", Integer),
+    flag("hsts_include_subdomains", default=False),
+    flag("hsts_preload", default=False),
 )
 
 pools = _part(
@@ -78,6 +91,7 @@ pools = _part(
     text("lb_algorithm", 32),
     mapping("session_persistence"),
     flag("tls_enabled", default=False),
+    *_tls("tls", "ca_tls", "crl"),
 )
 
 members = _part(

@@ -195,14 +195,16 @@ def show_rules(work: Work, rows: Sequence[Ref]) -> list[Ref]:
 
 
 def touch_users(work: Work, groups: Iterable[str]) -> None:
-    """Have hosts look at the networks where ports are in some groups."""
-    ports, joined = model.ports, model.port_groups
+    """Have hosts look at the networks and load balancers whose ports are in some groups."""
+    ports, joined, balancers = model.ports, model.port_groups, model.balancers
     statement = (
-        select(ports.c.network_id)
-        .join(joined, joined.c.port_id == ports.c.id)
+        select(ports.c.network_id, balancers.c.id)
+        .select_from(ports.join(joined).outerjoin(balancers))
         .where(joined.c.security_group_id.in_(list(groups)))
     )
-    work.touch("network", *work.column(statement.distinct()))
+    for network_id, balancer_id in work.execute(statement.distinct()):
+        work.touch("network", network_id)
+        work.touch("balancer", balancer_id)
 
 
 def touch_members(work: Work, groups: Iterable[str]) -> None:

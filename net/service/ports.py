@@ -97,6 +97,9 @@ def make_service_port(
 def change(work: Work, row: Ref, changes: Ref) -> Ref:
     """Change a port."""
     _check_rights(work, "update_port", NETWORKS.get(work, row["network_id"]), row, changes)
+    if row["device_owner"] == VIP and "security_groups" in changes:
+        # Without groups, its listeners alone say who gets in.
+        changes = {**changes, "port_security_enabled": bool(changes["security_groups"])}
     changed = store(work, row, _checked(work, row, changes))
     if changed["mac_address"] != row["mac_address"]:
         work.check_admin("update_port:mac_address")
@@ -223,6 +226,8 @@ def _check_rights(work: Work, action: str, network: Ref, old: Ref, new: Ref) -> 
     fixed = ["device_owner", "device_id", "host"]
     if old.get("device_owner") in OURS:
         fixed += ["port_security_enabled", "qos_policy_id"]
+    if old.get("device_owner") == VIP:
+        fixed += ["allowed_address_pairs"]
     for owner in {old.get("device_owner"), new.get("device_owner")} & {*OURS, SUBPORT}:
         for name in fixed:
             if name in new and (new[name] or None) != (old.get(name) or None):

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from neutron import Listener, Neutron
+from neutron import Listener, Neutron, address
 
 pytestmark = pytest.mark.slow
 
@@ -111,7 +111,11 @@ async def test_policies_keep_their_order_and_nonsense_changes_nothing(
     for status, path, body in (
         (403, "loadbalancers", {"loadbalancer": {"vip_subnet_id": balancer["vip_subnet_id"]}}),
         (409, "listeners", {"listener": {**tcp, "protocol_port": 80}}),
-        (400, "listeners", {"listener": {**tcp, "protocol": "UDP"}}),
+        (400, "listeners", {"listener": {**tcp, "protocol": "SCTP"}}),
+        (400, "listeners", {"listener": {**tcp, "protocol": "UDP", "default_pool_id": pool}}),
+        (400, "listeners", {"listener": {**tcp, "client_authentication": "MANDATORY"}}),
+        (400, "pools", {"pool": {**POOL, **within, "tls_ciphers": "ROT13"}}),
+        (400, "pools", {"pool": {**POOL, **within, "protocol": "UDP", "tls_enabled": True}}),
         (400, "listeners", {"listener": {**tcp, "protocol": "TERMINATED_HTTPS"}}),
         (400, "listeners", {"listener": {**tcp, "protocol": "HTTPS", "default_pool_id": pool}}),
         (400, "listeners", {"listener": {**tcp, "tls_ciphers": "NULL"}}),
@@ -126,3 +130,31 @@ async def test_policies_keep_their_order_and_nonsense_changes_nothing(
     assert (await cloud.bob.ask("POST", "lbaas/listeners", {"listener": tcp})).status == 404
     assert (await cloud.bob.ask("GET", f"lbaas/pools/{pool}/members")).status == 404
     assert await host.follow() == set()
+
+
+async def test_security_groups_narrow_what_listeners_allow(cloud: Neutron, balancer: Any) -> None:
+    alice, host, id_ = cloud.alice, Listener(cloud, "h"), balancer["id"]
+    udp = {"protocol": "UDP", "protocol_port": 80, "allowed_cidrs": ["10.0.0.0/8"]}
+    await alice.make("listener", "lbaas", loadbalancer_id=id_, **udp)
+
+    async def clients() -> list[str]:
+        await host.follow()
+        found = sorted(host.things[id_].balancers[0].listeners, key=lambda one: one.protocol)
+        return ["none" if one.is_closed else " ".join(map(str, one.allowed)) for one in found]
+
+    group, friends = [(await alice.make("security_group"))["id"] for _ in range(2)]
+    await alice.put(f"ports/{balancer['vip_port_id']}", port={"security_groups": [group]})
+    assert await clients() == ["none", "none"]
+    for rule in (
+        {"protocol": "udp"},
+        {"protocol": "tcp", "port_range_min": 81, "port_range_max": 90},
+        {"protocol": "tcp", "remote_group_id": friends},
+    ):
+        await alice.make(
+            "security_group_rule", security_group_id=group, direction="ingress", **rule
+        )
+    assert await clients() == ["none", "10.0.0.0/8"]
+    friend = await alice.port(await alice.subnet("10.1.0.0/24"), security_groups=[friends])
+    assert await clients() == [f"{address(friend)}/32", "10.0.0.0/8"]
+    await alice.put(f"lbaas/loadbalancers/{id_}", loadbalancer={"vip_sg_ids": []})
+    assert await clients() == ["", "10.0.0.0/8"]

@@ -14,7 +14,7 @@ from neutron import Neutron, address
 from test_wire_cloud import cloud, switch_on  # noqa: F401 - networks with a real agent
 
 from net import model
-from net.service.balancers.certificates import as_pem
+from net.service.balancers.pem import authorities, bundle
 from net.service.net import ITSELF
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
@@ -36,15 +36,17 @@ def test_bundles_are_read_as_people_save_them(files: dict[str, bytes]) -> None:
     text = (b"Bag Attributes\n" + files["key"] + files["ca"].strip() + files["crt"]).decode()
     saved = [text.replace("\n", "\r\n").encode(one) for one in ("ascii", "utf-8-sig", "utf-16")]
     for data in (files["p12"], *saved):
-        assert as_pem(data).encode() == files["crt"] + files["ca"] + files["key"]
+        assert bundle(data).encode() == files["crt"] + files["ca"] + files["key"]
+    assert authorities(ssl.PEM_cert_to_DER_cert(files["ca"].decode())).encode() == files["ca"]
     for data, reason in (
         (files["crt"], "no private key"),
         (files["key"] + files["ca"], "no certificate"),
         (files["locked"], "password"),
         (b"", "neither"),
+        (files["key"] + files["crt"] + files["ca"][:-99], "damaged"),
     ):
         with pytest.raises(ValueError, match=reason):
-            as_pem(data)
+            bundle(data)
 
 
 def fetch(host: str, path: str, trusted: bytes) -> bytes:
@@ -71,6 +73,7 @@ async def test_https_reaches_the_healthy_member(
     pool = {
         "protocol": "HTTP",
         "lb_algorithm": "ROUND_ROBIN",
+        "tls_container_ref": "tls/shop.p12",
         "members": [{"address": address(port), "protocol_port": one} for one in (80, 81)],
         "healthmonitor": {"type": "TCP", "delay": 1, "timeout": 10, "max_retries": 1},
     }
@@ -83,18 +86,24 @@ async def test_https_reaches_the_healthy_member(
         "protocol_port": 443,
         "default_tls_container_ref": "tls/shop.p12",
         "default_pool": pool,
+        "client_authentication": "OPTIONAL",
+        "client_ca_tls_container_ref": "tls/shop.ca",
+        "tls_ciphers": "TLS13-AES-128-GCM-SHA256:ECDHE+AESGCM",
+        "hsts_max_age": 9,
+        "hsts_preload": True,
         "l7policies": [policy],
     }
     body = {"vip_subnet_id": subnet["id"], "listeners": [listener]}
 
-    async def chunks() -> AsyncIterator[bytes]:
-        yield files["p12"]
+    async def chunks(name: str) -> AsyncIterator[bytes]:
+        yield files[name]
 
     async with engine_in_memory() as engine:
         cloud.net.store = accounts_of(engine)
-        await cloud.net.store.project("alice").write("tls", "shop.p12", chunks())
+        for name in ("p12", "ca"):
+            await cloud.net.store.project("alice").write("tls", f"shop.{name}", chunks(name))
         foreign = await cloud.bob.ask("POST", "lbaas/loadbalancers", {"loadbalancer": body})
-        assert "'tls/shop.p12' cannot be used" in foreign.json["faultstring"]
+        assert "'tls/shop.ca' cannot be used" in foreign.json["faultstring"]
         balancer = await alice.make("loadbalancer", "lbaas", **body)
     await alice.put(f"lbaas/listeners/{balancer['listeners'][0]['id']}", listener={"name": "kept"})
     assert "PRIVATE" not in str(
@@ -114,7 +123,11 @@ async def test_https_reaches_the_healthy_member(
             "lbaas/loadbalancers?provisioning_status=ACTIVE&operating_status=DEGRADED"
         ):
             await trio.sleep(0.2)
-        for path, expected in (("/ca", files["ca"]), ("/key", b" 403 ")):
+        for path, expected in (
+            ("/ca", files["ca"]),
+            ("/key", b" 403 "),
+            ("/", b"max-age=9; preload"),
+        ):
             while expected not in await trio.to_thread.run_sync(
                 fetch, floating["floating_ip_address"], path, files["crt"]
             ):

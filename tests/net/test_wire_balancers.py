@@ -1,13 +1,16 @@
 """Load balancers on a real kernel: HAProxy in a router's namespace, with guests behind it."""
 
 import http.client
+import select
 import socket
 import ssl
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import replace
-from ipaddress import IPv4Interface, IPv4Network
+from ipaddress import IPv4Interface, IPv4Network, ip_address, ip_interface
+from itertools import count
+from typing import get_args
 
 import pytest
 import trustme
@@ -25,13 +28,22 @@ from documents import (
     router_port,
 )
 from lab import Lab, ip, lab
-from traffic import DEADLINE_S, caller, carries, connection, is_stopped, web_server
+from traffic import (
+    DEADLINE_S,
+    SILENCE_S,
+    caller,
+    carries,
+    connection,
+    is_stopped,
+    opened,
+    web_server,
+)
 
 from net.agent.kernel.programs import run
 from net.agent.observing import Observer
-from net.balancing import Balancer, Condition, Listener, Member, Monitor, Policy, Pool
+from net.balancing import Balancer, Condition, Header, Listener, Member, Monitor, Policy, Pool, Tls
 from net.naming import run_folder
-from net.wanted import Document, Floating, Router
+from net.wanted import Document, Floating, Forwarding, Router
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
@@ -184,6 +196,8 @@ def test_connections_outlive_a_change_but_not_their_balancer(wire: Lab) -> None:
         wire.settle(balanced(narrow, pool))
         assert carries(*ends)
         assert is_stopped("", TWO, FLOATING)
+        wire.settle(balanced(replace(listener, is_closed=True), pool))
+        assert not carries(*ends, SILENCE_S)
         wire.settle(ROUTER)
         assert "haproxy -D" not in run("busybox", "ps", "-o", "args")
 
@@ -229,3 +243,143 @@ def test_a_balancer_needs_no_router_of_the_users(wire: Lab) -> None:
         document(70, Router(legs=(leg,), balancers=balancers)),
     )
     assert caller(ONE, TWO, "10.0.0.70") == "10.0.0.70"
+
+
+def test_both_ends_of_tls_check_each_other(wire: Lab) -> None:
+    """The pool of one listener leads to another, which asks for the pool's certificate."""
+    ours, theirs = trustme.CA(), trustme.CA()
+    good, bad = (
+        (one.issue_cert("a.test").private_key_and_cert_chain_pem.bytes().decode(),)
+        for one in (ours, theirs)
+    )
+    tls = Tls(authority=ours.cert_pem.bytes().decode(), versions=("TLSv1.2",), ciphers="AES256")
+    back = replace(
+        LISTENER,
+        id=id_(74),
+        protocol="TERMINATED_HTTPS",
+        port=443,
+        tls=tls,
+        certificates=good,
+        headers=get_args(Header),
+    )
+    inner = Member(id=id_(75), address=LAN_RANGE[70], port=443)
+    pool = Pool(id=id_(73), members=(inner,), uses_tls=True, tls=tls, certificates=good)
+    front = replace(LISTENER, pool=pool.id)
+    for listener, client, works in (
+        (back, pool, True),
+        (replace(back, certificates=bad), pool, False),
+        (back, replace(pool, certificates=bad), False),
+        (back, replace(pool, tls=replace(tls, versions=("TLSv1.3",))), False),
+        (back, replace(pool, tls=replace(tls, ciphers="AES128")), False),
+    ):
+        router = balanced(front, client, replace(POOL, members=MEMBERS[:1]))
+        first = front if works else replace(front, connect_timeout_ms=100)  # it is tried 4 times
+        both = replace(router.thing.balancers[0], listeners=(first, listener))
+        settle(wire, changed(router, balancers=(both,)))
+        assert get() == ("one" if works else "503")
+
+
+UDP_POOL, UDP = replace(POOL, protocol="UDP"), replace(LISTENER, protocol="UDP", port=53)
+
+
+class Datagrams(ExitStack):
+    """A server of UDP in each guest, and clients that keep their ports."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._ports = count(20_000)
+        self.servers = {self.client(one, "::", 80): one for one in (ONE, TWO)}
+
+    def client(self, namespace: str = "", address: str = "", port: int = 0) -> socket.socket:
+        return self.enter_context(opened(namespace, socket.SOCK_DGRAM, address, port or next(self._ports)))
+
+    def ask(
+        self,
+        client: socket.socket | None = None,
+        to: tuple[str, int] = (FLOATING, 53),
+        within_s: float = DEADLINE_S,
+    ) -> str | None:
+        """Return who answers; it must seem to be whom the client has asked."""
+        (client := client or self.client()).sendto(b"hello", to)
+        while ready := select.select(list(self.servers), [], [], within_s)[0]:
+            data, sender = ready[0].recvfrom(9)
+            if data == b"hello":
+                ready[0].sendto(b"hi", sender)
+                assert client.recvfrom(9)[1][:2] == to
+                return self.servers[ready[0]]
+        return None
+
+
+def test_udp_is_balanced_by_the_kernel(wire: Lab) -> None:
+    heavy = replace(
+        UDP_POOL, members=(replace(MEMBERS[0], weight=256), replace(MEMBERS[1], weight=4))
+    )
+    way = Forwarding(
+        protocol=17,
+        outside=OUTSIDE[71],
+        outside_ports=(1050, 1059),
+        inside=LAN_RANGE[70],
+        inside_ports=(50, 59),
+    )
+    with Datagrams() as udp:
+        wire.settle(changed(balanced(UDP, heavy), forwardings=(way,)))
+        assert Counter(udp.ask() for _ in range(260)) == {ONE: 256, TWO: 4}
+        assert udp.ask(to=(str(way.outside), 1053))
+        assert udp.ask(udp.client(ONE), ("10.0.0.70", 53)) == ONE
+        ip("", "route add 10.0.0.70 via 172.30.0.10")
+        assert not udp.ask(to=("10.0.0.70", 53), within_s=SILENCE_S)
+        wire.settle(balanced(UDP, replace(UDP_POOL, algorithm="SOURCE_IP")))
+        assert len({udp.ask() for _ in range(4)}) == 1
+        told = Observer(wire.host).look()["balancers"][BALANCER]["listeners"][UDP.id]
+        assert told == {"total_connections": 266, "bytes_in": 266 * 33, "bytes_out": 266 * 30}
+        wire.settle(
+            balanced(replace(UDP, connections_max=1), replace(UDP_POOL, members=MEMBERS[:1]))
+        )
+        assert udp.ask(client := udp.client()) == ONE
+        assert not udp.ask(within_s=SILENCE_S)
+        drained = replace(UDP_POOL, members=(replace(MEMBERS[0], weight=0), MEMBERS[1]))
+        wire.settle(balanced(UDP, drained))
+        assert (udp.ask(client), udp.ask()) == (ONE, TWO)
+        wire.settle(balanced(replace(UDP, allowed=(LAN_RANGE,)), drained))
+        assert not udp.ask(client, within_s=SILENCE_S)
+
+
+def test_udp_is_balanced_over_ipv6(wire: Lab) -> None:
+    leg = replace(ROUTER.thing.legs[0], addresses=(ip_interface("fd00::1/64"),))
+    pool = replace(UDP_POOL, members=(replace(MEMBERS[1], address=ip_address("fd00::12")),))
+    balancer = Balancer(
+        id=BALANCER, address=ip_address("fd00::70"), listeners=(UDP,), pools=(pool,)
+    )
+    ports = (replace(one, is_guarded=False) for one in PORTS)
+    wire.settle(
+        document(1, lan(*ports, router_port(leg, 5))),
+        document(5, Router(legs=(leg,), balancers=(balancer,))),
+    )
+    for guest, last in ((ONE, 11), (TWO, 12)):
+        ip(guest, f"address add fd00::{last}/64 dev eth0 nodad")
+    with Datagrams() as udp:
+        assert udp.ask(udp.client(ONE, "fd00::11"), ("fd00::70", 53)) == TWO
+
+
+@pytest.mark.parametrize("kind", ["UDP-CONNECT", "HTTP", "PING"])
+def test_clients_of_udp_leave_a_member_that_fails(wire: Lab, kind: str) -> None:
+    broken = {"monitor_address": LAN_RANGE[99]} if kind == "PING" else {"monitor_port": 81}
+    members = replace(MEMBERS[0], is_backup=True), replace(MEMBERS[1], **broken)
+    pool = replace(UDP_POOL, members=members, monitor=Monitor(kind=kind, delay_s=1, rise=1))
+    with Datagrams() as udp, closing(Observer(wire.host)) as observer:
+
+        def is_told(state: str) -> bool:
+            told = observer.look()["balancers"][BALANCER]["members"]
+            return told == {id_(11): "ONLINE", id_(12): state}
+
+        wire.settle(balanced(UDP, pool))
+        assert udp.ask(client := udp.client()) == TWO
+        wire.host.unsettled.clear()
+        assert wire.comes(lambda: is_told("ERROR"))
+        wire.host.settle(set(wire.host.unsettled))
+        assert udp.ask(client) == ONE
+        with web_server(TWO, "two"):
+            wire.settle(balanced(UDP, replace(pool, members=(members[0], MEMBERS[1]))))
+            assert wire.comes(lambda: is_told("ONLINE"))
+            wire.host.settle(set(wire.host.unsettled))
+            assert udp.ask() == TWO

@@ -26,6 +26,7 @@ int nft_run_cmd_from_buffer(struct nft_ctx *nft, const char *buf);
 """
 _GET_GENERATION, _REQUEST = 0x0A10, 1
 _COUNTED = r"packets (\d+) bytes (\d+)"
+_COUNTER = re.compile(rf"counter (\S+) {{\s+{_COUNTED}\s+}}")
 
 
 class RulesError(Exception):
@@ -43,6 +44,9 @@ def load_rules(rules: str, stamp: Stamp, place: Place) -> None:
     Raises:
         RulesError: they are not taken.
     """
+    if _COUNTER.search(rules):
+        old = {one[1]: one[0] for one in _COUNTER.finditer(run("list counters"))}
+        rules = _COUNTER.sub(lambda new: old.get(new[1], new[0]), rules)
     run(rules + table("inet", place.stamps, chain(str(stamp)), chain(f"g{generation() + 1}")))
     if place.table:
         run(f"add chain inet {place.stamps} {_seal(place)}")
@@ -53,6 +57,11 @@ def loaded_stamp(place: Place) -> Stamp | None:
     words = _listing(place.stamps).split()
     stamp = next(filter(None, map(read_stamp, words)), None)
     return stamp if stamp is None or _seal(place) in words else replace(stamp, digest="")
+
+
+def counters() -> dict[str, tuple[int, int]]:
+    """Return the packets and bytes of each named counter in this thread's namespace."""
+    return {one[1]: (int(one[2]), int(one[3])) for one in _COUNTER.finditer(run("list counters"))}
 
 
 def _seal(place: Place) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from ipaddress import ip_network
 
 from net.agent.rules import qos
+from net.agent.rules.balancers import BALANCED, admission
 from net.agent.rules.table import (
     IP,
     NEIGHBOURS,
@@ -81,6 +82,8 @@ def _passing(router: Router) -> Iterator[str]:
     yield "ct state invalid iifname @gateway counter drop"
     yield "jump opening"
     yield "iifname @legs accept"
+    if any(one.udp_listeners for one in router.balancers):
+        yield f"{BALANCED} accept"
     yield "iifname @gateway oifname @legs accept"
     yield "counter drop"
 
@@ -93,14 +96,9 @@ def _input(router: Router) -> Iterator[str]:
     if router.hides:  # from outside, an address inside is reached by a floating one only
         yield f"{_UNTRANSLATED} fib daddr . iif type != local drop"
     for balancer in router.balancers:
-        version = balancer.address.version
-        for listener in balancer.listeners:
-            rule = f"{IP[version]} daddr {balancer.address} tcp dport {listener.port} accept"
-            if not listener.allowed:
-                yield rule
-            for range_ in listener.allowed:
-                if range_.version == version:
-                    yield f"{IP[version]} saddr {range_} {rule}"
+        target = f"{IP[balancer.address.version]} daddr {balancer.address}"
+        for listener in balancer.tcp_listeners:
+            yield from admission(balancer, listener, f"{target} tcp dport {listener.port} accept")
     yield "counter drop"
 
 

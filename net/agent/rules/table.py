@@ -79,6 +79,11 @@ def name_set(name: str, interfaces: Iterable[str]) -> str:
     return named_set(name, "type ifname", (f'"{one}"' for one in interfaces))
 
 
+def counter(name: str) -> str:
+    """Return a counter that goes on counting when its table is replaced."""
+    return f"counter {name} {{ packets 0 bytes 0 }}"
+
+
 def hook(name: str, policy: str, priority: str = "filter", kind: str = "filter") -> str:
     """Return where packets enter a chain, and what becomes of those that no rule names."""
     return f"type {kind} hook {name} priority {priority}; policy {policy};"

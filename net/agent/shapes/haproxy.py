@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from net.agent.shape import Server
@@ -34,6 +35,18 @@ _HEADERS = {
     "X-Forwarded-For": "option forwardfor",
     "X-Forwarded-Port": "http-request set-header X-Forwarded-Port %[dst_port]",
     "X-Forwarded-Proto": "http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]",
+} | {
+    f"X-SSL-{name}": f"http-request set-header X-SSL-{name} {value}"
+    for name, value in {
+        "Client-Verify": "%[ssl_c_verify]",
+        "Client-Has-Cert": "%[ssl_c_used]",
+        "Client-DN": "%{+Q}[ssl_c_s_dn]",
+        "Client-CN": "%{+Q}[ssl_c_s_dn(cn)]",
+        "Issuer": "%{+Q}[ssl_c_i_dn]",
+        "Client-SHA1": "%{+Q}[ssl_c_sha1,hex]",
+        "Client-Not-Before": "%{+Q}[ssl_c_notbefore]",
+        "Client-Not-After": "%{+Q}[ssl_c_notafter]",
+    }.items()
 }
 
 
@@ -42,27 +55,28 @@ def balancer_folder(router: Path, id_: str) -> Path:
     return router / of("lb-", id_)
 
 
-def balancer_server(balancer: Balancer, router: Path) -> Server:
-    """Return the process of a balancer, given the folder of its router."""
-    folder, pools = balancer_folder(router, balancer.id), {one.id: one for one in balancer.pools}
+def balancer_server(balancer: Balancer, router: Path, failing: Collection[str] = ()) -> Server:
+    """Return the process of a balancer. Of pools of UDP, it only checks the members.
+
+    Args:
+        balancer: what is wanted.
+        router: the folder of its router.
+        failing: ids of members that are down.
+    """
+    folder = balancer_folder(router, balancer.id)
+    pools = {one.id: _as_checked(one, failing) for one in balancer.pools}
     # By a peer that is itself, HAProxy hands its tables of sessions to its successor.
     lines = ["peers successor", f"peer local abns@{balancer.id}"]
-    files: dict[str, str] = {}
+    for listener in balancer.tcp_listeners:
+        tls = _tls(listener, folder) if listener.protocol == "TERMINATED_HTTPS" else ()
+        bind = " ".join((f"bind {balancer.address}:{listener.port}", *tls))
+        lines += (f"frontend {listener.id}", bind, *_frontend(listener))
     for listener in balancer.listeners:
-        pems = {f"{listener.id}-{n}.pem": pem for n, pem in enumerate(listener.certificates)}
-        files |= pems
-        tls = "".join(f" crt {folder / name}" for name in pems)
-        is_tls = listener.protocol == "TERMINATED_HTTPS"
-        lines += (
-            f"frontend {listener.id}",
-            f"bind {balancer.address}:{listener.port}"
-            + (f" ssl{tls} ssl-min-ver TLSv1.2 alpn h2,http/1.1" if is_tls else ""),
-            *_frontend(listener),
-        )
         used = {listener.pool, *(policy.pool for policy in listener.policies)}
         for id_ in sorted(filter(None, used)):  # a pool that is switched off has no members
-            lines += _backend(pools.get(id_, Pool(id=id_)), listener)
-    return haproxy(folder, lines, files)
+            lines += _backend(pools.get(id_, Pool(id=id_)), listener, folder)
+    parts: tuple[Listener | Pool, ...] = (*balancer.listeners, *balancer.pools)
+    return haproxy(folder, lines, {name: pem for one in parts for _, name, pem in _files(one)})
 
 
 def haproxy(folder: Path, sections: list[str], files: dict[str, str]) -> Server:
@@ -86,6 +100,34 @@ def haproxy(folder: Path, sections: list[str], files: dict[str, str]) -> Server:
     return Server(folder, arguments, {"haproxy.cfg": "\n".join(lines), **files})
 
 
+def _as_checked(pool: Pool, failing: Collection[str]) -> Pool:
+    """Return a pool without the members that the agent's own checks have found down."""
+    if not pool.is_probed:
+        return pool
+    members = tuple(one for one in pool.members if one.id not in failing)
+    return replace(pool, members=members, monitor=None)
+
+
+def _files(part: Listener | Pool) -> Iterator[tuple[str, str, str]]:
+    """Yield keyword, name and content of each file that a part has for TLS."""
+    pems = [("crt", pem) for pem in part.certificates]
+    others = [("ca-file", part.tls.authority), ("crl-file", part.tls.revoked)]
+    for number, (keyword, pem) in enumerate((*pems, *others)):
+        if pem:
+            yield keyword, f"{part.id}-{number}.pem", pem
+
+
+def _tls(part: Listener | Pool, folder: Path) -> Iterator[str]:
+    """Yield the options for TLS, which are alike for `bind` and `server`."""
+    tls, versions = part.tls, part.tls.versions or ("TLSv1.2", "TLSv1.3")
+    yield f"ssl ssl-min-ver {min(versions)} ssl-max-ver {max(versions)}"
+    yield from (f"{keyword} {folder / name}" for keyword, name, _ in _files(part))
+    yield f"verify {('optional' if tls.is_optional else 'required') if tls.authority else 'none'}"
+    alpn = ",".join(tls.alpn) or ("h2,http/1.1" if isinstance(part, Listener) else "")
+    options = {"ciphers": tls.ciphers, "ciphersuites": tls.suites, "alpn": alpn}
+    yield from (f"{keyword} {value}" for keyword, value in options.items() if value)
+
+
 def _is_http(listener: Listener) -> bool:
     return listener.protocol in ("HTTP", "TERMINATED_HTTPS")
 
@@ -99,6 +141,9 @@ def _frontend(listener: Listener) -> Iterator[str]:
     if _is_http(listener):
         yield "mode http"
         yield from (_HEADERS[name] for name in listener.headers)
+        if listener.hsts and listener.certificates:
+            value = _word(listener.hsts.replace("%", "%%"))
+            yield f"http-after-response set-header Strict-Transport-Security {value}"
         for number, policy in enumerate(listener.policies):
             if policy.conditions:
                 yield from _policy(number, policy, listener)
@@ -130,7 +175,7 @@ def _condition(condition: Condition) -> str:
     return f"{sample} -m {_MATCHES[condition.comparison]} -- {_word(condition.value)}"
 
 
-def _backend(pool: Pool, listener: Listener) -> Iterator[str]:
+def _backend(pool: Pool, listener: Listener, folder: Path) -> Iterator[str]:
     """Yield a pool as one listener uses it, whose mode and timeouts it takes."""
     yield f"backend {pool.id}:{listener.id}"
     yield f"mode {'http' if _is_http(listener) else 'tcp'}"
@@ -148,6 +193,7 @@ def _backend(pool: Pool, listener: Listener) -> Iterator[str]:
         yield f"stick match req.cook({pool.cookie})"
     if pool.monitor is not None:
         yield from _monitor(pool.monitor)
+    yield f"default-server {' '.join(_tls(pool, folder)) if pool.uses_tls else 'verify none'}"
     yield from (" ".join(_member(member, pool)) for member in pool.members)
 
 
@@ -163,11 +209,9 @@ def _monitor(monitor: Monitor) -> Iterator[str]:
 
 
 def _member(member: Member, pool: Pool) -> Iterator[str]:
-    yield f"server {member.id} {member.address}:{member.port} weight {member.weight} verify none"
+    yield f"server {member.id} {member.address}:{member.port} weight {member.weight}"
     if member.is_backup:
         yield "backup"
-    if pool.uses_tls:
-        yield "ssl"
     if pool.protocol in _PROXY:
         yield _PROXY[pool.protocol]
     if pool.persistence == "HTTP_COOKIE":

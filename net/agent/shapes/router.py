@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from ipaddress import ip_interface, ip_network
 from types import MappingProxyType
 
 from net import naming
+from net.agent.rules.balancers import balancing_rules
 from net.agent.rules.router import router_rules
 from net.agent.shape import End, Link, Shape, Way, place
 from net.agent.shapes.dnsmasq import advertisers
@@ -20,6 +21,7 @@ SETTINGS: Mapping[str, str] = MappingProxyType(
     {
         **STATIC,
         "ipv4/ip_forward": "1",
+        "ipv4/ping_group_range": "0\t0",  # for health checks
         "ipv4/conf/all/send_redirects": "0",
         "ipv4/conf/default/send_redirects": "0",
         "ipv6/conf/all/forwarding": "1",
@@ -27,7 +29,9 @@ SETTINGS: Mapping[str, str] = MappingProxyType(
 )
 
 
-def router_shape(cloud: str, id_: str, router: Router, hosts: Iterable[Address]) -> Shape:
+def router_shape(
+    cloud: str, id_: str, router: Router, hosts: Iterable[Address], failing: Collection[str] = ()
+) -> Shape:
     """Return what a router's namespace consists of.
 
     Args:
@@ -35,15 +39,16 @@ def router_shape(cloud: str, id_: str, router: Router, hosts: Iterable[Address])
         id_: of the router.
         router: what is wanted.
         hosts: addresses of the cloud's hosts.
+        failing: ids of members of load balancers that are down.
     """
     legs = (*router.legs, *([router.gateway] if router.gateway else []))
     folder = place(cloud, id_).folder
-    balancers = (balancer_server(one, folder) for one in router.balancers)
+    balancers = (balancer_server(one, folder, failing) for one in router.balancers)
     return Shape(
         links={naming.leg(leg.id): _link(cloud, router, leg) for leg in legs},
         ways=_ways(router, legs),
         settings=SETTINGS,
-        rules=router_rules(router, hosts),
+        rules=router_rules(router, hosts) + balancing_rules(router, failing),
         servers=(*advertisers(router, folder), *balancers),
     )
 

@@ -9,6 +9,7 @@ from pydantic import BeforeValidator, Field
 from net.api.bodies import (
     Body,
     DomainName,
+    ListOfIds,
     OptionalId,
     Owned,
     Tags,
@@ -16,14 +17,24 @@ from net.api.bodies import (
     Unsupported,
     blank_as_null,
 )
-from net.balancing import TEXT, Seconds, Token
+from net.balancing import (
+    TEXT,
+    Alpn,
+    Ciphers,
+    Header,
+    ListenerProtocol,
+    MonitorKind,
+    PoolProtocol,
+    Seconds,
+    TlsVersion,
+    Token,
+)
 from net.values import Amount, PortNumber
 
 Algorithm = Literal["ROUND_ROBIN", "LEAST_CONNECTIONS", "SOURCE_IP"]
 PolicyAction = Literal["REJECT", "REDIRECT_TO_POOL", "REDIRECT_TO_URL", "REDIRECT_PREFIX"]
 RuleType = Literal["HOST_NAME", "PATH", "FILE_TYPE", "HEADER", "COOKIE"]
 Comparison = Literal["EQUAL_TO", "STARTS_WITH", "ENDS_WITH", "CONTAINS", "REGEX"]
-Header = Literal["X-Forwarded-For", "X-Forwarded-Port", "X-Forwarded-Proto"]
 Provider = Literal["amphora", "octavia", "haproxy"]
 """All are the same. Clients decide by the name which features they use."""
 
@@ -99,7 +110,7 @@ class NewMonitor(MonitorChanges, Owned):
     """A new health monitor."""
 
     pool_id: OptionalId = None
-    type: Literal["TCP", "HTTP", "HTTPS", "TLS-HELLO"]
+    type: MonitorKind
     delay: Seconds
     timeout: Seconds
     max_retries: Retries
@@ -113,11 +124,11 @@ class Persistence(Body):
 
 
 class TlsOptions(Body):
-    """What cannot be chosen of TLS."""
+    """What can be chosen of TLS."""
 
-    tls_ciphers: Unsupported = None
-    tls_versions: Unsupported = None
-    alpn_protocols: Unsupported = None
+    tls_ciphers: Annotated[Ciphers | None, _BLANK] = None
+    tls_versions: Annotated[list[TlsVersion], Field(max_length=2)] | None = None
+    alpn_protocols: Annotated[list[Alpn], Field(max_length=3)] | None = None
 
 
 class PoolChanges(Changes, TlsOptions):
@@ -128,15 +139,15 @@ class PoolChanges(Changes, TlsOptions):
         Persistence | None, BeforeValidator(lambda value: value or None)
     ] = None
     tls_enabled: bool | None = False
-    tls_container_ref: Unsupported = None
-    ca_tls_container_ref: Unsupported = None
-    crl_container_ref: Unsupported = None
+    tls_container_ref: Text | None = None
+    ca_tls_container_ref: Text | None = None
+    crl_container_ref: Text | None = None
 
 
 class NewPool(PoolChanges, Owned):
     """A new pool; within a larger request, its name alone stands for one of that request."""
 
-    protocol: Literal["TCP", "HTTP", "HTTPS", "PROXY", "PROXYV2"] | None = None
+    protocol: PoolProtocol | None = None
     loadbalancer_id: OptionalId = None
     listener_id: OptionalId = None
     members: list[NewMember] | None = None
@@ -194,18 +205,18 @@ class ListenerChanges(Changes, TlsOptions):
     timeout_tcp_inspect: Amount | None = None
     default_tls_container_ref: Text | None = None
     sni_container_refs: Annotated[list[Text], Field(max_length=24)] | None = None
-    client_authentication: Literal["NONE"] | None = None
-    client_ca_tls_container_ref: Unsupported = None
-    client_crl_container_ref: Unsupported = None
-    hsts_max_age: Unsupported = None
-    hsts_include_subdomains: Unsupported = None
-    hsts_preload: Unsupported = None
+    client_authentication: Literal["NONE", "OPTIONAL", "MANDATORY"] | None = None
+    client_ca_tls_container_ref: Text | None = None
+    client_crl_container_ref: Text | None = None
+    hsts_max_age: Amount | None = None
+    hsts_include_subdomains: bool | None = False
+    hsts_preload: bool | None = False
 
 
 class NewListener(ListenerChanges, Owned):
     """A new listener."""
 
-    protocol: Literal["TCP", "HTTP", "HTTPS", "TERMINATED_HTTPS"]
+    protocol: ListenerProtocol
     protocol_port: PortNumber
     loadbalancer_id: OptionalId = None
     default_pool: NewPool | None = None
@@ -216,7 +227,7 @@ class BalancerChanges(Changes):
     """What can be changed of a load balancer."""
 
     vip_qos_policy_id: Unsupported = None
-    vip_sg_ids: Unsupported = None
+    vip_sg_ids: ListOfIds | None = None
 
 
 class NewBalancer(BalancerChanges, Owned):

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from typing import Any, get_args
 
 from atoll.web import Call, CatalogEntry, Json, Problem, Route, Service, ServiceContext
@@ -27,10 +28,11 @@ _ROOT = "/v2/lbaas"
 
 async def _fetch_certificates(net: Net, caller: Caller, ref: Ref) -> None:
     """Read the certificates that a request names from the caller's own store."""
-    for listener in (ref, *(ref.get("listeners") or ())):
-        if named := certificates.references(listener):
-            account = net.store.project(caller.project_id)
-            listener["fetched"] = {one: await certificates.fetch(account, one) for one in named}
+    if certificates.named(ref):
+        ref["fetched"] = await certificates.fetch(net.store.project(caller.project_id), ref)
+    lists = (ref.get(name) or () for name in ("listeners", "pools", "l7policies"))
+    for part in filter(None, chain(*lists, map(ref.get, ("default_pool", "redirect_pool")))):
+        await _fetch_certificates(net, caller, part)
 
 
 def _collection(
@@ -53,6 +55,7 @@ def _collection(
         kind=kind,
         show=partial(views.show, view),
         narrow=narrow,
+        prepare=_fetch_certificates,
         **plain | more,
     )
 
@@ -66,9 +69,9 @@ COLLECTIONS = (
         new=bodies.NewBalancer,
         changes=bodies.BalancerChanges,
         create=balancers.create,
+        change=balancers.change,
         remove=balancers.remove,
         remove_all=balancers.remove_all,
-        prepare=_fetch_certificates,
         actions=[
             Action("status", views.statuses),
             Action("statuses", views.statuses),
@@ -85,7 +88,6 @@ COLLECTIONS = (
         create=listeners.create,
         change=listeners.change,
         remove=listeners.remove,
-        prepare=_fetch_certificates,
         actions=[Action("stats", views.statistics)],
     ),
     _collection(

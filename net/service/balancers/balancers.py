@@ -20,15 +20,14 @@ def create(work: Work, ref: Ref) -> Ref:
     id_ = work.new_id()
     port = PORTS.own(work, ref["vip_port_id"]) if ref.get("vip_port_id") else _new_port(work, ref)
     fixed = _virtual_ip(work, port, ref)
-    port = ports.change(work, port, {"security_groups": []})  # its listeners say who gets in
     taken = {
         "device_owner": VIP,
         "device_id": f"lb-{id_}",
-        "port_security_enabled": False,
         "allowed_address_pairs": [],
         "admin_state_up": True,
     }
-    ports.store(work, port, {**taken, "name": port["name"] or f"octavia-lb-{id_}"})
+    port = ports.store(work, port, {**taken, "name": port["name"] or f"octavia-lb-{id_}"})
+    ports.change(work, port, {"security_groups": ref.get("vip_sg_ids")})
     row = BALANCERS.create(
         work,
         {
@@ -48,6 +47,14 @@ def create(work: Work, ref: Ref) -> Ref:
     for listener in ref.get("listeners") or ():
         listeners.create(work, {**listener, "loadbalancer_id": id_})
     return row
+
+
+def change(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change a load balancer; its security groups are those of its port."""
+    if "vip_sg_ids" in changes:
+        port = PORTS.get(work, row["vip_port_id"])
+        ports.change(work, port, {"security_groups": changes["vip_sg_ids"]})
+    return BALANCERS.change(work, row, changes)
 
 
 def remove(work: Work, row: Ref) -> None:

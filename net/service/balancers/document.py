@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
-from ipaddress import ip_address, ip_network
+from collections.abc import Iterator
+from ipaddress import collapse_addresses, ip_address, ip_network
+from typing import Any
 
 from net import model
 from net.balancing import Balancer, Condition, Listener, Member, Monitor, Policy, Pool
-from net.service.balancers.certificates import unseal
+from net.service.balancers.certificates import bundles, unseal
+from net.service.balancers.tls import tls_of
+from net.service.hosts.security import security_groups
+from net.service.ports import groups_of
 from net.service.work import Ref, Work
+from net.values import Range
+from net.wanted import TCP, UDP
 
 
 def balancer_of(work: Work, row: Ref) -> Balancer:
@@ -17,15 +24,49 @@ def balancer_of(work: Work, row: Ref) -> Balancer:
         return Balancer(id=row["id"], address=address)
     listeners = work.where(model.listeners, loadbalancer_id=row["id"], admin_state_up=True)
     pools = work.where(model.pools, loadbalancer_id=row["id"])
+    gate = _Gate(work, row["vip_port_id"], address.version)
     return Balancer(
         id=row["id"],
         address=address,
-        listeners=tuple(_listener(work, one) for one in listeners),
+        listeners=tuple(_listener(work, one, gate.clients(one)) for one in listeners),
         pools=tuple(_pool(work, one) for one in pools),
     )
 
 
-def _listener(work: Work, row: Ref) -> Listener:
+class _Gate:
+    """The security groups of a virtual IP, which narrow what its listeners allow."""
+
+    def __init__(self, work: Work, port_id: str, version: int) -> None:
+        self._own = groups_of(work, [port_id])[port_id]
+        self._groups = {one.id: one for one in security_groups(work, self._own)}
+        self._all = ip_network("0.0.0.0/0" if version == 4 else "::/0")
+
+    def clients(self, listener: Ref) -> list[Range]:
+        """Return the ranges that may use a listener."""
+        allowed: list[Any] = [*map(ip_network, listener["allowed_cidrs"])] or [self._all]
+        if self._own:
+            sources = self._sources(listener)
+            allowed = [
+                max(one, other, key=lambda range_: range_.prefixlen)
+                for one in sources
+                for other in allowed
+                if one.version == other.version and other.overlaps(one)
+            ]
+        return list(collapse_addresses(allowed))
+
+    def _sources(self, listener: Ref) -> Iterator[Range]:
+        protocol, port = UDP if listener["protocol"] == "UDP" else TCP, listener["protocol_port"]
+        for rule in (rule for id_ in self._own for rule in self._groups[id_].rules):
+            is_inward = (rule.direction, rule.version) == ("in", self._all.version)
+            has_port = rule.first is None or rule.first <= port <= (rule.last or 0)
+            if is_inward and rule.protocol in (None, protocol) and has_port:
+                yield from (
+                    self._groups[rule.group].members if rule.group else [rule.remote or self._all]
+                )
+
+
+def _listener(work: Work, row: Ref, clients: list[Range]) -> Listener:
+    kept = unseal(work, row)
     policies = work.where(model.l7policies, listener_id=row["id"], admin_state_up=True)
     return Listener(
         id=row["id"],
@@ -35,8 +76,11 @@ def _listener(work: Work, row: Ref) -> Listener:
         policies=tuple(
             _policy(work, one) for one in sorted(policies, key=lambda one: one["position"])
         ),
-        certificates=tuple(unseal(work, row).values()),
-        allowed=tuple(map(ip_network, row["allowed_cidrs"])),
+        certificates=tuple(kept[one] for one in bundles(row)),
+        tls=tls_of(row, kept),
+        hsts=_hsts(row),
+        allowed=tuple(one for one in clients if one.prefixlen),
+        is_closed=not clients,
         headers=tuple(
             name for name, value in row["insert_headers"].items() if value.lower() == "true"
         ),
@@ -46,6 +90,12 @@ def _listener(work: Work, row: Ref) -> Listener:
         member_timeout_ms=row["timeout_member_data"],
         inspect_timeout_ms=row["timeout_tcp_inspect"],
     )
+
+
+def _hsts(row: Ref) -> str | None:
+    flags = {"includeSubDomains": row["hsts_include_subdomains"], "preload": row["hsts_preload"]}
+    value = "; ".join((f"max-age={row['hsts_max_age']}", *filter(flags.get, flags)))
+    return None if row["hsts_max_age"] is None else value
 
 
 def _policy(work: Work, row: Ref) -> Policy:
@@ -71,6 +121,7 @@ def _pool(work: Work, row: Ref) -> Pool:
     """Return a pool. One that is off has no members: its requests must not go to another."""
     members = work.where(model.members, pool_id=row["id"], admin_state_up=True)
     monitors = work.where(model.monitors, pool_id=row["id"], admin_state_up=True)
+    kept = unseal(work, row)
     return Pool(
         id=row["id"],
         protocol=row["protocol"],
@@ -80,6 +131,8 @@ def _pool(work: Work, row: Ref) -> Pool:
         persistence=row["session_persistence"].get("type"),
         cookie=row["session_persistence"].get("cookie_name"),
         uses_tls=row["tls_enabled"],
+        tls=tls_of(row, kept),
+        certificates=tuple(kept[one] for one in bundles(row)),
     )
 
 

@@ -6,7 +6,7 @@ import re
 
 from net import model
 from net.errors import BalancerConflict, BalancerInvalid, TooMany
-from net.service.balancers import certificates, pools
+from net.service.balancers import pools, tls
 from net.service.balancers.parts import BALANCERS, LISTENERS, POLICIES, RULES
 from net.service.ip import parse_address, parse_range
 from net.service.kinds import drop_parts
@@ -21,14 +21,18 @@ _TARGETS = {
 }
 
 
+def transport(listener: Ref) -> str:
+    """Return the protocol that a listener's port is of."""
+    return "udp" if listener["protocol"] == "UDP" else "tcp"
+
+
 def create(work: Work, ref: Ref) -> Ref:
     """Have a load balancer listen at a port."""
     if not ref.get("loadbalancer_id"):
         raise BalancerInvalid("a listener needs a loadbalancer_id")
     balancer = BALANCERS.own(work, ref["loadbalancer_id"])
-    if work.count(
-        model.listeners, loadbalancer_id=balancer["id"], protocol_port=ref["protocol_port"]
-    ):
+    port = {"loadbalancer_id": balancer["id"], "protocol_port": ref["protocol_port"]}
+    if transport(ref) in map(transport, work.where(model.listeners, **port)):
         raise BalancerConflict(f"Another listener is using protocol_port {ref['protocol_port']}")
     if ref.get("default_pool"):
         ref = {**ref, "default_pool_id": pools.embedded(work, balancer["id"], ref["default_pool"])}
@@ -107,13 +111,15 @@ def _checked(work: Work, ref: Ref) -> Ref:
         pools.check_behind(work, ref, ref["default_pool_id"])
     if ref.get("insert_headers") and ref["protocol"] not in pools.READS_HTTP:
         raise BalancerInvalid(f"a listener of {ref['protocol']} cannot insert headers")
-    if ref["protocol"] != "TERMINATED_HTTPS" and certificates.references(ref):
-        raise BalancerInvalid("certificates are for listeners of TERMINATED_HTTPS")
+    if ref["protocol"] != "TERMINATED_HTTPS":
+        headers = (name for name in ref.get("insert_headers") or () if name.startswith("X-SSL"))
+        for name in (*filter(ref.get, tls.OF_LISTENERS), *headers):
+            raise BalancerInvalid(f"{name} is for listeners of TERMINATED_HTTPS")
     if ref["protocol"] == "TERMINATED_HTTPS" and not ref.get("default_tls_container_ref"):
         raise BalancerInvalid("a listener of TERMINATED_HTTPS needs a default_tls_container_ref")
     version = parse_address(BALANCERS.get(work, ref["loadbalancer_id"])["vip_address"]).version
     allowed = [str(parse_range(text, version)) for text in ref.get("allowed_cidrs") or ()]
-    return {**ref, "allowed_cidrs": allowed, "sealed_certificates": certificates.seal(work, ref)}
+    return tls.checked(work, {**ref, "allowed_cidrs": allowed})
 
 
 def _aimed(work: Work, policy: Ref) -> Ref:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from net import model
 from net.errors import BalancerConflict, BalancerInvalid
+from net.service.balancers import tls
 from net.service.balancers.parts import BALANCERS, LISTENERS, MEMBERS, MONITORS, POOLS
 from net.service.ip import parse_address
 from net.service.kinds import drop_parts
@@ -15,11 +16,13 @@ from net.service.work import Ref, Work
 READS_HTTP = ("HTTP", "TERMINATED_HTTPS")
 """Protocols of listeners that see the requests."""
 
+_PROXY = ("PROXY", "PROXYV2")
 _BEHIND = {
-    "HTTP": ("HTTP",),
-    "TERMINATED_HTTPS": ("HTTP",),
-    "HTTPS": ("HTTPS", "TCP"),
-    "TCP": ("HTTP", "HTTPS", "TCP"),
+    "HTTP": ("HTTP", *_PROXY),
+    "TERMINATED_HTTPS": ("HTTP", *_PROXY),
+    "HTTPS": ("HTTPS", "TCP", *_PROXY),
+    "TCP": ("HTTP", "HTTPS", "TCP", *_PROXY),
+    "UDP": ("UDP",),
 }
 _HTTP_CHECK = {
     "http_method": "GET",
@@ -38,7 +41,7 @@ def create(work: Work, ref: Ref) -> Ref:
         raise BalancerInvalid("Must provide at least one of: loadbalancer_id, listener_id")
     listener = LISTENERS.own(work, ref["listener_id"]) if ref.get("listener_id") else {}
     balancer = BALANCERS.own(work, ref.get("loadbalancer_id") or listener["loadbalancer_id"])
-    row = _checked(POOLS.add(work, balancer, ref))
+    row = _checked(POOLS.add(work, balancer, tls.checked(work, {**ref, "id": work.new_id()})))
     if listener:
         if listener["default_pool_id"]:
             raise BalancerConflict(f"Listener {listener['id']} already has a default pool")
@@ -61,7 +64,7 @@ def embedded(work: Work, balancer_id: str, ref: Ref) -> str:
 
 def change(work: Work, row: Ref, changes: Ref) -> Ref:
     """Change a pool."""
-    return _checked(POOLS.change(work, row, changes))
+    return _checked(POOLS.change(work, row, tls.checked(work, row | changes)))
 
 
 def remove(work: Work, row: Ref) -> None:
@@ -81,7 +84,7 @@ def check_behind(work: Work, listener: Ref, pool_id: str) -> None:
     pool = POOLS.see(work, pool_id)
     if pool["loadbalancer_id"] != listener["loadbalancer_id"]:
         raise BalancerInvalid(f"pool {pool_id} belongs to another load balancer")
-    if pool["protocol"] not in ("PROXY", "PROXYV2", *_BEHIND[listener["protocol"]]):
+    if pool["protocol"] not in _BEHIND[listener["protocol"]]:
         raise BalancerInvalid(
             f"The pool protocol '{pool['protocol']}' is invalid while the listener protocol is "
             f"'{listener['protocol']}'"
@@ -94,6 +97,10 @@ def create_member(work: Work, ref: Ref) -> Ref:
     if ref.get("subnet_id"):
         SUBNETS.see(work, ref["subnet_id"])
     address, port = ref["address"], ref["protocol_port"]
+    if pool["protocol"] == "UDP":
+        version = parse_address(BALANCERS.get(work, pool["loadbalancer_id"])["vip_address"]).version
+        if parse_address(address).version != version:
+            raise BalancerInvalid(f"a member for UDP needs an IPv{version} address, like the VIP")
     if work.count(model.members, pool_id=pool["id"], address=address, protocol_port=port):
         raise BalancerConflict(f"Duplicate member with address {address} and protocol_port {port}")
     return MEMBERS.add(work, pool, ref)
@@ -130,6 +137,8 @@ def create_monitor(work: Work, ref: Ref) -> Ref:
     pool = POOLS.own(work, ref["pool_id"])
     if work.count(model.monitors, pool_id=pool["id"]):
         raise BalancerConflict("This pool already has a health monitor")
+    if ref["type"] == "UDP-CONNECT" and pool["protocol"] != "UDP":
+        raise BalancerInvalid("a health monitor of type UDP-CONNECT is for pools of UDP")
     return MONITORS.add(work, pool, _completed(ref))
 
 
@@ -142,8 +151,11 @@ def _checked(pool: Ref) -> Ref:
     kind, cookie = (pool["session_persistence"].get(name) for name in ("type", "cookie_name"))
     if (kind == "APP_COOKIE") != bool(cookie):
         raise BalancerInvalid("cookie_name goes with the session persistence APP_COOKIE")
-    if kind in ("APP_COOKIE", "HTTP_COOKIE") and pool["protocol"] in ("TCP", "HTTPS"):
+    if kind in ("APP_COOKIE", "HTTP_COOKIE") and pool["protocol"] in ("TCP", "UDP", "HTTPS"):
         raise BalancerInvalid(f"a pool of {pool['protocol']} sees no cookies")
+    is_proxied = pool["tls_enabled"] or pool["lb_algorithm"] == "LEAST_CONNECTIONS"
+    if pool["protocol"] == "UDP" and is_proxied:
+        raise BalancerInvalid("a pool of UDP has neither TLS nor LEAST_CONNECTIONS")
     return pool
 
 

@@ -9,6 +9,7 @@ from net import model
 from net.service.balancers.parts import BALANCERS, balancer_id
 from net.service.hosts.scheduling import is_alive
 from net.service.kinds import grouped, picked, tags_of
+from net.service.ports import groups_of
 from net.service.work import Ref, Work
 
 _COUNTERS = ("active_connections", "bytes_in", "bytes_out", "request_errors", "total_connections")
@@ -37,6 +38,7 @@ class Tree:
         self._monitors = grouped(parts(model.monitors), "pool_id")
         self._policies = grouped(parts(model.l7policies), "listener_id")
         self._rules = grouped(parts(model.l7rules), "l7policy_id")
+        self._groups = groups_of(work, [self._root["vip_port_id"]])
         self._provisioning, self._fault = _provisioning(work, self._root)
 
     def balancer(self, row: Ref) -> Ref:
@@ -49,6 +51,7 @@ class Tree:
             **unset,
             **parts,
             "additional_vips": [],
+            "vip_sg_ids": self._groups[row["vip_port_id"]],
             "fault": self._fault or None,
         }
 
@@ -58,7 +61,7 @@ class Tree:
             "loadbalancers": _ids([self._root]),
             "l7policies": _ids(self._policies[row["id"]]),
             "allowed_cidrs": row["allowed_cidrs"] or None,
-            "client_authentication": "NONE",
+            "client_authentication": row["client_authentication"] or "NONE",
         }
 
     def pool(self, row: Ref) -> Ref:
@@ -159,7 +162,7 @@ def statistics(work: Work, row: Ref, _ref: Ref) -> Ref:
         for id_, one in root["report"].get("listeners", {}).items()
         if row["id"] in (id_, root["id"])
     ]
-    return {"stats": {name: sum(one[name] for one in counted) for name in _COUNTERS}}
+    return {"stats": {name: sum(one.get(name, 0) for one in counted) for name in _COUNTERS}}
 
 
 def _provisioning(work: Work, row: Ref) -> tuple[str, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import cache, partial
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_interface, ip_network
 
@@ -12,8 +12,9 @@ from net import model
 from net.service import addresses
 from net.service.balancers.document import balancer_of
 from net.service.extensions import dhcp, segments
-from net.service.groups import PROTOCOLS, protocol_number
+from net.service.groups import PROTOCOLS
 from net.service.hosts import scheduling
+from net.service.hosts.security import security_groups
 from net.service.kinds import grouped
 from net.service.networks import NETWORKS
 from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS, VIP
@@ -21,12 +22,11 @@ from net.service.ports import PORTS, groups_of, subnets_of
 from net.service.routers import ROUTERS, connected
 from net.service.subnets import SUBNETS
 from net.service.work import Ref, Work
-from net.values import Interface, Range
+from net.values import Interface
 from net.wanted import (
     PORTS_MAX,
     Floating,
     Forwarding,
-    Group,
     Leg,
     Limit,
     Network,
@@ -38,7 +38,6 @@ from net.wanted import (
     Qos,
     Route,
     Router,
-    Rule,
     Segment,
     Subnet,
     Thing,
@@ -52,24 +51,6 @@ def thing_of(work: Work, kind: str, id_: str, host: Ref) -> Thing:
     if kind == "router":
         return router_of(work, ROUTERS.get(work, id_))
     return _lone_balancer(work, work.where(model.balancers, id=id_)[0])
-
-
-def security_groups(work: Work, ids: Collection[str]) -> Iterator[Group]:
-    """Yield security groups, and the groups whose members they admit."""
-    rows = work.where(model.rules, model.rules.c.security_group_id.in_(ids))
-    rules, asked = grouped(rows, "security_group_id"), {row["remote_group_id"] for row in rows}
-    for id_, group in work.by_id(model.groups, {*ids, *asked}).items():
-        members = tuple(_members(work, id_)) if id_ in asked else ()
-        yield Group(
-            id=id_,
-            rules=tuple(map(_rule, rules[id_])),
-            members=members,
-            is_stateful=group["stateful"],
-        )
-    for id_, group in work.by_id(
-        model.address_groups, (row["remote_address_group_id"] for row in rows)
-    ).items():
-        yield Group(id=id_, members=tuple(map(ip_network, group["addresses"])))
 
 
 def router_of(work: Work, row: Ref) -> Router:
@@ -274,28 +255,6 @@ def _qos(work: Work, policy_id: str | None) -> Qos | None:
         ingress=limit("ingress"),
         dscp=rules.get(("dscp_marking", "egress"), {}).get("dscp_mark"),
         egress_kbps_min=rules.get(("minimum_bandwidth", "egress"), {}).get("min_kbps", 0),
-    )
-
-
-def _members(work: Work, group_id: str) -> list[Range]:
-    """Return the addresses of all ports in a group, in whatever network they are."""
-    held, ports = model.fixed_ips, model.ports
-    within = select(model.port_groups.c.port_id).filter_by(security_group_id=group_id)
-    texts = set(work.column(select(held.c.ip_address).where(held.c.port_id.in_(within))))
-    for pairs in work.column(select(ports.c.allowed_address_pairs).where(ports.c.id.in_(within))):
-        texts.update(one["ip_address"] for one in pairs)
-    return [ip_network(text, strict=False) for text in sorted(texts)]
-
-
-def _rule(row: Ref) -> Rule:
-    return Rule(
-        direction="in" if row["direction"] == "ingress" else "out",
-        protocol=protocol_number(row),
-        first=row["port_range_min"],
-        last=row["port_range_max"],
-        remote=ip_network(row["remote_ip_prefix"]) if row["remote_ip_prefix"] else None,
-        group=row["remote_group_id"] or row["remote_address_group_id"],
-        version=4 if row["ethertype"] == "IPv4" else 6,
     )
 
 

@@ -7,9 +7,11 @@ from ipaddress import ip_network
 from net import model
 from net.agent.judging import Flow, Judge
 from net.service import addresses
+from net.service.balancers.listeners import transport
 from net.service.groups import protocol_number
-from net.service.hosts.documents import security_groups
+from net.service.hosts.security import security_groups
 from net.service.networks import NETWORKS
+from net.service.owners import VIP
 from net.service.ports import groups_of
 from net.service.reachability import remedies
 from net.service.reachability.findings import Obstacle, Packet
@@ -57,7 +59,8 @@ def check_groups(work: Work, port: Ref, direction: str, packet: Packet) -> None:
     """See that the security groups of a port let a packet pass, as "ingress" or "egress"."""
     groups = work.by_id(model.groups, groups_of(work, [port["id"]])[port["id"]])
     is_known = packet.is_reply and all(one["stateful"] for one in groups.values())
-    if is_known or not port["port_security_enabled"]:
+    is_balancers = port["device_owner"] == VIP and (direction == "egress" or packet.port is None)
+    if is_known or is_balancers or not port["port_security_enabled"]:
         return
     address = packet.target if direction == "ingress" else packet.source
     guest = Port(
@@ -94,7 +97,11 @@ def check_listener(work: Work, port: Ref, packet: Packet) -> None:
         model.listeners, loadbalancer_id=row["id"], protocol_port=packet.port, admin_state_up=True
     ):
         allowed = [packet.source in ip_network(one) for one in listener["allowed_cidrs"]]
-        if row["admin_state_up"] and packet.protocol == "tcp" and (any(allowed) or not allowed):
+        if (
+            row["admin_state_up"]
+            and packet.protocol == transport(listener)
+            and (any(allowed) or not allowed)
+        ):
             return
     raise Obstacle(
         "no_listener", "loadbalancer", row, f"has no enabled listener that allows {packet}"

@@ -1,0 +1,77 @@
+"""Reads keys, certificates and revocation lists as people save them, and writes plain PEM.
+
+Each function raises `ValueError` with the reason why a file is not what it is to be.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Callable
+from typing import TypeVar
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.serialization import pkcs12
+
+T = TypeVar("T")
+
+_PEM = serialization.Encoding.PEM
+_UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion)
+
+
+def bundle(data: bytes) -> str:
+    """Return a certificate, its chain and its key in this order, from PEM or PKCS #12."""
+    if text := _text(data):
+        if "ENCRYPTED" in text:
+            raise ValueError("its private key has a password")
+        chain = _load(data, "CERTIFICATE", x509.load_der_x509_certificate)
+        keys = _load(data, "PRIVATE KEY", lambda der: serialization.load_der_private_key(der, None))
+        key = next(iter(keys), None)
+    else:
+        try:
+            key, first, rest = pkcs12.load_key_and_certificates(data, None)
+        except _UNREADABLE as error:
+            raise ValueError("it is neither PEM, nor PKCS #12 without a password") from error
+        chain = [first, *rest] if first else rest
+    if key is None:
+        raise ValueError("it has no private key")
+    chain.sort(key=lambda one: one.public_key() != key.public_key())
+    if not chain or chain[0].public_key() != key.public_key():
+        raise ValueError("it has no certificate for its private key")
+    secret = key.private_bytes(
+        _PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return b"".join([*(one.public_bytes(_PEM) for one in chain), secret]).decode()
+
+
+def authorities(data: bytes) -> str:
+    """Return certificates, from PEM or DER."""
+    found = _load(data, "CERTIFICATE", x509.load_der_x509_certificate)
+    return "".join(one.public_bytes(_PEM).decode() for one in found)
+
+
+def revocations(data: bytes) -> str:
+    """Return revocation lists, from PEM or DER."""
+    found = _load(data, "CRL", x509.load_der_x509_crl)
+    return "".join(one.public_bytes(_PEM).decode() for one in found)
+
+
+def _text(data: bytes) -> str:
+    """Return the text of PEM without any space, which mail and editors change; else nothing."""
+    text = re.sub(rb"[^!-~]", b"", data).decode()  # this also reads UTF-16
+    return text if "-----BEGIN" in text else ""
+
+
+def _load(data: bytes, label: str, load: Callable[[bytes], T]) -> list[T]:
+    """Return all blocks of a kind, and at least one. A damaged one is never passed over."""
+    pattern = rf"BEGIN[A-Z0-9]{{0,9}}{label.replace(' ', '')}-----([^-]*)"
+    try:
+        blocks = [base64.b64decode(body) for body in re.findall(pattern, _text(data))]
+        found = [load(der) for der in (blocks if _text(data) else [data])]
+    except _UNREADABLE as error:
+        raise ValueError(f"its {label.lower()} is damaged, or of an unknown kind") from error
+    if not found:
+        raise ValueError(f"it has no {label.lower()}")
+    return found
