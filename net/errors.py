@@ -67,6 +67,11 @@ QosRuleNotFound = _kind(_M, "QosRuleNotFound", "QoS rule {} could not be found."
 TrunkNotFound = _kind(_M, "TrunkNotFound", "Trunk {} could not be found.")
 SubportNotFound = _kind(_M, "SubPortNotFound", "Port {} is no subport of trunk {}.")
 SegmentNotFound = _kind(_M, "SegmentNotFound", "Segment {} could not be found.")
+LabelNotFound = _kind(_M, "MeteringLabelNotFound", "Metering label {} does not exist.")
+LabelRuleNotFound = _kind(_M, "MeteringLabelRuleNotFound", "Metering label rule {} does not exist.")
+HelperNotFound = _kind(_M, "ConntrackHelperNotFound", "Conntrack helper {} could not be found.")
+RangeNotFound = _kind(_M, "NetworkSegmentRangeNotFound", "Segment range {} could not be found.")
+StatefulnessNotFound = _kind(_M, "NotFound", "Default statefulness {} could not be found.")
 FlavorNotFound = _kind(_M, "FlavorNotFound", "Flavor {} could not be found.")
 ForwardingNotFound = _kind(_M, "PortForwardingNotFound", "Port Forwarding {} could not be found.")
 BindingNotFound = _kind(
@@ -292,6 +297,9 @@ SegmentTaken = _kind(
     _C, "SegmentationIdInUse", "Unable to create the network. The segment {} is in use."
 )
 SegmentInUse = _kind(_C, "SegmentInUse", "Segment {} cannot be deleted: its network has ports.")
+RangeInUse = _kind(_C, "NetworkSegmentRangeReferencedByProject", "Networks use ids of range {}.")
+RangesOverlap = _kind(_C, "NetworkSegmentRangeOverlaps", "The range overlaps with range {}.")
+AlreadyThere = _kind(_C, "Conflict", "There is a {} already.")
 NoSegmentLeft = _kind(
     _C, "NoNetworkAvailable", "Unable to create the network. No segmentation id is left."
 )

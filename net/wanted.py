@@ -37,6 +37,9 @@ from net.values import (
 )
 
 PORTS_MAX = 10_000
+HELPERS_MAX = 50
+METERS_MAX = 100
+"""Labels of a project, shared labels, and rules of a label."""
 ICMP, TCP, UDP, ICMP6 = 1, 6, 17, 58
 WITH_PORTS = frozenset((6, 17, 33, 132, 136))
 """TCP, UDP, DCCP, SCTP and UDP-Lite, which all begin with the ports of sender and receiver."""
@@ -45,6 +48,7 @@ PHYSICAL_NAME = r"^[A-Za-z0-9_.-]{1,64}$"
 OPTION_NAME = r"^[A-Za-z0-9-]{1,64}$"
 OPTION_VALUE = r"^[A-Za-z0-9_.:/,@=+?&%~\[\] -]{0,255}$"
 
+HelperKind: TypeAlias = Literal["ftp", "tftp", "sip"]
 Mode: TypeAlias = Literal["slaac", "dhcpv6-stateless", "dhcpv6-stateful"]
 """How guests come by their addresses of IPv6."""
 
@@ -310,6 +314,33 @@ class Forwarding(Strict):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Helper(Strict):
+    """A conntrack helper, and the port whose connections it follows."""
+
+    kind: HelperKind
+    protocol: Literal["tcp", "udp"]
+    port: PortNumber
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Traffic(Strict):
+    """Packets that pass a gateway, by the addresses that they have inside."""
+
+    direction: Literal["in", "out"]
+    source: Range | None = None
+    target: Range | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Meter(Strict):
+    """A metering label. It counts a packet once at most."""
+
+    id: Id
+    counted: Annotated[tuple[Traffic, ...], Field(max_length=METERS_MAX)] = ()
+    excluded: Annotated[tuple[Traffic, ...], Field(max_length=METERS_MAX)] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Router(Strict):
     """A router. It is on one host; all others get a tombstone.
 
@@ -335,6 +366,8 @@ class Router(Strict):
     is_up: bool = True
     forwardings: Annotated[tuple[Forwarding, ...], Field(max_length=PORTS_MAX)] = ()
     qos: Qos | None = None
+    meters: Annotated[tuple[Meter, ...], Field(max_length=2 * METERS_MAX)] = ()
+    helpers: Annotated[tuple[Helper, ...], Field(max_length=HELPERS_MAX)] = ()
     balancers: Annotated[tuple[Balancer, ...], Field(max_length=1000)] = ()
 
 

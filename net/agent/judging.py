@@ -114,14 +114,20 @@ def _translates(router: Router, flow: Flow) -> bool:
     """Return whether a router still has the translation that a connection began with."""
     after = flow.translated or flow
     floating = [(one.outside, one.inside) for one in router.floating]
-    if after.target != flow.target:
-        return (flow.target, after.target) in floating or any(
-            (one.protocol, one.outside, one.inside) == (flow.protocol, flow.target, after.target)
-            and one.outside_ports[0] <= (flow.number or 0) <= one.outside_ports[1]
-            and one.inside_ports[0] <= (after.number or 0) <= one.inside_ports[1]
-            for one in router.forwardings
-        )
     own = [one.ip for one in router.gateway.addresses] if router.gateway and router.hides else []
+    if after.target != flow.target:
+        is_expected = bool(router.helpers) and flow.target in own
+        return (
+            is_expected
+            or (flow.target, after.target) in floating
+            or any(
+                (one.protocol, one.outside, one.inside)
+                == (flow.protocol, flow.target, after.target)
+                and one.outside_ports[0] <= (flow.number or 0) <= one.outside_ports[1]
+                and one.inside_ports[0] <= (after.number or 0) <= one.inside_ports[1]
+                for one in router.forwardings
+            )
+        )
     return after.source in (flow.source, *own) or (after.source, flow.source) in floating
 
 

@@ -16,6 +16,7 @@ from net.agent.kernel.neighbours import answers, open_interface
 from net.agent.kernel.nftables import RulesError, counters
 from net.agent.kernel.reading import attached
 from net.agent.rules.balancers import COUNTERS
+from net.agent.rules.router import meter_name
 from net.agent.servers.health import Prober, Target
 from net.agent.servers.leases import Lease, read_leases
 from net.agent.servers.processes import server_pid
@@ -51,7 +52,7 @@ class Observer:
         self._prober.close()
 
     def look(self) -> Body:
-        """Return leases and balancers for a report, and have dead servers started. It blocks."""
+        """Return leases, meters and balancers, and have dead servers started. It blocks."""
         host, leases, routers = self._host, {}, {}
         if time.monotonic() >= self._count_at_s:
             self._counted, self._count_at_s = {}, time.monotonic() + COUNT_INTERVAL_S
@@ -70,7 +71,12 @@ class Observer:
                     )
         self._leases = leases
         expiries = {port: at for found in leases.values() for port, at in found.items()}
-        return {"leases": expiries, "balancers": self._balancers(routers)}
+        metered = {
+            id_: {one.id: counted.get(meter_name(one), (0, 0))[1] for one in router.meters}
+            for id_, router in routers.items()
+            if router.meters and (counted := self._counters(id_))
+        }
+        return {"leases": expiries, "metered": metered, "balancers": self._balancers(routers)}
 
     async def probe(self, world: World, network_id: str, port_id: str, address: str) -> Body:
         """Tell whether a port has a guest, and whether that answers. On cancel: nothing happens."""

@@ -10,10 +10,14 @@ from net.service import cascade, floating, groups, networks, pools, ports, route
 from net.service.extensions import (
     address_groups,
     availability,
+    conntrack,
     forwardings,
+    metering,
     qos,
     rbac,
+    segment_ranges,
     segments,
+    statefulness,
     trunks,
 )
 from net.service.kinds import Kind
@@ -236,6 +240,71 @@ SEGMENTS = Collection(
     readers=ADMIN,
     writers=ADMIN,
 )
+SEGMENT_RANGES = Collection(
+    name="network_segment_range",
+    plural="network_segment_ranges",
+    path="/v2.0/network_segment_ranges",
+    kind=segment_ranges.RANGES,
+    show=segment_ranges.show,
+    new=extension_bodies.NewSegmentRange,
+    changes=extension_bodies.SegmentRangeChanges,
+    create=segment_ranges.create,
+    change=segment_ranges.change,
+    remove=segment_ranges.remove,
+    narrow=dict.fromkeys(("default", "shared")),
+    readers=ADMIN,
+    writers=ADMIN,
+)
+METERING_LABELS = Collection(
+    name="metering_label",
+    plural="metering_labels",
+    path="/v2.0/metering/metering-labels",
+    kind=metering.LABELS,
+    show=metering.LABELS.show,
+    new=extension_bodies.NewMeteringLabel,
+    create=metering.create,
+    remove=metering.remove,
+    readers=ADMIN,
+    writers=ADMIN,
+)
+METERING_RULES = Collection(
+    name="metering_label_rule",
+    plural="metering_label_rules",
+    path="/v2.0/metering/metering-label-rules",
+    kind=metering.RULES,
+    show=metering.RULES.show,
+    new=extension_bodies.NewMeteringRule,
+    create=metering.create_rule,
+    remove=metering.remove_rule,
+    readers=ADMIN,
+    writers=ADMIN,
+)
+CONNTRACK_HELPERS = Collection(
+    name="conntrack_helper",
+    plural="conntrack_helpers",
+    path="/v2.0/routers/{router_id}/conntrack_helpers",
+    kind=conntrack.HELPERS,
+    show=conntrack.HELPERS.show,
+    new=extension_bodies.NewHelper,
+    changes=extension_bodies.HelperChanges,
+    create=conntrack.create,
+    change=conntrack.change,
+    remove=conntrack.remove,
+    parent=Parent(routers.ROUTERS, "router_id", "router_id"),
+)
+STATEFULNESS = Collection(
+    name="security_group_default_statefulness",
+    plural="security_groups_default_statefulness",
+    kind=statefulness.DEFAULTS,
+    show=statefulness.show,
+    new=extension_bodies.NewStatefulness,
+    changes=extension_bodies.Statefulness,
+    create=statefulness.create,
+    change=statefulness.DEFAULTS.change,
+    remove=statefulness.DEFAULTS.remove,
+    readers=ANY_READER,
+    writers=ADMIN,
+)
 AVAILABILITIES = Collection(
     name="network_ip_availability",
     plural="network_ip_availabilities",
@@ -306,6 +375,7 @@ TAGGED = (
     SUBNET_POOLS,
     TRUNKS,
     QOS_POLICIES,
+    SEGMENT_RANGES,
 )
 ALL = (
     *TAGGED,
@@ -316,6 +386,10 @@ ALL = (
     ADDRESS_SCOPES,
     RBAC_POLICIES,
     SEGMENTS,
+    METERING_LABELS,
+    METERING_RULES,
+    CONNTRACK_HELPERS,
+    STATEFULNESS,
     AVAILABILITIES,
     FLAVORS,
 )

@@ -21,9 +21,11 @@ from net.api.bodies import (
 )
 from net.service.extensions import qos
 from net.values import Amount, PortNumber
+from net.wanted import HelperKind
 
 PortRange = Annotated[str, Field(pattern=r"^[0-9]{1,5}(:[0-9]{1,5})?$")]
 Protocol = Annotated[Literal["tcp", "udp", "sctp", "dccp"], BeforeValidator(lowered)]
+Transport = Annotated[Literal["tcp", "udp"], BeforeValidator(lowered)]
 
 
 class ForwardingChanges(Body):
@@ -132,6 +134,68 @@ class NewSegment(Changes):
     network_type: NetworkType
     physical_network: Physical = None
     segmentation_id: Amount | None = None
+
+
+class SegmentRangeChanges(Changes):
+    """What can be changed of a segment range."""
+
+    minimum: Amount = 0
+    maximum: Amount = 0
+
+
+class NewSegmentRange(New):
+    """A new segment range."""
+
+    network_type: Literal["vxlan", "vlan"]
+    physical_network: Physical = None
+    minimum: Amount
+    maximum: Amount
+    shared: bool = True
+
+
+class NewMeteringLabel(Changes, Owned):
+    """A new metering label."""
+
+    shared: bool = False
+
+
+class NewMeteringRule(Owned):
+    """A new rule of a metering label."""
+
+    metering_label_id: Id
+    direction: Literal["ingress", "egress"]
+    excluded: bool = False
+    remote_ip_prefix: str | None = None
+    source_ip_prefix: str | None = None
+    destination_ip_prefix: str | None = None
+
+
+class HelperChanges(Body):
+    """What can be changed of a conntrack helper."""
+
+    helper: HelperKind = "ftp"
+    protocol: Transport = "tcp"
+    port: PortNumber = 21
+
+
+class NewHelper(Owned):
+    """A new conntrack helper."""
+
+    helper: HelperKind
+    protocol: Transport
+    port: PortNumber
+
+
+class Statefulness(Body):
+    """Whether new security groups are stateful."""
+
+    stateful: bool
+
+
+class NewStatefulness(Statefulness):
+    """The same for a project, or without one for all."""
+
+    of_project: ProjectId | None = Field(default=None, alias="project_id")
 
 
 class FlavorChanges(Changes):

@@ -1,4 +1,4 @@
-"""What clients ask before they use it: extensions, providers, and types of QoS rules."""
+"""What clients ask before they use it: extensions, providers, pools, and types of QoS rules."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from atoll.failures import NotFoundError
 from atoll.web import Call, Json, Route
 from net.api.collection import caller_of
 from net.errors import ExtensionNotFound
+from net.service import floating
 from net.service.extensions import qos
 from net.service.net import Net
 
@@ -34,14 +35,19 @@ EXTENSIONS = {
     "floating-ip-port-forwarding": "Floating IP Port Forwarding",
     "floating-ip-port-forwarding-description": "Descriptions of port forwardings",
     "floating-ip-port-forwarding-port-ranges": "Port ranges in port forwardings",
+    "floatingip-pools": "Floating IP Pools",
     "ip-substring-filtering": "IP address substring filtering",
+    "l3-conntrack-helper": "Conntrack helpers of routers",
     "l3-ha": "HA Router extension",
     "l3_agent_scheduler": "L3 Agent Scheduler",
+    "metering": "Neutron Metering",
+    "metering_source_and_destination_fields": "Source and destination in metering rules",
     "multi-provider": "Multi Provider Network",
     "net-mtu": "Network MTU",
     "net-mtu-writable": "Network MTU (writable)",
     "network-cascade-delete": "Deleting a network with what hangs on it",
     "network-ip-availability": "Network IP Availability",
+    "network-segment-range": "Network Segment Range",
     "network_availability_zone": "Network Availability Zone",
     "pagination": "Pagination support",
     "port-mac-address-regenerate": "Port MAC address regenerate",
@@ -71,6 +77,7 @@ EXTENSIONS = {
     "router_availability_zone": "Router Availability Zone",
     "security-group": "security-group",
     "security-groups-default-rules": "Default rules for security groups",
+    "security-groups-default-statefulness": "Default statefulness of security groups",
     "security-groups-normalized-cidr": "Normalized CIDR in rules",
     "security-groups-remote-address-group": "Remote address groups in rules",
     "security-groups-shared-filtering": "Filtering security groups by shared",
@@ -118,6 +125,11 @@ async def list_service_providers(_net: Net, call: Call[None]) -> Json:
     }
 
 
+async def list_floatingip_pools(net: Net, call: Call[None]) -> Json:
+    """List the subnets that floating IPs can be taken from."""
+    return {"floatingip_pools": await net.read(caller_of(call), floating.pools)}
+
+
 async def list_rule_types(_net: Net, call: Call[None]) -> Json:
     """List the types of QoS rules that hosts can hold."""
     call.allow()
@@ -159,6 +171,7 @@ ROUTES = (
     Route(
         "GET", "/v2.0/service-providers", list_service_providers, "network:list_service_providers"
     ),
+    Route("GET", "/v2.0/floatingip_pools", list_floatingip_pools, "network:list_floatingips"),
     Route("GET", "/v2.0/qos/rule-types", list_rule_types, "network:get_rule_type"),
     Route("GET", "/v2.0/qos/rule-types/{rule_type}", get_rule_type, "network:get_rule_type"),
 )

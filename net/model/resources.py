@@ -145,6 +145,7 @@ routers = Table(
     array("routes"),
     text("host", index=True),
     flag("ha", default=True),
+    mapping("metered"),
     link("qos_policy_id"),
     array("availability_zone_hints"),
 )
@@ -281,3 +282,37 @@ topologies = Table(
     reference("network"),
     text("router_id", ID_LENGTH),
 )
+
+segment_ranges = Table(
+    "segment_range",
+    METADATA,
+    *standard(),
+    text("network_type", 8),
+    Column("physical_network", String(64)),
+    *map(number, ("minimum", "maximum")),
+)
+"""One without a project is shared."""
+
+metering_labels = Table("metering_label", METADATA, *standard(), flag("shared", default=False))
+
+metering_rules = Table(
+    "metering_rule",
+    METADATA,
+    *standard(),
+    reference("metering_label"),
+    text("direction", 8),
+    flag("excluded", default=False),
+    *(Column(f"{end}_ip_prefix", String(64)) for end in ("remote", "source", "destination")),
+)
+
+conntrack_helpers = Table(
+    "conntrack_helper",
+    METADATA,
+    *standard(),
+    reference("router"),
+    text("helper", 16),
+    text("protocol", 8),
+    number("port"),
+)
+
+statefulness = Table("statefulness", METADATA, *standard(), flag("stateful", default=True))

@@ -23,6 +23,7 @@ from net.errors import (
     NoMoreAddresses,
     PoolOutside,
     PoolsOverlap,
+    SubnetNotFound,
     TooMany,
 )
 from net.service.ip import address_in, eui64, parse_address, usable
@@ -111,6 +112,9 @@ def assign(work: Work, port: Ref, subnets: Sequence[Ref], wanted: Sequence[Ref])
     Raises:
         NetFailure: an address is taken or belongs elsewhere, or there is none left.
     """
+    for id_ in {one.get("subnet_id") for one in wanted} - {None, *(one["id"] for one in subnets)}:
+        if not work.count(model.subnets, id=id_):
+            raise SubnetNotFound(id_)
     old = [(one["subnet_id"], ip_address(one["ip_address"])) for one in held(work, port["id"])]
     work.execute(delete(_HELD).where(_HELD.c.port_id == port["id"]))
     for one in sorted(wanted, key=lambda one: not one.get("ip_address")):  # named ones come first

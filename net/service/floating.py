@@ -19,6 +19,7 @@ from net.errors import (
 from net.service import addresses
 from net.service.extensions import qos
 from net.service.kinds import Kind, grouped, picked, standard
+from net.service.networks import NETWORKS
 from net.service.owners import FLOATING, GATEWAY, INTERFACE
 from net.service.ports import PORTS, discard, make_service_port, subnets_of
 from net.service.routers import external_network, legs
@@ -77,6 +78,17 @@ def remove(work: Work, row: Ref) -> None:
     FLOATING_IPS.delete(work, row["id"])
     tell_usage(work.connection, usage_of(row, is_gone=True))
     discard(work, PORTS.get(work, row["floating_port_id"]))
+
+
+def pools(work: Work) -> list[Ref]:
+    """Return the subnets that the caller can have floating IPs in."""
+    external = select(model.networks.c.id).filter_by(is_external=True).where(NETWORKS.seen(work))
+    return [
+        picked(row, "network_id", "cidr", "project_id")
+        | {"subnet_id": row["id"], "subnet_name": row["name"], "tenant_id": row["project_id"]}
+        for row in work.where(model.subnets, model.subnets.c.network_id.in_(external), ip_version=4)
+        if FLOATING in (row["service_types"] or [FLOATING])
+    ]
 
 
 def list_usage(work: Work) -> list[Usage]:

@@ -29,6 +29,7 @@ from net.errors import (
     RuleNotFound,
     TooMany,
 )
+from net.service.extensions.statefulness import is_stateful
 from net.service.ip import parse_range
 from net.service.kinds import Kind, drop_parts, grouped, picked, standard
 from net.service.sharing import granted
@@ -255,7 +256,7 @@ def _meaning(rule: Ref) -> Ref:
 
 def _make(work: Work, ref: Ref, **which: bool) -> Ref:
     """Make a group with some of the default rules."""
-    row = GROUPS.create(work, ref)
+    row = GROUPS.create(work, {"stateful": is_stateful(work, ref["project_id"]), **ref})
     for usual in work.where(model.default_rules, **which):
         own = {
             "security_group_id": row["id"],

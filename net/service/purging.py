@@ -8,7 +8,14 @@ from atoll.failures import ConflictError
 from net import model
 from net.service import floating, groups, networks, pools, ports, routers
 from net.service.balancers import balancers
-from net.service.extensions import address_groups, qos, trunks
+from net.service.extensions import (
+    address_groups,
+    metering,
+    qos,
+    segment_ranges,
+    statefulness,
+    trunks,
+)
 from net.service.owners import INTERFACE
 from net.service.work import Ref, Work
 
@@ -27,6 +34,9 @@ def purge_project(work: Work, project_id: str) -> None:
         (model.subnet_pools, pools.remove),
         (model.address_scopes, pools.remove_scope),
         (model.qos_policies, qos.remove),
+        (model.metering_labels, metering.remove),
+        (model.segment_ranges, segment_ranges.remove),
+        (model.statefulness, statefulness.DEFAULTS.remove),
     ):
         for row in work.where(table, project_id=project_id):
             with suppress(ConflictError):  # each of them refuses before it changes anything

@@ -35,7 +35,7 @@ def granted(project_id: str, object_type: str, *actions: str) -> Select[Any]:
 
 def follow_flags(work: Work, object_type: str, old: Ref, new: Ref) -> None:
     """Have the policies of a resource agree with its changed attributes."""
-    for flag, action in FLAGS.items():
+    for flag, action in FLAGS.items() if object_type else ():
         if new.get(flag) and not old.get(flag):
             policy = {"id": work.new_id(), "project_id": new["project_id"], "action": action}
             about = {"object_type": object_type, "object_id": new["id"], "target_tenant": EVERYBODY}

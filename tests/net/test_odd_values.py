@@ -17,7 +17,7 @@ async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
     """Return a valid body for each collection, and the ids of parents for paths."""
     admin, outside = cloud.admin, await cloud.outside()
     subnet = await admin.subnet("10.0.0.0/16")
-    await admin.router(subnet, outside=outside)
+    router = await admin.router(subnet, outside=outside)
     port, network = await admin.port(subnet), {"network_id": subnet["network_id"]}
     pool, floating = (
         {"protocol": "HTTP", "lb_algorithm": "SOURCE_IP"},
@@ -30,7 +30,9 @@ async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
         listeners=[{"protocol": "HTTP", "protocol_port": 1, "default_pool": pool}],
     )
     policy = {"listener_id": balancer["listeners"][0]["id"], "action": "REJECT"}
+    label = await admin.ask("POST", "metering/metering-labels", {"metering_label": {"name": "a"}})
     parents = {
+        "router_id": router["id"],
         "pool_id": balancer["pools"][0]["id"],
         "l7policy_id": (await admin.make("l7policy", "lbaas", **policy))["id"],
         "policy_id": (await admin.make("policy", "qos"))["id"],
@@ -67,6 +69,14 @@ async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
             "target_tenant": "bob",
         },
         "segment": {"network_id": (await admin.make("network"))["id"], "network_type": "vxlan"},
+        "network_segment_range": {"network_type": "vxlan", "minimum": 1, "maximum": 2},
+        "metering_label_rule": {
+            "metering_label_id": label.json["metering_label"]["id"],
+            "direction": "egress",
+            "source_ip_prefix": "10.0.0.0/8",
+        },
+        "conntrack_helper": {"helper": "ftp", "protocol": "tcp", "port": 21},
+        "security_group_default_statefulness": {"stateful": True},
         "flavor": {"service_type": "L3_ROUTER_NAT"},
         "loadbalancer": {"vip_subnet_id": subnet["id"]},
         "listener": {"loadbalancer_id": balancer["id"], "protocol": "HTTP", "protocol_port": 2},

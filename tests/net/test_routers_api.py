@@ -163,3 +163,11 @@ async def test_an_external_network_goes_with_its_idle_floating_ips(
 
 async def test_agents_are_for_administrators(cloud: Neutron) -> None:
     assert await cloud.alice.get("agents") == []
+
+
+async def test_an_unknown_subnet_is_not_found_so_that_terraform_tries_the_next(
+    cloud: Neutron,
+) -> None:
+    network_id = (await cloud.outside())["network_id"]
+    asked = {"floating_network_id": network_id, "subnet_id": network_id}
+    await cloud.alice.refused(404, "SubnetNotFound", "POST", "floatingips", floatingip=asked)

@@ -291,7 +291,9 @@ class Datagrams(ExitStack):
         self.servers = {self.client(one, "::", 80): one for one in (ONE, TWO)}
 
     def client(self, namespace: str = "", address: str = "", port: int = 0) -> socket.socket:
-        return self.enter_context(opened(namespace, socket.SOCK_DGRAM, address, port or next(self._ports)))
+        return self.enter_context(
+            opened(namespace, socket.SOCK_DGRAM, address, port or next(self._ports))
+        )
 
     def ask(
         self,

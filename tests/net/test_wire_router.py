@@ -24,8 +24,9 @@ from traffic import SILENCE_S, caller, carries, connection, flood, is_stopped, o
 
 from net.agent.host import UPLINKS
 from net.agent.inside import make_namespace, remove_namespace
-from net.naming import namespace
-from net.wanted import Document, Forwarding, Limit, Qos, Route, Segment
+from net.agent.observing import Observer
+from net.naming import host_table, namespace
+from net.wanted import Document, Forwarding, Helper, Limit, Meter, Qos, Route, Segment, Traffic
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
@@ -248,3 +249,39 @@ def test_a_router_moves_though_its_old_host_has_not_heard_of_it() -> None:
             f"bridge -n {namespace(near.cloud, id_(1))} fdb get {mac(20)} br lan"
         )
         assert caller(near.name, guest, "172.30.0.50")
+
+
+def test_labels_count_what_passes_the_gateway_across_changes(wire: Lab, world: None) -> None:
+    port = guest_port(11, OPEN)
+    network, router, outside = routed(port)
+    out = Traffic(direction="out", source=IPv4Network("10.0.0.0/24"))
+    meters = (
+        Meter(id=id_(60), counted=(out, out)),
+        Meter(id=id_(61), counted=(out,), excluded=(replace(out, target=IPv4Network(WORLD)),)),
+        Meter(id=id_(62), counted=(Traffic(direction="in", target=out.source),)),
+    )
+    wire.settle(network, changed(router, meters=meters), outside)
+    guest = wire.leased(port).name
+    flood(guest, "world", WORLD, 3)
+    wire.settle(changed(router, meters=meters[::-1]))
+    flood("", guest, str(OUTSIDE[50]), 2)
+    told = Observer(wire.host).look()["metered"][router.id]
+    assert [told[one.id] for one in meters] == [3 * 1028, 0, 2 * 1028]
+
+
+def test_a_helper_lets_tftp_answer_from_another_port(wire: Lab, world: None) -> None:
+    port = guest_port(11, OPEN)
+    network, router, outside = routed(port)
+    kinds = ("tftp", "udp", 69), ("ftp", "tcp", 21), ("sip", "udp", 5060), ("sip", "tcp", 5060)
+    helpers = tuple(Helper(kind=kind, protocol=over, port=at) for kind, over, at in kinds)
+    wire.settle(network, changed(router, helpers=helpers, floating=()), outside)
+    ip("world", f"route add {OUTSIDE} via 192.0.2.1")
+    run(f"nft flush chain inet {host_table(wire.cloud)} leaving")  # as on a flat network
+    with (
+        opened(wire.leased(port).name, socket.SOCK_DGRAM) as client,
+        opened("world", socket.SOCK_DGRAM, port=69) as server,
+        opened("world", socket.SOCK_DGRAM, WORLD) as transfer,
+    ):
+        client.sendto(b"\0\1file\0octet\0", (WORLD, 69))
+        transfer.sendto(b"data", server.recvfrom(99)[1])
+        assert client.recv(9) == b"data"

@@ -12,6 +12,7 @@ from net.agent.rules.table import (
     NEIGHBOURS,
     address_sets,
     chain,
+    counter,
     hook,
     name_set,
     named_map,
@@ -20,7 +21,7 @@ from net.agent.rules.table import (
 )
 from net.naming import leg
 from net.values import Address
-from net.wanted import Forwarding, Router
+from net.wanted import Forwarding, Meter, Router, Traffic
 
 NOT_ROUTED = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "fd00:ec2::254")
 """What no router forwards; the metadata of the machine that we run on is in there."""
@@ -57,7 +58,14 @@ def router_rules(router: Router, hosts: Iterable[Address]) -> str:
         ),
         chain("from_the_router", "ct state new jump opening", hook=hook("output", "accept")),
         *_quality(router),
+        *_metering(router),
+        *_helping(router),
     )
+
+
+def meter_name(meter: Meter) -> str:
+    """Return the name of a label's counter and chain."""
+    return f"label_{meter.id}"
 
 
 def _opening() -> Iterator[str]:
@@ -74,6 +82,8 @@ def _opening() -> Iterator[str]:
 
 
 def _passing(router: Router) -> Iterator[str]:
+    if router.helpers:  # guests have a say in what these expect
+        yield "ct state related meta l4proto { tcp, udp } jump opening"
     yield "ct state established,related accept"
     # Where extra routes lead replies another way, the router sees half of a connection.
     yield "ct state invalid oifname @gateway counter drop"
@@ -118,6 +128,37 @@ def _quality(router: Router) -> Iterator[str]:
         )
         rules = (f"{side} != @gateway accept", *floating, *rules_of(router.qos))
         yield chain(name, *rules, hook=hook(where, "accept"))
+
+
+def _metering(router: Router) -> Iterator[str]:
+    """Yield what counts the packets that were let through, those of load balancers too."""
+    for meter in router.meters:
+        name = meter_name(meter)
+        yield counter(name)
+        yield chain(
+            name,
+            *(f"{_traffic(one)} return" for one in meter.excluded),
+            *(f'{_traffic(one)} counter name "{name}" return' for one in meter.counted),
+        )
+    if jumps := [f"jump {meter_name(meter)}" for meter in router.meters]:
+        for where in ("input", "forward", "output"):
+            yield chain(f"metering_{where}", *jumps, hook=hook(where, "accept", "filter + 1"))
+
+
+def _traffic(one: Traffic) -> str:
+    ends = (("saddr", one.source), ("daddr", one.target))
+    matches = (f"{IP[range_.version]} {end} {range_}" for end, range_ in ends if range_)
+    return " ".join(("iifname" if one.direction == "in" else "oifname", "@gateway", *matches))
+
+
+def _helping(router: Router) -> Iterator[str]:
+    named = {f"{one.protocol}_{one.port}": one for one in router.helpers}
+    for name, one in named.items():
+        yield f'ct helper {name} {{ type "{one.kind}" protocol {one.protocol}; }}'
+    if rules := [
+        f'{one.protocol} dport {one.port} ct helper set "{n}"' for n, one in named.items()
+    ]:
+        yield chain("helping", *rules, hook=hook("prerouting", "accept"))
 
 
 def _translation(router: Router) -> Iterator[str]:

@@ -14,11 +14,11 @@ from net import model
 from net.errors import (
     InvalidInput,
     NetworkNotFound,
-    NoSegmentLeft,
     SegmentInUse,
     SegmentNotFound,
     SegmentTaken,
 )
+from net.service.extensions.segment_ranges import ID_MAX, free_id
 from net.service.kinds import Kind, grouped, standard
 from net.service.owners import DHCP
 from net.service.work import Ref, Work
@@ -26,8 +26,6 @@ from net.service.work import Ref, Work
 SEGMENTS = Kind("segment", model.segments, lost=SegmentNotFound)
 ATTRIBUTES = ("network_type", "physical_network", "segmentation_id")
 PHYSICAL = ("flat", "vlan")
-
-_ID_MAX = {"vlan": 4094, "vxlan": 2**24 - 1}
 
 
 def wanted_by(network: Ref) -> list[Ref]:
@@ -108,21 +106,12 @@ def _checked(work: Work, ref: Ref) -> Ref:
         physical in one["physical_networks"] for one in work.where(model.hosts)
     ):
         raise InvalidInput(f"physical_network '{physical}' unknown for {type_} provider network")
-    if number is not None and not 1 <= number <= _ID_MAX.get(type_, 0):
+    if number is not None and not 1 <= number <= ID_MAX.get(type_, 0):
         raise InvalidInput(f"segmentation_id {number} is out of range for {type_} provider network")
     medium = {"network_type": type_, "physical_network": physical}
-    if number is None and type_ in _ID_MAX:
-        number = _free_id(work, medium)
+    if number is None and type_ in ID_MAX:
+        (network,) = work.where(model.networks, id=ref["network_id"])
+        number = free_id(work, medium, network["project_id"])
     elif type_ != "local" and work.count(model.segments, **medium, segmentation_id=number):
         raise SegmentTaken(" ".join(str(one) for one in (type_, physical, number) if one))
     return {**medium, "segmentation_id": number}
-
-
-def _free_id(work: Work, medium: Ref) -> int:
-    """Return an id from a random place: a host that lags may still use the one freed last."""
-    count, start = _ID_MAX[medium["network_type"]], int.from_bytes(work.random.randbytes(3))
-    for step in range(count):
-        number = (start + step) % count + 1
-        if not work.count(model.segments, **medium, segmentation_id=number):
-            return number
-    raise NoSegmentLeft

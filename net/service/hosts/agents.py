@@ -14,6 +14,7 @@ from sqlalchemy import delete, insert, select, update
 
 from net import model
 from net.errors import AgentNotFound, NotSchedulable
+from net.service.extensions import metering
 from net.service.hosts import delivery, scheduling
 from net.service.owners import AWAITED, INTERFACE, OURS, VIP, ZONE
 from net.service.work import Ref, Work
@@ -57,6 +58,7 @@ def hear(work: Work, name: str, report: Mapping[str, Any]) -> None:
     if report.get("epoch") == work.epoch:
         delivery.acknowledge(work, name, report.get("done") or {})
     _blame_ports(work, name, set(host["report"].get("problems", ())), set(told["problems"]))
+    metering.hear(work, name, report.get("metered") or {})
     for row in work.where(model.balancers, host=name):
         news = (report.get("balancers") or {}).get(row["id"], {})
         if news != row["report"]:

@@ -11,7 +11,7 @@ from sqlalchemy import select
 from net import model
 from net.service import addresses
 from net.service.balancers.document import balancer_of
-from net.service.extensions import dhcp, segments
+from net.service.extensions import dhcp, metering, segments
 from net.service.groups import PROTOCOLS
 from net.service.hosts import scheduling
 from net.service.hosts.security import security_groups
@@ -27,6 +27,7 @@ from net.wanted import (
     PORTS_MAX,
     Floating,
     Forwarding,
+    Helper,
     Leg,
     Limit,
     Network,
@@ -89,6 +90,11 @@ def router_of(work: Work, row: Ref) -> Router:
         routes=_routes(row["routes"]),
         is_up=row["admin_state_up"],
         qos=_qos(work, row["qos_policy_id"]),
+        meters=tuple(metering.meters_of(work, row)),
+        helpers=tuple(
+            Helper(kind=one["helper"], protocol=one["protocol"], port=one["port"])
+            for one in work.where(model.conntrack_helpers, router_id=row["id"])
+        ),
         balancers=tuple(
             balancer_of(work, one) for one in work.where(model.balancers, router_id=row["id"])
         ),

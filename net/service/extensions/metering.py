@@ -1,0 +1,111 @@
+"""Metering labels: count what passes the gateways of a project's routers, or of all routers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from ipaddress import ip_network
+
+from sqlalchemy import select, update
+
+from atoll.usage import Usage
+from net import model
+from net.errors import AlreadyThere, InvalidInput, LabelNotFound, LabelRuleNotFound, TooMany
+from net.service.ip import parse_range
+from net.service.kinds import Kind, picked
+from net.service.work import Ref, Work
+from net.wanted import METERS_MAX, Meter, Traffic
+
+LABELS = Kind("metering label", model.metering_labels, lost=LabelNotFound)
+RULES = Kind("metering label rule", model.metering_rules, lost=LabelRuleNotFound)
+
+_PREFIXES = ("remote_ip_prefix", "source_ip_prefix", "destination_ip_prefix")
+
+
+def create(work: Work, ref: Ref) -> Ref:
+    """Make a label; it counts nothing until it has rules."""
+    alike = picked(ref, "shared" if ref.get("shared") else "project_id")
+    if work.count(LABELS.table, **alike) >= METERS_MAX:
+        raise TooMany("project", METERS_MAX, "metering labels, and as many shared ones")
+    return LABELS.create(work, ref)
+
+
+def remove(work: Work, row: Ref) -> None:
+    """Delete a label and its rules."""
+    LABELS.remove(work, row)
+    _touch(work, row)
+
+
+def create_rule(work: Work, ref: Ref) -> Ref:
+    """Have a label count some traffic, or leave it out."""
+    label = LABELS.own(work, ref["metering_label_id"])
+    ranges = {name: parse_range(ref[name]) for name in _PREFIXES if ref.get(name)}
+    if not ranges or ("remote_ip_prefix" in ranges and len(ranges) > 1):
+        raise InvalidInput(
+            "name remote_ip_prefix, or else source_ip_prefix or destination_ip_prefix"
+        )
+    if len({one.version for one in ranges.values()}) > 1:
+        raise InvalidInput("source and destination are of different IP versions")
+    rule = dict.fromkeys(_PREFIXES) | {name: str(one) for name, one in ranges.items()}
+    rule |= picked(ref, "direction", "metering_label_id")
+    if work.count(RULES.table, **rule):
+        raise AlreadyThere("rule for this traffic")
+    if work.count(RULES.table, metering_label_id=label["id"]) >= METERS_MAX:
+        raise TooMany("metering label", METERS_MAX, "rules")
+    _touch(work, label)
+    return RULES.create(work, ref | rule | picked(label, "project_id"))
+
+
+def remove_rule(work: Work, row: Ref) -> None:
+    """Take a rule from its label."""
+    RULES.remove(work, row)
+    _touch(work, LABELS.get(work, row["metering_label_id"]))
+
+
+def meters_of(work: Work, router: Ref) -> Iterator[Meter]:
+    """Yield what a router is to count."""
+    table = LABELS.table
+    for label in work.where(table, table.c.shared | (table.c.project_id == router["project_id"])):
+        rules = work.where(RULES.table, metering_label_id=label["id"])
+        yield Meter(
+            id=label["id"],
+            counted=tuple(_traffic(one) for one in rules if not one["excluded"]),
+            excluded=tuple(_traffic(one) for one in rules if one["excluded"]),
+        )
+
+
+def hear(work: Work, host: str, metered: Mapping[str, Mapping[str, int]]) -> None:
+    """Keep what a host has counted: router → label → bytes since the router came there."""
+    for id_, row in work.by_id(model.routers, metered).items():
+        if row["host"] == host and row["metered"] != metered[id_]:
+            work.execute(update(model.routers).filter_by(id=id_).values(metered=metered[id_]))
+
+
+def list_usage(work: Work) -> list[Usage]:
+    """Return what each label has counted at each router."""
+    names = {row["id"]: row["name"] for row in work.where(LABELS.table)}
+    return [
+        Usage(
+            kind="network_meter",
+            id=f"{label}:{router['id']}",
+            project_id=router["project_id"],
+            amounts={"network.meter": 1},
+            events={"bandwidth": size_bytes},
+            about={"display_name": names[label]},
+        )
+        for router in (work.where(model.routers) if names else ())
+        for label, size_bytes in router["metered"].items()
+        if label in names
+    ]
+
+
+def _traffic(rule: Ref) -> Traffic:
+    """Return what a rule is about. As in Neutron, `remote_ip_prefix` names the guests' side."""
+    inner, source, target = (rule[name] and ip_network(rule[name]) for name in _PREFIXES)
+    if rule["direction"] == "ingress":
+        return Traffic(direction="in", source=source, target=inner or target)
+    return Traffic(direction="out", source=inner or source, target=target)
+
+
+def _touch(work: Work, label: Ref) -> None:
+    whose = {} if label["shared"] else picked(label, "project_id")
+    work.touch("router", *work.column(select(model.routers.c.id).filter_by(**whose)))

@@ -1,0 +1,38 @@
+"""Whether new security groups are stateful unless they say so: in one project, or in all."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from net import model
+from net.errors import AlreadyThere, StatefulnessNotFound
+from net.service.kinds import Kind, picked
+from net.service.work import Ref, Work
+
+DEFAULTS = Kind(
+    "default statefulness",
+    model.statefulness,
+    lost=StatefulnessNotFound,
+    also=lambda _work: model.statefulness.c.project_id == "",
+)
+
+
+def create(work: Work, ref: Ref) -> Ref:
+    """Set the default of a project, or without one that of the cloud."""
+    whose = {"project_id": ref.get("of_project") or ""}
+    if work.count(DEFAULTS.table, **whose):
+        raise AlreadyThere(f"default statefulness for {whose['project_id'] or 'all projects'}")
+    return DEFAULTS.create(work, ref | whose)
+
+
+def show(_work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    """Return defaults as Neutron shows them."""
+    return [
+        picked(row, "id", "stateful") | {"project_id": row["project_id"] or None} for row in rows
+    ]
+
+
+def is_stateful(work: Work, project_id: str) -> bool:
+    """Return the default that holds in a project."""
+    rows = (row for one in (project_id, "") for row in work.where(DEFAULTS.table, project_id=one))
+    return next((row["stateful"] for row in rows), True)
