@@ -1,4 +1,4 @@
-"""The own acceptance tests of Terraform's provider: networks for real, servers on simulated hosts.
+"""The acceptance tests of Terraform's provider: networks for real, servers on a simulated host.
 
 ACCEPTANCE=V2Flavor pytest -m long tests/tofu/test_provider.py    runs some of them
 """
@@ -20,6 +20,7 @@ from real_cloud import FLAGS, end
 from real_user import GLANCE, NEUTRON, NOVA, User
 from running_cloud import RunningCloud
 from simulated_hosts import simulated_cloud
+from tempest_rig import QUICK_LOGINS
 
 from compute.names import FIRST_IMAGE
 from identity.folder import IdentityFolder
@@ -29,10 +30,8 @@ TOOLS = Path(__file__).parents[2] / "build" / "tofu"
 TOFU = TOOLS / "opentofu" / "bin" / "tofu"
 SUITE = TOOLS / "bin" / "provider.test"
 SIDE_BY_SIDE = 6
-QUICK_LOGINS = (
-    *("--set", "identity.password_cost_log2=4"),
-    *("--set", "identity.guesses_per_minute_max=100000"),
-)
+HOST = "devstack"
+SETTINGS = (*QUICK_LOGINS, "--set", "s3.region=RegionOne")
 pytestmark = [
     pytest.mark.long,
     pytest.mark.sandbox(deadline_s=3 * 3600),
@@ -43,6 +42,8 @@ LEFT_OUT = {
     "Images": "they download their images from the internet",
     "BGP|VPN|TestAccFW|Taas": "there is no such service",
     "(LB|LoadBalancer)V2Flavor": "a load balancer is no virtual machine, and has no flavor",
+    "Portforwarding": "under test, the provider panics as it sets an attribute that it lacks",
+    "Segment": "they ask for Geneve; tunnels are VXLAN",
     "online_resize": "it gives an image's id as its name, so no cloud leaves its plan empty",
 }
 """Names of tests that are not run → why."""
@@ -80,6 +81,7 @@ class Acceptance:
         for id_, name, disk in (("99", "m1.acctest", 10), ("98", "m1.resize", 11)):
             size = {"vcpus": 1, "ram": 512, "disk": disk, "OS-FLV-EXT-DATA:ephemeral": 10}
             admin.ask("POST", f"{NOVA}/flavors", {"flavor": {"id": id_, "name": name, **size}})
+        admin.ask("POST", f"{admin.cinder}/types", {"volume_type": {"name": "lvmdriver-1"}})
         self._environment = os.environ | cloud.credentials()
         self._environment |= {
             "TF_ACC": "1",
@@ -96,8 +98,7 @@ class Acceptance:
             "OS_FLAVOR_NAME": "m1.acctest",
             "OS_POOL_NAME": PUBLIC,
             "OS_EXTGW_ID": admin.named(f"{NEUTRON}/networks", PUBLIC)["id"],
-            "OS_HYPERVISOR_HOSTNAME": "one",
-            "OS_PORT_FORWARDING_ENVIRONMENT": "1",
+            "OS_HYPERVISOR_HOSTNAME": HOST,
             "OS_LB_ENVIRONMENT": "1",
             "OS_LB_FLAVOR_NAME": "lb.acctest",
         }
@@ -120,8 +121,10 @@ class Acceptance:
         for name in names:
             if FOR_ADMINISTRATORS in reports[name]:
                 reports[name] = self._run(name, "admin", project)
-        fine = re.compile(rf"^--- PASS|({'|'.join(SKIPPED)}).*\n--- SKIP", re.MULTILINE)
-        failed = [report[-2000:] for report in reports.values() if not fine.search(report)]
+        fine = rf"(--- PASS|({'|'.join(SKIPPED)}).*\n--- SKIP): "
+        failed = [
+            told[-2000:] for name, told in reports.items() if not re.search(fine + name, told)
+        ]
         assert not failed, "\n".join(failed)
 
     def _project(self, name: str) -> dict[str, str]:
@@ -145,10 +148,12 @@ class Acceptance:
 
     def _run(self, name: str, user: str, project: dict[str, str]) -> str:
         login = {"OS_USERNAME": user, "OS_PASSWORD": self._passwords[user], **project}
+        # These two use a provider that an earlier test has configured.
+        earlier = "|ComputeV2AvailabilityZones" if "portsecgroup" in name.lower() else ""
         report = self._folder / f"{name}.txt"
         with report.open("w") as file:
             subprocess.call(
-                (SUITE, "-test.v", "-test.timeout", "20m", "-test.run", f"^{name}$"),
+                (SUITE, "-test.v", "-test.timeout", "20m", "-test.run", f"^{name}${earlier}"),
                 cwd=self._folder,
                 env=self._environment | login,
                 stdout=file,
@@ -157,15 +162,16 @@ class Acceptance:
         return report.read_text()
 
 
-def test_servers_and_volumes(tmp_path: Path) -> None:
-    with simulated_cloud(tmp_path / "data", *QUICK_LOGINS) as cloud:
+def test_servers_and_volumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SIMULATED_HOSTS", HOST)
+    with simulated_cloud(tmp_path / "data", *SETTINGS) as cloud:
         Acceptance(cloud, tmp_path).check(chosen("Compute|Block[sS]torage"))
 
 
 def test_networks_and_load_balancers(tmp_path: Path) -> None:
     cloud = RunningCloud(tmp_path / "data")
     try:
-        cloud.start(*FLAGS, *QUICK_LOGINS)
+        cloud.start(*FLAGS, *SETTINGS)
         Acceptance(cloud, tmp_path).check(chosen("Networking|LB|LoadBalancer"))
     finally:
         end(cloud)
