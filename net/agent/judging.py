@@ -97,7 +97,7 @@ def as_judged(router: Router, failing: Collection[str]) -> Router:
 def keeps(router: Router, flow: Flow) -> bool:
     """Return whether a router and its load balancers would take a connection the same way now."""
     after = flow.translated or flow
-    end = after.target, after.number
+    end = after.target, after.number or 0
     for balancer in router.balancers:
         for listener in balancer.tcp_listeners if flow.protocol == TCP else ():
             if end == (balancer.address, listener.port) and not listener.admits(flow.source):
