@@ -138,15 +138,23 @@ class Volumes:
         """Make a volume that begins as a snapshot is, or as another volume is now."""
         check_name(name_of(new))
         source = await self.catalog.named(key)
-        async with self._state(source, snapshot) as state:
+
+        async def add(state: Register | Snapshot) -> Register:
             if 0 < size_bytes < state.size_bytes:
                 raise VolumeError(
                     f"a clone of {source.name} needs {state.size_bytes} bytes or more"
                 )
-            size_bytes = size_bytes or state.size_bytes
-            made = Register(new, self._draw_id(), source.family, size_bytes, self._now_s())
-            secure = partial(self._check_kept, source.ref, state)
-            return await self._add(replace(made, root=state.root or 0), secure)
+            root, made_bytes = state.root or 0, size_bytes or state.size_bytes
+            made = Register(
+                new, self._draw_id(), source.family, made_bytes, self._now_s(), root=root
+            )
+            return await self._add(made, partial(self._check_kept, source.ref, root))
+
+        if snapshot is None and not source.log:  # at rest, it needs no snapshot to keep its root
+            with suppress(MissingError):
+                return await add(source)
+        async with self._state(source, snapshot) as state:
+            return await add(state)
 
     async def clone_together(self, sources: Mapping[str, str]) -> None:
         """Clone several volumes as they are at one moment: key of a clone → that of its source."""
@@ -200,10 +208,10 @@ class Volumes:
             await self.remove(new.ref)
             raise
 
-    async def _check_kept(self, ref: Ref, state: Snapshot) -> None:
+    async def _check_kept(self, ref: Ref, root: int) -> None:
         """Refuse a root that its source lost before cleaners knew who else has it."""
-        if state not in (await self.catalog.get(ref)).snapshots:
-            raise MissingError(f"the snapshot {state.name!r} was deleted meanwhile")
+        if root not in {0, *(await self.catalog.get(ref)).roots}:
+            raise MissingError(f"that state of {name_of(ref.key)} was deleted meanwhile")
 
     async def resize(self, key: str, size_bytes: int) -> Register:
         """Have a larger volume. Clients see it when they connect anew."""
@@ -341,7 +349,7 @@ class Volumes:
             pin = replace(state, name=id_, id=id_, made_s=self._now_s())
             register = await self.catalog.change(register.ref, lambda now: now.with_snapshot(pin))
             await self.catalog.join(register)
-            await self._check_kept(source.ref, state)
+            await self._check_kept(source.ref, state.root or 0)
             if any(one.root is None for one in register.snapshots):  # the log has them, and goes
                 await self.route(register.ref).call("roots")
             register = await self._size(

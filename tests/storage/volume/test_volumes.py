@@ -346,3 +346,20 @@ def test_free_space_counts_each_copy_and_each_file_system_once() -> None:
     assert capacity_bytes([("a", 90)] * 3, 3) == 30
     assert capacity_bytes([("a", 900), ("b", 1), ("c", 2), ("d", 3)], 3) == 3
     assert capacity_bytes([("a", 9), ("b", 8)], 3) == 8
+
+
+async def test_a_source_at_rest_may_change_while_it_is_cloned(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def join_late(*arguments: Any) -> None:
+        monkeypatch.undo()
+        await node.write(A, 0, 2)
+        await node.close_all()
+        await node.volumes.catalog.join(*arguments)
+
+    async with nodes() as (node,):
+        await node.write(A, 0, 1)
+        await node.close_all()
+        monkeypatch.setattr(node.volumes.catalog, "join", join_late)
+        await node.volumes.clone(A, None, B)
+        assert await node.read(B) == [2]
