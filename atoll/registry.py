@@ -194,10 +194,10 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
         "ring": ("ring.cli:ring_group", "Build and inspect rings."),
         "key": ("storage.auth.cli:key_group", "Create, list and delete access keys for S3."),
         "durability": (
-            "storage.ledger.cli:durability",
+            "storage.durability_cli:durability",
             "Show how many failures the data survives.",
         ),
-        "fsck": ("storage.ledger.cli:fsck", "Count all copies on the devices themselves."),
+        "fsck": ("storage.durability_cli:fsck", "Count all copies on the devices themselves."),
         "identity": (
             "identity.cli:identity_group",
             "Manage users, projects and the keys of tokens.",
@@ -206,7 +206,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "image.cli:image_group",
             "Upload and replicate images, and keep distributions current.",
         ),
-        "keeper": ("storage.ledger.cli:keeper_group", "Pause and resume background work."),
+        "keeper": ("storage.durability_cli:keeper_group", "Pause and resume background work."),
         "meter": (
             "metering.cli:meter_group",
             "Show what projects use and what it costs; prove it.",

@@ -51,5 +51,8 @@ def _shut(process: int, descriptor: int) -> None:
     if taken < 0:
         return
     with socket.socket(fileno=taken) as one:
-        if one.family in (socket.AF_INET, socket.AF_INET6):
+        is_served = one.family == socket.AF_UNIX and one.getsockname()  # others may be shared
+        if is_served or one.family in (socket.AF_INET, socket.AF_INET6):
             one.shutdown(socket.SHUT_RDWR)
+        while is_served:  # those who wait to be accepted; an error tells that there are no more
+            one.accept()[0].close()

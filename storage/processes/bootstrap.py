@@ -113,7 +113,7 @@ def _instances(
         RoleInstance("worker", f"worker-{index}", index, after, listen)
         for index in range(config[ServerSettings].workers)
     )
-    volumes = RoleInstance("nbd", "nbd", 0, after, is_sole=True, is_missed=False)
+    volumes = RoleInstance("nbd", "nbd", 0, after, is_missed=False)
     return (*disks, *workers, RoleInstance("keeper", "keeper", 0, after), volumes)
 
 

@@ -57,6 +57,7 @@ ROOMS = {
         "swift",
         "services",
         "volume",
+        "durability_cli",
         "processes",
         "simulation",
     ),

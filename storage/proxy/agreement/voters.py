@@ -18,6 +18,8 @@ from storage.writer.client import CommitUnknownError, DeviceUnavailableError
 GRACE_S_MIN: Final = 0.02
 GRACE_S_MAX: Final = 0.25
 HEDGE_S: Final = 0.25
+SHUN_S: Final = 5.0
+"""A replica that was late is asked last for so long; by then a silent node counts as gone."""
 T = TypeVar("T")
 
 
@@ -90,6 +92,7 @@ class Voters:
     def __init__(self, replicas: Mapping[int, Replica], deadline_s: float) -> None:
         self.replicas = replicas
         self._deadline_s = deadline_s
+        self._shunned_until: dict[int, float] = {}
 
     async def read_only_one(self, number: int, ask: Callable[[Replica], Awaitable[T]]) -> T:
         """Ask the only replica of a name.
@@ -164,6 +167,8 @@ class Voters:
             missing = needed - len(answers)
             some, others = others[:missing], others[missing:]
             late += await self._ask_some(some, ask, answers, HEDGE_S)
+        for number in late:
+            self._shunned_until[number] = trio.current_time() + SHUN_S
         rest = others
         if len(answers) < needed:
             rest = late
@@ -186,13 +191,15 @@ class Voters:
             await self._ask_some(others, ask, answers, math.inf)
         return answers
 
-    def _turn(self, number: int) -> tuple[bool, bool]:
-        """Return a sort key: reachable replicas first, then those with a message to be sent anyway.
+    def _turn(self, number: int) -> tuple[bool, bool, bool]:
+        """Return a sort key: prompt replicas first, then those with a message to be sent anyway.
 
         One more question in a message costs little; a message of its own wakes two processes.
         """
         replica = self.replicas[number]
-        return not replica.is_reachable, not replica.has_mail
+        until = self._shunned_until.get(number)
+        is_late = until is not None and until > trio.current_time()
+        return not replica.is_reachable, is_late, not replica.has_mail
 
     async def _ask_some(
         self,

@@ -11,7 +11,7 @@ import click
 
 from atoll.commands import data_option
 from atoll.errors import OperatorError
-from atoll.world import wall_s
+from atoll.world import World, wall_s
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
     from storage.ledger.fsck import Findings
@@ -33,7 +33,7 @@ def durability(data: Path, as_json: bool) -> None:
 
     Reads the ledger that devices keep, so it answers at once, whether the cloud runs or not. Exits
     with 0 if all copies and fragments exist, with 1 if a partition lacks some, and with 3 if an
-    object is lost.
+    object is lost. The newest writes of volumes count likewise.
     """
     import trio
 
@@ -47,7 +47,9 @@ def durability(data: Path, as_json: bool) -> None:
 
     async def read(opened: Opened) -> Stock:
         async with reach_others(world, opened):
-            return await Ledger(opened.placement, opened.replicas).read()
+            stock = await Ledger(opened.placement, opened.replicas).read()
+            await _count_open(world, data, opened, stock, reads_blocks=False)
+        return stock
 
     with open_below(world, data.absolute()) as opened:
         stock = trio.run(read, opened)
@@ -91,8 +93,11 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
                 pause=pause if opened.is_running else lambda: None,
             )
             findings = await world.threads.run(counter.run)
+            await _count_open(world, data, opened, findings.stock, reads_blocks=not no_payloads)
         if opened.is_running and not read_only:
             await _report(findings, opened)
+            for key in findings.stock.open.short:
+                await _seal(world, data, key)
         return findings
 
     with open_below(world, data.absolute()) as opened:
@@ -101,6 +106,33 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
         facts = {"payload_bytes": findings.payload_bytes, "damaged": damaged}
         findings.stock.silent |= opened.reasons.keys()
         _show(findings.stock, opened, None, facts, as_json=as_json)
+
+
+async def _count_open(
+    world: World, data: Path, opened: Opened, stock: Stock, *, reads_blocks: bool
+) -> None:
+    """Add the open segments of volumes, if there ever were any."""
+    from atoll.data_folder import DataFolder
+    from storage.data_folder import StorageFolder
+    from storage.ledger.opened import nodes_below
+
+    if any(StorageFolder(one.root).volumes.exists() for one in nodes_below(DataFolder(data))):
+        from storage.volume.hosting.survey import survey
+
+        stock.open = await survey(world, opened, reads_blocks=reads_blocks)
+
+
+async def _seal(world: World, data: Path, key: str) -> None:
+    """Have objects made of a volume's open segments, which gives them all copies again."""
+    from storage.node.running import find_node
+    from storage.volume.client import VolumeClient
+    from storage.volume.errors import ERRORS
+
+    pool, _, name = key.partition("/")
+    try:
+        await VolumeClient(world.network, find_node(data).root, pool).seal(name)
+    except ERRORS as error:
+        click.echo(f"atoll: volume {key} is not repaired: {error}", err=True)
 
 
 async def _report(findings: Findings, opened: Opened) -> None:
@@ -136,9 +168,9 @@ def _show(
             click.echo(
                 f"{facts['payload_bytes']:,} bytes read, {facts['damaged']} payloads damaged"
             )
-    if stock.lost:
+    if stock.lost or 0 in stock.open.short.values():
         sys.exit(EXIT_LOST)
-    if stock.short:
+    if stock.short or stock.open.short or stock.open.unknown:
         sys.exit(EXIT_SHORT)
 
 
