@@ -9,7 +9,7 @@ import signal
 import subprocess
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
 
@@ -29,8 +29,33 @@ class PostgreSQL:
         folder: of its socket.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, user: int) -> None:
         self.folder = folder
+        self._user = user
+
+    def start(self) -> None:
+        """Start the server, on what it knew before."""
+        settings = {"listen_addresses": "", "unix_socket_directories": self.folder, "fsync": "off"}
+        log = self.folder / "log"  # no pipe: it would stop the server once it is full
+        with log.open("wb") as said:
+            self.process = subprocess.Popen(
+                [PROGRAMS / "postgres", "-D", "data", *(f"--{k}={v}" for k, v in settings.items())],
+                user=self._user,
+                cwd=self.folder,
+                stderr=said,
+            )
+        wait_for(lambda: READY in log.read_text() or self.process.poll() is not None)
+        assert self.process.poll() is None, log.read_text()
+
+    def kill(self) -> None:
+        """End the server and its children without warning."""
+        self.process.send_signal(signal.SIGSTOP)
+        for path in Path("/proc").glob("[0-9]*/status"):
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if f"PPid:\t{self.process.pid}\n" in path.read_text():
+                    os.kill(int(path.parent.name), signal.SIGKILL)
+        self.process.kill()
+        self.process.wait()
 
     def url(self, database: str = "postgres") -> str:
         """Return the address of a database."""
@@ -62,21 +87,12 @@ def postgresql() -> Iterator[PostgreSQL]:
             stdout=subprocess.DEVNULL,
             check=True,
         )
-        settings = {"listen_addresses": "", "unix_socket_directories": folder, "fsync": "off"}
-        log = folder / "log"  # no pipe: it would stop the server once it is full
-        with log.open("wb") as said:
-            server = subprocess.Popen(
-                [PROGRAMS / "postgres", "-D", data, *(f"--{k}={v}" for k, v in settings.items())],
-                user=user,
-                cwd=folder,
-                stderr=said,
-            )
+        server = PostgreSQL(folder, user)
         try:
-            wait_for(lambda: READY in log.read_text() or server.poll() is not None)
-            assert server.poll() is None, log.read_text()
-            yield PostgreSQL(folder)
+            server.start()
+            yield server
         finally:
-            server.send_signal(signal.SIGQUIT)
-            server.wait()
+            server.process.send_signal(signal.SIGQUIT)
+            server.process.wait()
     finally:
         shutil.rmtree(folder)
