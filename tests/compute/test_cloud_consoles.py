@@ -18,7 +18,6 @@ from real_user import PATIENCE_S, User, until
 from running_cloud import RunningCloud
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
-SHELLS = "sed -i 's|/bin/getty|& -n -l /bin/sh|' /etc/inittab; kill -HUP 1; kill $(pidof getty)"
 PATIENCE_MS = 1000 * PATIENCE_S
 
 
@@ -58,7 +57,7 @@ def test_people_type_into_both_consoles(cloud: RunningCloud, page: Page, tmp_pat
     user = User(cloud.folder.root)
     server_id = user.create()
     user.becomes(server_id)
-    user.inside(f"until pidof getty; do sleep 1; done; {SHELLS}; sleep 3")
+    user.inside("until [ $(ps | grep -c ' [-]sh') = 2 ]; do sleep 1; done")
     screen = user.act(server_id, "os-getVNCConsole", {"type": "novnc"})["console"]["url"]
     serial = user.act(server_id, "os-getSerialConsole", {"type": "serial"})["console"]["url"]
 
