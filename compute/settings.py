@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from atoll.config import setting
 from atoll.config.settings import address_complaint
 
+SHUTDOWN_S_MAX = 600
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ComputeSettings:
@@ -14,8 +16,8 @@ class ComputeSettings:
 
     driver: str = setting(
         "qemu",
-        "What this host runs guests with: `qemu`, `libvirt`, or an entry point in the group "
-        "`atoll.hypervisors`. It can be changed only while the host has no guest.",
+        "What this host runs guests with: `qemu`, `libvirt`, `vsphere`, `xen`, or an entry point "
+        "in the group `atoll.hypervisors`. It can be changed only while the host has no guest.",
     )
     accelerator: str = setting(
         "auto",
@@ -34,6 +36,17 @@ class ComputeSettings:
     memory_reserved_mib: int = setting(
         512, "Memory of each host that guests do not get, in MiB.", low=0, high=2**24
     )
+    cgroup: str = setting(
+        "",
+        "The folder of a delegated cgroup v2, below which each guest gets its limits. By default "
+        "that of the unit `atoll-guests`, if the node runs as `atoll node install` has it.",
+    )
+    shutdown_s: float = setting(
+        30.0,
+        "How long guests may take to shut down with their host, before they lose power.",
+        low=0,
+        high=SHUTDOWN_S_MAX,
+    )
     port: int = setting(
         6203,
         "Where a host among several takes live migrations and serves consoles, at `bus.address`.",
@@ -47,7 +60,9 @@ class ComputeSettings:
         check=lambda address: address_complaint(address) if address else None,
     )
     evacuates: bool = setting(
-        True, "Start the servers of a host on other hosts once it has been silent for 45 s."
+        True,
+        "Start the servers of a host on other hosts once it has been silent for 45 s. "
+        "Set it alike on all hosts: it also has one that is cut off freeze its guests.",
     )
     offloads_shelved: bool = setting(
         True, "Take a shelved server off its host at once, and not only at `shelveOffload`."

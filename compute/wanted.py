@@ -23,6 +23,8 @@ DEVICES_MAX = 24
 """Disks and interfaces of one guest: as many as have a place on its bus."""
 MEMORY_STEP_MIB = 128
 """The memory of a running guest grows by multiples of this: Linux takes no smaller blocks."""
+FENCE_S = 4.0
+"""So long after its root disk was taken from a silent host, a guest is frozen there."""
 
 _STRICT = ConfigDict(extra="forbid")
 

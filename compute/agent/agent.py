@@ -7,7 +7,8 @@ first `Resume` may have been given to another host meanwhile.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 
 import trio
@@ -111,6 +112,7 @@ class Agent:
         self._cases: dict[str, _Case] = {}
         self._found: Mapping[str, Found] = {}
         self._woken = trio.Event()
+        self._looking = trio.Lock()
 
     async def run(self) -> None:
         """Look after guests for ever. On cancel: they go on as they are."""
@@ -123,9 +125,17 @@ class Agent:
             await nursery.start(self._bus.listen, own, CHANGED, self._hear)
             while True:
                 self._woken = trio.Event()
-                delay_s = await self._look(nursery)
+                async with self._looking:
+                    delay_s = await self._look(nursery)
                 with trio.move_on_after(delay_s):
                     await self._wait_change()
+
+    @asynccontextmanager
+    async def resting(self) -> AsyncIterator[None]:
+        """Neither report nor begin anything until the end of the block."""
+        async with self._looking:
+            self._wake()
+            yield
 
     def status(self) -> Mapping[str, object]:
         """Return how things stand, for `atoll status`."""

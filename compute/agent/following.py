@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -45,7 +46,14 @@ class Following:
         wishes: by the guest's id. Where control says nothing of a guest, there is none.
     """
 
-    def __init__(self, cloud: str, bus: Bus, files: Files, memory: Path) -> None:
+    def __init__(
+        self,
+        cloud: str,
+        bus: Bus,
+        files: Files,
+        memory: Path,
+        heard: Callable[[], None] = lambda: None,
+    ) -> None:
         """Remember the epoch that was followed last.
 
         Args:
@@ -53,6 +61,7 @@ class Following:
             bus: leads to control.
             files: where the epoch is kept.
             memory: the file that keeps it.
+            heard: is called whenever we know all that control wants.
         """
         self.epoch = 0
         self.revision = 0
@@ -61,6 +70,7 @@ class Following:
         self._bus = bus
         self._files = files
         self._memory = memory
+        self._heard = heard
         self._is_heard = True
         try:
             self.epoch = int(read_file(files, memory, _NUMBER_SIZE_BYTES_MAX))
@@ -81,6 +91,7 @@ class Following:
                     return False
                 if not answer["more"]:
                     self._is_heard = True
+                    self._heard()
                     return True
         except (Failure, KeyError, TypeError, ValueError) as error:
             if self._is_heard:

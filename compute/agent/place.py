@@ -15,6 +15,16 @@ def guests_folder(data: Path) -> Path:
     return data / "compute" / "guests"
 
 
+def shutdown_socket(data: Path) -> Path:
+    """Return where the agent is asked to shut all guests down."""
+    return data / "compute" / "shutdown"
+
+
+def watchdog_lock(data: Path) -> Path:
+    """Return what the watchdog holds for as long as it lives."""
+    return data / "compute" / "watchdog.lock"
+
+
 def driver_of_guests(disk: Disk, data: Path) -> str | None:
     """Return the name of the driver that has this host's guests; None where there is no guest."""
     if not disk.entries(guests_folder(data)):

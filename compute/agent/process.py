@@ -13,13 +13,16 @@ from atoll.control.agents import has_other_hosts, host_address, host_name, open_
 from atoll.errors import OperatorError, RefusedError
 from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
+from compute.agent import shutdown
 from compute.agent.agent import Agent
 from compute.agent.door import Door
 from compute.agent.following import Following
-from compute.agent.place import driver_of_guests, guests_folder, note_driver
+from compute.agent.lease import Lease
+from compute.agent.place import driver_of_guests, guests_folder, note_driver, shutdown_socket
 from compute.driver.choosing import find_driver
 from compute.driver.interface import Driver
 from compute.settings import ComputeSettings
+from compute.streams import serve_streams
 from net.taps import take_tap, taps_socket
 
 TAP_DEADLINE_S = 30.0
@@ -35,18 +38,23 @@ async def main(context: RoleContext) -> None:
     cluster = read_cluster(world.disk, data)
     if cluster is None:
         raise RefusedError(f"{data}: there is no cloud here")
-    cloud, guests = cluster.cluster_id, guests_folder(data)
+    cloud, guests, settings = cluster.cluster_id, guests_folder(data), config[ComputeSettings]
     world.disk.make_folder(guests)
     async with (
         open_agent_bus("compute", config, data, world) as bus,
         _open_driver(context) as driver,
         trio.open_nursery() as nursery,
     ):
-        following = Following(cloud, bus, world.disk, guests.with_name("epoch"))
+        lease = Lease(data, world)
+        if settings.evacuates and has_other_hosts(config):
+            nursery.start_soon(lease.enforce)
+        following = Following(cloud, bus, world.disk, guests.with_name("epoch"), lease.renew)
         tap = partial(take_tap, taps_socket(cloud), deadline_s=TAP_DEADLINE_S)
         agent = Agent(cloud, host_name(config), driver, tap, following, bus, _door(context))
         context.status = agent.status
         nursery.start_soon(agent.run)
+        shut_down = partial(shutdown.answer, agent.resting, driver, settings.shutdown_s)
+        await nursery.start(serve_streams, world, str(shutdown_socket(data)), shut_down)
         context.ready()
         await context.stopping.wait()
         nursery.cancel_scope.cancel()

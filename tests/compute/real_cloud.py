@@ -21,7 +21,7 @@ FLAGS = (
     *("--set", "supervisor.ready_deadline_s=300", "--set", "supervisor.silence_s_max=120"),
 )
 CLIENTS = Path(__file__).parents[2] / ".venv-clients" / "openstack" / "bin"
-OURS = ("atoll.cli", "atoll.role", "net.metadata", "dnsmasq", "qemu-")
+OURS = ("atoll.cli", "atoll.role", "net.metadata", "agent.watchdog", "dnsmasq", "qemu-")
 """What the command lines of a cloud's processes have."""
 
 

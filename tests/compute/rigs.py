@@ -76,6 +76,9 @@ def guest(*disks: Disk, **facts: object) -> Guest:
 class Rig(Protocol):
     """A host with disks and taps."""
 
+    driver: str
+    boots: bool
+
     def open(self, host: str = "guests") -> AbstractAsyncContextManager[Driver]:
         """Have a driver, as an agent that has just started."""
 
@@ -97,6 +100,8 @@ class Rig(Protocol):
 
 class SimulatedRig:
     """A simulated host."""
+
+    driver, boots = "simulated", True
 
     def __init__(self) -> None:
         self._hosts = defaultdict(lambda: SimulatedDriver(boot_s=0.1, answer_s=0.02))
@@ -125,35 +130,35 @@ class SimulatedRig:
 class QemuRig:
     """This machine, within a sandbox."""
 
-    driver = "qemu"
+    driver, boots = "qemu", True
 
     def __init__(self, folder: Path, image: Path) -> None:
         self._folder = folder  # nobody else may enter it, as a user's home
         self._served = folder / "served"
         self._served.mkdir()
         self._served.chmod(0o711)
-        self._image = image
+        self.image = image
         self._exports: dict[str, Export] = {}
 
     @asynccontextmanager
-    async def open(self, host: str = "guests") -> AsyncIterator[Driver]:
-        settings = ComputeSettings(accelerator="tcg")
+    async def open(self, host: str = "guests", cgroup: str = "") -> AsyncIterator[Driver]:
+        settings = ComputeSettings(accelerator="tcg", cgroup=cgroup)
         async with find_driver(self.driver)(self._folder / host, settings, real_world()) as driver:
             yield driver
 
     def new_disk(self, *, boots: bool = False) -> Disk:
         id_ = new_id()
-        export = Export(self._served, id_[:8], self._image if boots else None)
+        export = Export(self._served, id_[:8], self.image if boots else None)
         self._exports[id_] = export
         return Disk(id=id_, uri=export.uri, serial=id_[:20])
 
     def lose(self, disk: Disk) -> None:
         self._exports[disk.id].end()
 
-    def new_tap(self) -> Tap:
+    def new_tap(self, name: str = "tap%d") -> Tap:
         fd = os.open("/dev/net/tun", os.O_RDWR)
-        fcntl.ioctl(fd, _TUNSETIFF, struct.pack("16sH22x", b"tap%d", _TAP_WITH_HEADER))
-        return Tap(fd)
+        fcntl.ioctl(fd, _TUNSETIFF, struct.pack("16sH22x", name.encode(), _TAP_WITH_HEADER))
+        return Tap(fd, f"02:00:00:00:{fd >> 8:02x}:{fd & 255:02x}")
 
     def kill(self, guest_id: str) -> None:
         os.kill(int(self.process(guest_id).name), signal.SIGKILL)
@@ -188,7 +193,7 @@ class LibvirtRig(QemuRig):
     def __init__(self, folder: Path, image: Path) -> None:
         super().__init__(folder, image)
         self._daemon = subprocess.Popen(
-            ["unshare", "--mount", "sh", "-ec", _LIBVIRTD],
+            ["unshare", "--mount", "--propagation=slave", "sh", "-ec", _LIBVIRTD],
             cwd=folder,
             preexec_fn=_adopt_orphans,
             start_new_session=True,

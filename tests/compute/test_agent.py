@@ -12,6 +12,8 @@ from controls import Control, agent
 from rigs import CLOUD, guest, new_id
 
 from atoll.world import World, real_world
+from compute.agent.shutdown import shut_down
+from compute.agent.steps import STARTS_AT_ONCE
 from compute.driver.interface import Phase
 from compute.driver.simulated import SimulatedDriver
 from compute.wanted import Disk, Guest, Power
@@ -230,3 +232,43 @@ async def test_another_clouds_guests_are_not_ours(
         await lone_control.want(replace(one, starts=5))
         await trio.sleep(600)
         assert (await driver.find())[one.id].starts == 1
+
+
+async def test_guests_that_shut_down_with_their_host_are_still_wanted(
+    lone_control: Control,
+    driver: SimulatedDriver,
+    world: World,
+    tmp_path: Path,
+    autojump_clock: object,
+) -> None:
+    one = guest(disk())
+    async with agent(lone_control, driver, world, tmp_path / "epoch") as running:
+        await lone_control.want(one)
+        await lone_control.phase(one, Phase.RUNNING)
+        async with running.resting():
+            began = trio.current_time()
+            await shut_down(driver, 30)
+            assert 4 < trio.current_time() - began < 10, "it boots for 5 s, and then obeys"
+            await trio.sleep(600)
+            assert (await driver.find())[one.id].phase is Phase.DEAD
+        await lone_control.phase(one, Phase.RUNNING)
+    told = {found.phase for report in lone_control.reports for found in report.guests.values()}
+    assert Phase.HALTED not in told
+
+
+async def test_after_a_power_cut_guests_start_a_few_at_a_time(
+    control: Control,
+    driver: SimulatedDriver,
+    autojump_clock: object,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    begun = []
+
+    async def start(*arguments: Any) -> None:
+        begun.append(arguments)
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(driver, "start", start)
+    await control.want(*(guest(disk()) for _ in range(20)))
+    await trio.sleep(20)
+    assert len(begun) == STARTS_AT_ONCE

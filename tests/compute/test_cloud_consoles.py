@@ -57,7 +57,7 @@ def test_people_type_into_both_consoles(cloud: RunningCloud, page: Page, tmp_pat
     user = User(cloud.folder.root)
     server_id = user.create()
     user.becomes(server_id)
-    user.inside("until [ $(ps | grep -c ' [-]sh') = 2 ]; do sleep 1; done")
+    user.inside("until [ $(ps | grep -c ' [-]sh') -ge 2 ]; do sleep 1; done")
     screen = user.act(server_id, "os-getVNCConsole", {"type": "novnc"})["console"]["url"]
     serial = user.act(server_id, "os-getSerialConsole", {"type": "serial"})["console"]["url"]
 

@@ -1,6 +1,7 @@
 """What only a real guest shows: who it runs as, and what it does when its disk goes away."""
 
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,13 +12,16 @@ import pytest
 import trio
 from rigs import CLOUD, PATIENCE_S, QemuRig, guest, has_booted
 
+from atoll.errors import OperatorError
 from compute.driver.interface import Driver, DriverError, Phase
+from compute.driver.qemu.folder import CONSOLE_SIZE_BYTES_MAX, SPEC
 from compute.driver.qemu.program import runs_guests
 from compute.driver.qemu.users import ROOTS_FIRST, GuestUsers
 
 pytestmark = [pytest.mark.sandbox, pytest.mark.slow]
 NOBODY, LENT = 65534, 300_000
 HANG = bytes((0xFA, 0xF4))  # cli; hlt
+FLOOD = bytes.fromhex("baf803 b078 ee ebfd")  # mov dx, COM1; mov al, "x"; out dx, al for ever
 
 
 @pytest.fixture
@@ -122,3 +126,63 @@ async def test_a_process_that_takes_too_much_memory_is_broken(
         monkeypatch.setattr("compute.driver.qemu.driver.OVERHEAD_MIB_MAX", -15)
         assert (await driver.find())[one.id].phase is Phase.BROKEN
         await driver.forget(one.id)
+
+
+async def test_a_guests_cgroup_follows_its_size(rig: QemuRig, tmp_path: Path) -> None:
+    """What the kernel makes of these files is in test_systemd_host.py."""
+
+    def told() -> list[str]:
+        names = ("cgroup.procs", "memory.max", "cpu.max")
+        return [(tmp_path / one.id / name).read_text() for name in names]
+
+    one = guest(grows=True)
+    (tmp_path / "cgroup.controllers").write_text("cpu io\n")
+    with pytest.raises(OperatorError, match="lacks the controllers memory, pids"):
+        async with rig.open(cgroup=str(tmp_path)):
+            pass
+    (tmp_path / "cgroup.controllers").write_text("cpu io memory pids\n")
+    async with rig.open(cgroup=str(tmp_path)) as driver:
+        await driver.start(CLOUD, one, {})
+        assert told() == [rig.process(one.id).name, "1152M", "200000 100000"]
+        await driver.grow(one.id, 2, 256)
+        assert told()[1:] == ["1280M", "300000 100000"]
+        await driver.resume(one.id)
+        assert told()[1:] == ["1280M", "300000 100000"]
+        await driver.forget(one.id)
+
+
+async def test_a_flood_on_the_console_fills_no_disk(rig: QemuRig, tmp_path: Path) -> None:
+    (tmp_path / "flood").write_bytes(FLOOD.ljust(510, b"\0") + b"\x55\xaa")
+    rig.image, limit_bytes = tmp_path / "flood", 4 * CONSOLE_SIZE_BYTES_MAX
+    one = guest(rig.new_disk(boots=True))
+    log = tmp_path / "guests" / one.id / "console.log"
+    async with rig.open() as driver:
+        await driver.start(CLOUD, one, {})
+        os.truncate(log, limit_bytes - 100)
+        await driver.resume(one.id)
+        with trio.fail_after(PATIENCE_S):
+            while log.stat().st_size < limit_bytes:
+                await trio.sleep(0.05)
+        await driver.pause(one.id)
+        assert log.stat().st_size == limit_bytes
+        assert (await driver.find())[one.id].phase is Phase.PAUSED
+        kept = await driver.read_console(one.id, limit_bytes)
+        assert (len(kept), kept[-3:], log.stat().st_size) == (CONSOLE_SIZE_BYTES_MAX, b"xxx", 0)
+        assert (rig.process(one.id) / "oom_score_adj").read_text() == "500\n"
+        spec = SPEC.validate_json(log.with_name("spec.json").read_bytes())
+        assert (spec.machine.rstrip("0123456789."), spec.cpu) == ("pc-i440fx-", "Nehalem")
+        await driver.forget(one.id)
+
+
+async def test_a_process_that_hangs_is_killed(
+    rig: QemuRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("compute.driver.qemu.folder.GuestFolder.is_frozen", lambda _self: False)
+    for module in ("driver", "machine"):
+        monkeypatch.setattr(f"compute.driver.qemu.{module}.QUIT_DEADLINE_S", 0.1)
+    async with rig.open() as driver:
+        one = guest()
+        await driver.start(CLOUD, one, {})
+        os.kill(int(rig.process(one.id).name), signal.SIGSTOP)
+        await driver.cut_power(one.id)
+        assert (await driver.find())[one.id].phase is Phase.DEAD

@@ -17,6 +17,8 @@ from real_cloud import FLAGS, end, is_over
 from running_cloud import RunningCloud, wait_for
 
 ONE, TWO = "198.18.0.1", "198.18.0.2"
+OFFICE = "198.19.0.1"
+"""The first machine in a second network; both have an interface `office` there."""
 SERVICES, BUS = f"http://{ONE}:5000", f"{ONE}:6202"
 _BOOT = "mount -t tmpfs run /run && mkdir /run/netns && ip link set lo up && echo up && exec cat"
 
@@ -33,6 +35,8 @@ class TwoHosts:
     def found(self, devices_of_two: int) -> None:
         """Do what an operator does with two new machines."""
         _run("ip link add switch type bridge", f"ip address add {ONE}/24 dev switch")
+        _run("ip link add office type bridge", f"ip address add {OFFICE}/24 dev office")
+        _run("ip link set office address 02:00:00:00:19:01 up")
         _run("ip link set switch address 02:00:00:00:18:01 up")
         told = _atoll(self.one, "cluster", "init", "--address", f"{ONE}:6201")
         self.start_one()
@@ -57,19 +61,26 @@ class TwoHosts:
             "ip link set cable master switch up",
             f"{there} ip address add {TWO}/24 dev eth0",
             f"{there} ip link set eth0 address 02:00:00:00:18:02 up",
+            f"ip link add patch type veth peer name office netns {self._machine.pid}",
+            "ip link set patch master office up",
+            f"{there} ip link set office up",
         )
         self.two.prefix = tuple(there.split())
+        self.start_two()
+
+    def start_two(self) -> None:
+        """Start the cloud's processes on the second machine."""
         self.two.start(*self._flags)
 
     def plug_cable(self, *, is_in: bool) -> None:
-        """Cut the second machine off, or connect it again."""
+        """Cut the second machine off from all but `OFFICE`, or connect it again."""
         _run(f"ip link set cable {'master switch' if is_in else 'nomaster'}")
 
     def switch_off(self) -> None:
         """Take the second machine's power; it says no goodbye."""
         if self._machine is None:
             return
-        _run("ip link delete cable")
+        _run("ip link delete cable", "ip link delete patch")
         machine = os.readlink(f"/proc/{self._machine.pid}/ns/mnt")
 
         def is_dark() -> bool:
@@ -98,7 +109,7 @@ def two_hosts(folder: Path, *flags: str, devices_of_two: int = 0) -> Iterator[Tw
     finally:
         hosts.switch_off()
         end(hosts.one)
-        _run("ip link delete switch")
+        _run("ip link delete switch", "ip link delete office")
 
 
 def _atoll(cloud: RunningCloud, *words: str) -> str:

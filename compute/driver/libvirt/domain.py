@@ -28,6 +28,16 @@ _READS_TO_RECONNECT = 4
 """No read waits for a connection here: one fails, one has it made, and a later one finds it."""
 
 
+def find(connection: Any, guest_id: str) -> Any:
+    """Return the domain of a guest, or None."""
+    try:
+        return connection.lookupByUUIDString(guest_id)
+    except libvirt.libvirtError as error:
+        if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:
+            raise
+        return None
+
+
 def ask(domain: Any, command: str, fds: Sequence[int] = (), **arguments: object) -> Any:
     """Return what a command of QMP returns; raises `RefusedError`, too."""
     asked = json.dumps({"execute": command, "arguments": arguments})

@@ -30,9 +30,10 @@ from compute.driver.qemu.machine import LOOK_DEADLINE_S
 from compute.driver.qemu.monitor import RefusedError
 from compute.driver.qemu.program import Program, examine
 from compute.driver.qemu.users import GuestUsers
+from compute.driver.stationary import Stationary
 from compute.driver.this_host import this_host
 from compute.settings import ComputeSettings
-from compute.streams import Buffered, SocketEnd
+from compute.streams import SocketEnd
 from compute.wanted import Disk, Guest
 
 URI = "qemu:///system"
@@ -58,8 +59,8 @@ async def open_libvirt(
     yield LibvirtDriver(folder, await examine(settings, users), world)
 
 
-class LibvirtDriver:
-    """See `compute.driver.interface.Driver`."""
+class LibvirtDriver(Stationary):
+    """See `compute.driver.interface.Driver`. libvirt would move no interface with a guest."""
 
     def __init__(self, folder: Path, program: Program, world: World) -> None:
         self._folder = folder
@@ -121,6 +122,8 @@ class LibvirtDriver:
                 folder.path.chmod(0o711)  # libvirt gives the file itself to QEMU's user
             domain = connection.defineXML(domain_xml(spec, folder.path, has_drive=bool(drive)))
             domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED)
+            pid = Path(f"/run/libvirt/qemu/{domain.name()}.pid").read_bytes()
+            self._world.disk.replace(folder.path / "pid", pid)  # for the watchdog
             for port_id in reversed(guest.ports):
                 domains.plug_port(domain, port_id, taps[port_id])
 
@@ -150,7 +153,7 @@ class LibvirtDriver:
         """End a guest at once, and have libvirt forget it."""
 
         def end(connection: Any) -> None:
-            if (domain := _find(connection, guest_id)) is not None:
+            if (domain := domains.find(connection, guest_id)) is not None:
                 if domain.isActive():
                     domain.destroy()
                 domain.undefine()
@@ -215,24 +218,6 @@ class LibvirtDriver:
         """Send a guest a non-maskable interrupt."""
         await self._do(guest_id, lambda domain: domain.injectNMI())
 
-    async def suspend(self, guest_id: str) -> None:
-        """Refuse: libvirt would restore the guest without its interfaces."""
-        raise DriverError(guest_id, "the libvirt driver does not suspend guests")
-
-    async def grow(self, guest_id: str, vcpus: int, memory_mib: int) -> None:
-        """Refuse: no guest has room to grow."""
-        raise DriverError(guest_id, "the libvirt driver does not resize guests live")
-
-    async def send(self, guest_id: str, stream: Buffered) -> None:
-        """Refuse, as `suspend` does."""
-        raise DriverError(guest_id, "the libvirt driver does not migrate guests live")
-
-    async def receive(
-        self, cloud: str, guest: Guest, taps: Mapping[str, Tap], stream: Buffered
-    ) -> None:
-        """Refuse, as `suspend` does."""
-        raise DriverError(guest.id, "the libvirt driver does not migrate guests live")
-
     async def _look(self, guest_id: str) -> Found:
         if guest_id in self._starting:
             return Found(phase=Phase.STARTING)
@@ -240,7 +225,7 @@ class LibvirtDriver:
             return Found(phase=Phase.DEAD)
 
         def look(connection: Any) -> Found:
-            domain = _find(connection, guest_id)
+            domain = domains.find(connection, guest_id)
             return spec.found(Phase.DEAD) if domain is None else domains.look(domain, spec)
 
         try:
@@ -263,7 +248,7 @@ class LibvirtDriver:
         """Return what blocking work makes of a guest's running domain."""
 
         def run(connection: Any) -> T:
-            domain = _find(connection, guest_id)
+            domain = domains.find(connection, guest_id)
             if domain is None or not domain.isActive():
                 raise RefusedError("it is switched off")
             return work(domain)
@@ -283,19 +268,9 @@ class LibvirtDriver:
         try:
             with trio.move_on_after(deadline_s):
                 return await self._world.threads.run_apart(run)
-        except (libvirt.libvirtError, RefusedError, DiskError) as error:
+        except (libvirt.libvirtError, RefusedError, DiskError, OSError) as error:
             raise DriverError(guest_id, str(error)) from error
         raise DriverError(guest_id, "libvirtd does not answer")
 
     def _of(self, guest_id: str) -> GuestFolder:
         return GuestFolder(self._world.disk, self._folder / guest_id)
-
-
-def _find(connection: Any, guest_id: str) -> Any:
-    """Return the domain of a guest, or None."""
-    try:
-        return connection.lookupByUUIDString(guest_id)
-    except libvirt.libvirtError as error:
-        if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:
-            raise
-        return None

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from compute.driver.interface import Tap
+from compute.driver.qemu.cgroups import THREADS_MAX
 from compute.driver.qemu.devices import (
     DIMMS_MAX,
     device_name,
@@ -27,7 +28,6 @@ _SANDBOX = "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=d
 _DMI = "manufacturer=OpenStack Foundation,product=OpenStack Nova,family=Virtual Machine"
 """By this cloud-init knows where it is."""
 _OPEN_FILES_MAX = 1024
-_THREADS_MAX = 512
 _CODE_CACHE_MIB_MIN, _CODE_CACHE_MIB_MAX = 32, 256
 
 
@@ -46,7 +46,7 @@ def command_line(
         *("setsid", "--fork", "sh", "-c", LAUNCH, "sh"),
         *users.command(spec.user),
         *("prlimit", "--core=0", f"--fsize={4 * CONSOLE_SIZE_BYTES_MAX}"),
-        *(f"--nofile={_OPEN_FILES_MAX}", f"--nproc={_THREADS_MAX}", "--"),
+        *(f"--nofile={_OPEN_FILES_MAX}", f"--nproc={THREADS_MAX}", "--"),
         *(PROGRAM, "-nodefaults", "-no-user-config", "-S", "-no-shutdown", "-sandbox", _SANDBOX),
         *_machine(spec),
         *_size(spec),

@@ -22,7 +22,7 @@ DIMMS_MAX = 16
 """So often the memory of a guest can grow before it needs a new start."""
 
 _NAME_LENGTH = 27
-_ARGUMENT = re.compile(r"qemu-system-\w+: (?:-\w+ (?:{.*}|\S+): )?")
+_ARGUMENT = re.compile(r"qemu-[\w-]+: (?:--?\w+ (?:{.*}|\S+): )?")
 
 
 def device_name(device_id: str) -> str:

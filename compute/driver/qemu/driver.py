@@ -27,6 +27,7 @@ from compute.driver.interface import (
     room_to_grow,
 )
 from compute.driver.qemu import growing, transfer
+from compute.driver.qemu.cgroups import OVERHEAD_MIB_MAX, Cgroup, delegated
 from compute.driver.qemu.command_line import command_line
 from compute.driver.qemu.devices import MIB, socket_of
 from compute.driver.qemu.diagnostics import diagnose, resident_mib
@@ -54,9 +55,7 @@ from compute.wanted import Disk, Guest
 START_DEADLINE_S = 30.0
 DISK_RESERVED_MIB = 1024
 """What suspended guests leave free of the host's disk."""
-OVERHEAD_MIB_MAX = 1024
-"""What QEMU may have beside its guest's memory. No rlimit can say so: they count what is mapped,
-and each request to a disk maps a stack of 1 MiB."""
+FROZEN = "it is frozen until the store confirms that its root disk is attached to this host"
 _ID = re.compile(r"[0-9a-f-]{36}")
 
 
@@ -72,12 +71,12 @@ async def open_qemu(
         world: files.
 
     Raises:
-        OperatorError: QEMU is not installed, or there are no users to run guests as.
+        OperatorError: QEMU is not installed, or guests can have no users or cgroups.
     """
-    users = GuestUsers.own()
+    users, cgroups = GuestUsers.own(), delegated(settings.cgroup)
     program = await examine(settings, users)
     async with trio.open_nursery() as nursery:
-        yield QemuDriver(folder, program, users, world, nursery)
+        yield QemuDriver(folder, program, users, cgroups, world, nursery)
         nursery.cancel_scope.cancel()
 
 
@@ -89,6 +88,7 @@ class QemuDriver:
         folder: Path,
         program: Program,
         users: GuestUsers,
+        cgroups: Path | None,
         world: World,
         nursery: trio.Nursery,
     ) -> None:
@@ -96,6 +96,7 @@ class QemuDriver:
         self._folder = folder
         self._program = program
         self._users = users
+        self._cgroups = cgroups
         self._world = world
         self._files = world.disk
         self._nursery = nursery
@@ -146,6 +147,8 @@ class QemuDriver:
         with _blaming(guest_id):
             machine = await self._reach(guest_id)
             self._of(guest_id).drop_saved()
+            if self._cgroups and (found := await machine.look()).vcpus:  # `start` may have died
+                self._confine(guest_id, found.vcpus, found.memory_mib)
             await machine.resume()
 
     async def pause(self, guest_id: str) -> None:
@@ -168,6 +171,7 @@ class QemuDriver:
         """End a guest and remove its folder."""
         await self.cut_power(guest_id)
         self._of(guest_id).remove()
+        self._cgroup(guest_id).remove()
         self._reaching.pop(guest_id, None)
 
     async def plug_disk(self, guest_id: str, disk: Disk) -> None:
@@ -218,6 +222,7 @@ class QemuDriver:
         """Give a guest more processors or memory."""
         with _blaming(guest_id):
             machine = await self._reach(guest_id)
+            self._confine(guest_id, vcpus, memory_mib)
             await growing.grow(machine.monitor, machine.spec, vcpus, memory_mib)
 
     async def grow_disk(self, guest_id: str, disk: Disk) -> None:
@@ -287,6 +292,7 @@ class QemuDriver:
         self._starting.add(guest.id)
         try:
             folder.make()
+            self._cgroup(guest.id).remove()  # with what it has counted
             async with folder.open_for_start(drive) as fds:
                 with open_folders(socket_of(disk).parent for disk in guest.disks) as folders:
                     spec = self._specify(cloud, guest, folder, folders)
@@ -296,8 +302,9 @@ class QemuDriver:
                     command = command_line(spec, self._users, fds, taps)
                     ports = (taps[port].fd for port in guest.ports)
                     inherited = (*fds.values(), *folders.values(), *ports)
-                    await launch(folder, command, inherited, fds["log"])
+                    await launch(folder.path, command, inherited, fds["log"])
             await (await self._reach(guest.id)).begin()
+            self._confine(guest.id, spec.guest.vcpus, spec.guest.memory_mib + sum(spec.dimms_mib))
         except HeldError:
             return
         except (OSError, OperatorError, LostError) as error:
@@ -310,7 +317,7 @@ class QemuDriver:
         """End a guest's process; in good order if it lets us."""
         folder, machine = self._of(guest_id), self._machines.pop(guest_id, None)
         async with self._reaching[guest_id]:
-            if machine is not None and not machine.is_over:
+            if machine is not None and not machine.is_over and not folder.is_frozen():
                 await machine.quit()
                 if await ended(folder, QUIT_DEADLINE_S):
                     return
@@ -324,6 +331,8 @@ class QemuDriver:
             return
         folder.trim_console()
         try:
+            if folder.is_frozen():
+                raise LostError(FROZEN)
             machine = await self._reach(guest_id, LOOK_DEADLINE_S)
             found[guest_id] = _within_limits(await machine.look(), folder)
         except LostError as error:
@@ -332,11 +341,9 @@ class QemuDriver:
             elif folder.is_saved():
                 phase, reason = Phase.SAVED, ""
             else:
-                phase, reason = Phase.DEAD, folder.last_words()
-            spec = folder.read()
-            found[guest_id] = (
-                spec.found(phase, reason) if spec else Found(phase=phase, reason=reason)
-            )
+                phase = Phase.DEAD
+                reason = self._cgroup(guest_id).cause_of_death() or folder.last_words()
+            found[guest_id] = folder.found(phase, reason)
 
     async def _reach(self, guest_id: str, deadline_s: float = START_DEADLINE_S) -> Machine:
         """Return a guest's running process, connecting to it if need be.
@@ -389,6 +396,13 @@ class QemuDriver:
 
     def _ids(self) -> list[str]:
         return [name for name in self._files.entries(self._folder) if _ID.fullmatch(name)]
+
+    def _confine(self, guest_id: str, vcpus: int, memory_mib: int) -> None:
+        self._cgroups = self._cgroups or delegated("")  # whose unit starts after ours
+        self._cgroup(guest_id).confine(self._of(guest_id).pid(), vcpus, memory_mib)
+
+    def _cgroup(self, guest_id: str) -> Cgroup:
+        return Cgroup(self._cgroups, guest_id)
 
     def _of(self, guest_id: str) -> GuestFolder:
         return GuestFolder(self._files, self._folder / guest_id)

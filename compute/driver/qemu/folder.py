@@ -122,6 +122,11 @@ class GuestFolder:
         except (FileNotFoundError, ValueError):
             return None
 
+    def found(self, phase: Phase, reason: str = "") -> Found:
+        """Return what is known of the guest by its folder alone."""
+        spec = self.read()
+        return spec.found(phase, reason) if spec else Found(phase=phase, reason=reason)
+
     def is_saved(self) -> bool:
         """Return whether the guest's memory is kept here."""
         return (self.path / SAVED).exists()
@@ -151,13 +156,23 @@ class GuestFolder:
             return True
         return False
 
-    def pid(self) -> int | None:
+    def pid(self, name: str = "pid") -> int | None:
         """Return the guest's process, which may have ended; None where there never was one."""
         try:
-            text = read_file(self._files, self.path / "pid", 20)
+            text = read_file(self._files, self.path / name, 20)
         except FileNotFoundError:
             return None
         return int(text) if text.strip().isdigit() else None
+
+    def processes(self) -> list[int]:
+        """Return all living processes that serve the guest; some drivers have several."""
+        names = (name for name in self._files.entries(self.path) if name.endswith("pid"))
+        mark = self.path.name.encode()  # a number may have gone to another process
+        return [pid for pid in map(self.pid, names) if pid and mark in _shown(pid, "cmdline")]
+
+    def is_frozen(self) -> bool:
+        """Return whether a signal has stopped one of them."""
+        return any(b") T " in _shown(pid, "stat") for pid in self.processes())
 
     @asynccontextmanager
     async def open_for_start(self, drive: bytes) -> AsyncIterator[dict[str, int]]:
@@ -260,6 +275,14 @@ class GuestFolder:
             return bytes(data[: file.read_into(data, size_bytes - len(data))])
         finally:
             file.close()
+
+
+def _shown(pid: int, name: str) -> bytes:
+    """Return what the kernel shows of a process; nothing of one that has ended."""
+    try:
+        return Path(f"/proc/{pid}/{name}").read_bytes()
+    except (FileNotFoundError, ProcessLookupError):
+        return b""
 
 
 @contextmanager

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Sequence
+import subprocess
+from collections.abc import Collection, Sequence
+from pathlib import Path
 from subprocess import DEVNULL, STDOUT
 
 import trio
@@ -12,6 +14,7 @@ import trio
 from compute.driver.qemu.folder import GuestFolder
 
 KILL_DEADLINE_S = 10.0
+RUN_DEADLINE_S = 60.0
 LOOK_S = 0.01
 
 
@@ -19,14 +22,12 @@ class UnkillableError(Exception):
     """The kernel does not let a process end."""
 
 
-async def launch(
-    folder: GuestFolder, command: Sequence[str], inherited: Sequence[int], log: int
-) -> None:
-    """Start a guest's process. On cancel: it may be there.
+async def launch(folder: Path, command: Sequence[str], inherited: Sequence[int], log: int) -> None:
+    """Start a process that detaches itself. On cancel: it may be there.
 
     Args:
-        folder: of the guest.
-        command: see `command_line`.
+        folder: where it starts.
+        command: such as `command_line`.
         inherited: its descriptors.
         log: one of them, for what it says.
 
@@ -35,13 +36,35 @@ async def launch(
     """
     await trio.run_process(
         command,
-        cwd=folder.path,
+        cwd=folder,
         pass_fds=inherited,
         stdin=DEVNULL,
         stdout=log,
         stderr=STDOUT,
         restore_signals=False,  # a write beyond the size that a file may have is to fail, not kill
     )
+
+
+def run(*command: str, fds: Collection[int] = ()) -> None:
+    """Block until a program has ended, or detached itself.
+
+    Raises:
+        OSError: it failed, with what it said.
+    """
+    with os.fdopen(os.memfd_create("said"), "w+", errors="replace") as said:  # a daemon may keep it
+        try:
+            subprocess.run(
+                command,
+                pass_fds=fds,
+                stdin=DEVNULL,
+                stdout=said,
+                stderr=STDOUT,
+                timeout=RUN_DEADLINE_S,
+                check=True,
+            )
+        except subprocess.SubprocessError as error:
+            said.seek(0)
+            raise OSError(said.readline().strip() or f"{command[0]} failed") from error
 
 
 async def ended(folder: GuestFolder, deadline_s: float) -> bool:
