@@ -17,6 +17,8 @@ ENTRY_POINTS = "atoll.hypervisors"
 _OURS = {
     "qemu": "compute.driver.qemu:open_qemu",
     "libvirt": "compute.driver.libvirt.driver:open_libvirt",
+    "vsphere": "compute.driver.adapted.vsphere.host:open_vsphere",
+    "xen": "compute.driver.adapted.xen:open_xen",
 }
 
 OpenDriver: TypeAlias = Callable[

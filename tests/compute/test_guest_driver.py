@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import trio
+from adapted_rigs import VsphereRig, XenRig
 from rigs import (
     CLOUD,
     PATIENCE_S,
@@ -26,15 +27,17 @@ from compute.streams import Buffered, SocketEnd
 from compute.wanted import Guest
 
 QEMU = pytest.param("qemu", marks=[pytest.mark.sandbox, pytest.mark.slow])
-LIBVIRT = pytest.param("libvirt", marks=[pytest.mark.sandbox, pytest.mark.long])
+ADAPTED = {"xen": XenRig, "vsphere": VsphereRig}
+OPTIONAL = {"libvirt": LibvirtRig, **ADAPTED}
+LONG = [pytest.param(name, marks=[pytest.mark.sandbox, pytest.mark.long]) for name in OPTIONAL]
 
 
-@pytest.fixture(params=["simulated", QEMU, LIBVIRT])
+@pytest.fixture(params=["simulated", QEMU, *LONG])
 def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Rig]:
     if request.param == "simulated":
         yield SimulatedRig()
         return
-    kind = QemuRig if request.param == "qemu" else LibvirtRig
+    kind = OPTIONAL.get(request.param, QemuRig)
     rig = kind(tmp_path, request.getfixturevalue("tiny_image"))
     yield rig
     rig.close()
@@ -119,7 +122,8 @@ async def test_a_guest_that_has_booted_does_what_it_is_asked(rig: Rig) -> None:
         one = guest(first, ports=(port_id,))
         await driver.start(CLOUD, one, {port_id: rig.new_tap()})
         await driver.resume(one.id)
-        await has_booted(driver, one.id)
+        if rig.boots:
+            await has_booted(driver, one.id)
         other_port = new_id()
         await driver.plug_disk(one.id, second)
         await driver.plug_disk(one.id, second)
@@ -167,6 +171,11 @@ async def test_a_guest_answers_questions_and_learns_that_its_disk_grew(rig: Rig)
     async with rig.open() as driver:
         await driver.start(CLOUD, one, {}, bytes(4096))
         await driver.resume(one.id)
+        if rig.driver in ADAPTED:
+            with pytest.raises(DriverError, match="only the log"):
+                await driver.open_console(one.id, Console.VNC)
+            await driver.forget(one.id)
+            pytest.skip("this driver refuses all of these")
         async with aclosing(await driver.open_console(one.id, Console.VNC)) as screen:
             assert await screen.receive() == b"RFB 003.008\n"
         used = await driver.diagnose(one.id)
@@ -237,5 +246,5 @@ def test_other_packages_bring_drivers(tmp_path: Path, monkeypatch: pytest.Monkey
     assert find_driver("mine") is guest
     with pytest.raises(OperatorError, match="odd needs the module nil"):
         find_driver("odd")
-    with pytest.raises(OperatorError, match="no 'xen'; there are qemu, libvirt, mine"):
-        find_driver("xen")
+    with pytest.raises(OperatorError, match=r"no 'bhyve'; there are qemu, libvirt, .*, mine"):
+        find_driver("bhyve")

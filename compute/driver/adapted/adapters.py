@@ -1,0 +1,137 @@
+"""A process for each device of a guest. Like the guest, it outlives the agent.
+
+    ID-flat.vmdk   a disk as a raw file, by FUSE; ESXi wants this name
+    ID.port        says that the port may have a bridge
+    ID.pid         the process behind either
+
+All of this blocks, and raises `OSError`.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import select
+import signal
+from contextlib import suppress
+from pathlib import Path
+
+from atoll.supervisor.lock import holder
+from atoll.world import Disk as Files
+from compute.driver.adapted.hypervisor import Bridged
+from compute.driver.interface import Tap
+from compute.driver.qemu.devices import device_name, disk_node, explain, socket_of
+from compute.driver.qemu.folder import open_folders
+from compute.driver.qemu.process import KILL_DEADLINE_S, run
+from compute.lack import PROGRAM
+from compute.wanted import Disk
+
+DISK, PORT = "-flat.vmdk", ".port"
+RECONNECT_S = 86_400
+"""Nobody pauses these guests when a disk goes away, so their reads and writes wait."""
+_NOBODY = "65534:65534"
+
+
+def link_of(port_id: str) -> str:
+    """Return how the names of a port's interfaces begin; Xen adds four characters."""
+    return f"at{device_name(port_id)[1:10]}"
+
+
+def bridge_of(port_id: str) -> str:
+    """Return the name of a port's bridge."""
+    return f"{link_of(port_id)}-br"
+
+
+def _remove_link(name: str) -> None:
+    """Have no interface of a name."""
+    with suppress(OSError):  # there is none
+        run("ip", "link", "delete", name)
+
+
+class Adapters:
+    """The adapters in the folder of one guest."""
+
+    def __init__(self, files: Files, folder: Path) -> None:
+        self._files = files
+        self._folder = folder
+
+    def ids(self) -> frozenset[str]:
+        """Return the devices that there is a trace of."""
+        names = (one for one in self._files.entries(self._folder) if one.endswith((DISK, PORT)))
+        return frozenset(name.removesuffix(DISK).removesuffix(PORT) for name in names)
+
+    def process(self, device_id: str) -> int | None:
+        """Return the process behind a device, if it lives."""
+        return holder(self._folder / f"{device_id}.pid")
+
+    def serve(self, disk: Disk) -> Path:
+        """Return a disk as a file."""
+        file = self._folder / f"{disk.id}{DISK}"
+        self._files.replace(file, b"")
+        export = {"type": "fuse", "id": "file", "node-name": device_name(disk.id)}
+        how = {"mountpoint": str(file), "writable": not disk.is_read_only, "allow-other": "off"}
+        with open_folders([socket_of(disk).parent]) as folders:
+            node = disk_node(disk, folders) | {"reconnect-delay": RECONNECT_S}
+            words = ("--blockdev", json.dumps(node), "--export", json.dumps(export | how))
+            try:
+                run("qemu-storage-daemon", *self._detached(disk.id), *words, fds=folders.values())
+            except OSError as error:
+                raise OSError(explain(str(error), folders)) from error
+        return file
+
+    def bridge(self, port_id: str, tap: Tap) -> Bridged:
+        """Return a port as a bridge, from which no frame reaches this host."""
+        link = link_of(port_id)
+        bridge, relay = bridge_of(port_id), f"{link}-tap"
+        self._files.replace(self._folder / f"{port_id}{PORT}", b"")
+        rules = f'type filter hook input priority filter; iifname "{link}*" drop;'
+        run("nft", f"table bridge {link} {{ chain input {{ {rules} }}; }}")
+        run("ip", "link", "add", bridge, "type", "bridge", "mcast_snooping", "0")
+        run(
+            *(PROGRAM, "-machine", "none", "-nodefaults", "-no-user-config", "-display", "none"),
+            *("-sandbox", "on", "-runas", _NOBODY, *self._detached(port_id)),
+            *("-netdev", f"tap,id=port,fd={tap.fd}"),
+            *("-netdev", f"tap,id=relay,ifname={relay},script=no,downscript=no"),
+            *("-netdev", "hubport,id=one,hubid=0,netdev=port"),
+            *("-netdev", "hubport,id=other,hubid=0,netdev=relay"),
+            fds=(tap.fd,),
+        )
+        run("ip", "link", "set", relay, "mtu", str(tap.mtu), "master", bridge)
+        for name in (relay, bridge):
+            bring_up(name)
+        return Bridged(id=port_id, mac=tap.mac, bridge=bridge, link=link)
+
+    def remove(self, device_id: str) -> None:
+        """Leave no trace of a device."""
+        if pid := self.process(device_id):
+            _kill(pid)
+        names = [one for one in self._files.entries(self._folder) if one.startswith(device_id)]
+        if f"{device_id}{DISK}" in names:
+            with suppress(OSError):  # it never was mounted
+                run("umount", "--lazy", "--no-canonicalize", f"{self._folder}/{device_id}{DISK}")
+        if f"{device_id}{PORT}" in names:
+            link = link_of(device_id)
+            _remove_link(link)
+            _remove_link(bridge_of(device_id))
+            run("nft", f"table bridge {link}; delete table bridge {link}")
+        for name in names:
+            self._files.unlink(self._folder / name)
+
+    def _detached(self, device_id: str) -> tuple[str, ...]:
+        return ("--daemonize", "--pidfile", str(self._folder / f"{device_id}.pid"))
+
+
+def bring_up(name: str) -> None:
+    """Have an interface carry frames, and none of this host's own."""
+    with suppress(FileNotFoundError):  # a kernel without IPv6
+        Path(f"/proc/sys/net/ipv6/conf/{name}/disable_ipv6").write_text("1")
+    run("ip", "link", "set", name, "arp", "off", "up")
+
+
+def _kill(pid: int) -> None:
+    with suppress(ProcessLookupError), os.fdopen(os.pidfd_open(pid), "rb", 0) as process:
+        signal.pidfd_send_signal(process.fileno(), signal.SIGKILL)
+        ended = select.poll()
+        ended.register(process, select.POLLIN)
+        if not ended.poll(KILL_DEADLINE_S * 1000):
+            raise TimeoutError(f"process {pid} does not end")

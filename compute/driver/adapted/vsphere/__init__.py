@@ -1,0 +1,1 @@
+"""VMware's ESXi, alone or under a vCenter."""
