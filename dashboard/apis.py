@@ -48,7 +48,7 @@ class Question:
         service: its name in the registry.
         path: the segments below the root of its API, not encoded.
         query: the parameters.
-        body: pieces of bytes, or what is written as JSON; None is no body.
+        body: see `Operations.ask`.
         headers: more of them.
     """
 
@@ -88,7 +88,7 @@ async def ask(
         raise HttpError(400, "Nothing was chosen. Choose something first.")
     root = (one.format(project_id=project_id) for one in ROOTS.get(question.service, ()))
     path = "".join(f"/{quote(one, safe='')}" for one in (*root, *question.path))
-    is_binary = isinstance(question.body, AsyncGenerator)
+    is_binary = isinstance(question.body, AsyncGenerator | Request)
     media_type = "application/octet-stream" if is_binary else "application/json"
     reply = await operations.ask(
         question.service,

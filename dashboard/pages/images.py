@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from contextlib import asynccontextmanager
 from typing import Final
 
 from starlette.responses import JSONResponse, Response
@@ -14,13 +14,14 @@ from dashboard.pages.objects.transfers import Announced
 from dashboard.questions import Deletion
 from dashboard.routing import FORM_BYTES_MAX, TRANSFER, page, route
 from dashboard.telling import called
-from dashboard.uploads import UploadForm, exactly, read_json
-from dashboard.visit import Thing, View, Visit, optional, undoing, whole_number
+from dashboard.uploads import read_json
+from dashboard.visit import Thing, View, Visit, optional, undoing
 
 IMAGES: Final = ("image", "images")
 PART_BYTES: Final = 8 * 2**20
 PARTS_MAX: Final = 10_000
 _ENDINGS: Final = re.compile(r"(?<=.)(\.(qcow2|img|raw|iso|vmdk|vhdx?|vdi|ova|gz|xz|zst))+$")
+_PATCH: Final = {"content-type": "application/openstack-images-v2.1-json-patch"}
 _DELETE: Final = Deletion(
     "image", IMAGES, "Servers that were made from it stay as they are. This can't be undone."
 )
@@ -44,7 +45,7 @@ async def _failure(visit: Visit, image: Thing) -> str:
 
 
 @asynccontextmanager
-async def _new_image(visit: Visit, name: str) -> AsyncIterator[str]:
+async def _new_image(visit: Visit, name: str | None) -> AsyncIterator[str]:
     """Have the id of an image, which stays if the block succeeds. Its bytes tell its format."""
     image_id = (await visit.ask("POST", *IMAGES, body={"name": name}))["id"]
     async with undoing(lambda: visit.ask("DELETE", *IMAGES, image_id)):
@@ -52,11 +53,13 @@ async def _new_image(visit: Visit, name: str) -> AsyncIterator[str]:
 
 
 async def _upload(visit: Visit) -> str:
-    """Take the files of a form that was sent without script."""
-    async with aclosing(UploadForm(visit.request).files()) as files:
-        async for file in files:
-            async with _new_image(visit, _ENDINGS.sub("", file.name)) as image_id:
-                await visit.ask("PUT", *IMAGES, image_id, "file", body=file.pieces)
+    """Have a worker of the store read a form that was sent without script."""
+    form = {"content-type": visit.request.headers.get("content-type", "")}
+    async with _new_image(visit, None) as image_id:
+        await visit.ask("PUT", *IMAGES, image_id, "file", body=visit.request, headers=form)
+        name = _ENDINGS.sub("", (await visit.get(*IMAGES, image_id))["name"] or "")
+        changes = [{"op": "replace", "path": "/name", "value": name}]
+        await visit.ask("PATCH", *IMAGES, image_id, body=changes, headers=_PATCH)
     return "Image uploaded"
 
 
@@ -89,10 +92,9 @@ async def begin_image(visit: Visit) -> Response:
 
 
 async def store_image_part(visit: Visit) -> Response:
-    """Pass on a part while it arrives."""
-    image_id, number, size = (visit.query.get(one, "") for one in ("upload", "number", "size"))
-    pieces = exactly(visit.request, whole_number(size, 1))
-    await visit.ask("PUT", *IMAGES, image_id, "parts", number, body=pieces)
+    """Have a worker of the store take a part from the browser; the service knows its size."""
+    image_id, number = (visit.query.get(one, "") for one in ("upload", "number"))
+    await visit.ask("PUT", *IMAGES, image_id, "parts", number, body=visit.request)
     return JSONResponse(None)
 
 

@@ -99,7 +99,8 @@ async def test_volumes_snapshots_and_backups(cloud: DashboardCloud) -> None:
 
 async def test_images(cloud: DashboardCloud) -> None:
     page = (await (await cloud.signed_in()).get("images")).says("No images yet")
-    (await page.upload({"tiny.qcow2": QCOW2, "other.img": bytes(1024)})).says("tiny Yours Ready")
+    await page.upload({"other.img": bytes(1024)})
+    (await page.upload({"tiny.qcow2": QCOW2})).says("tiny Yours Ready")
     page = await page.upload({"bad.qcow2": b"QFI\xfb and nonsense"})
     assert page.status == 422
     found = (await cloud.api("image").get("/v2/images?sort=name:asc"))["images"]

@@ -115,6 +115,28 @@ def test_bytes_flow_while_the_control_process_stands_still(
     cloud.ask("GET", image["file"], stream=True).close()  # which is no error of the cloud's
 
 
+def test_so_do_those_of_a_browser(with_tls: ImageCloud) -> None:
+    cloud, origin = with_tls, with_tls.api.removesuffix("/image")
+    image, control = cloud.create(), cloud.pid("control")
+    parts, sizes = f"{image['self']}/parts", dict.fromkeys(("size", "part_size"), 2 * len(LARGE))
+    cloud.ask("POST", parts, json=sizes)
+    form = {"user": "admin", "password": cloud.credentials()["OS_PASSWORD"]}
+    sent = {"data": form, "headers": {"Origin": origin, "User-Agent": ""}, "allow_redirects": False}
+    cookies = cloud.ask("POST", "/../dashboard/sign-in", **sent).cookies.items()
+    head = (
+        f"POST /dashboard/images/part?upload={image['id']}&number=1 HTTP/1.1\r\n"
+        f"Origin: {origin}\r\nCookie: {'; '.join(map('='.join, cookies))}"
+    )
+    with begin_upload(cloud, image, head) as sock:
+        os.kill(control, signal.SIGSTOP)
+        try:
+            sock.sendall(LARGE)
+        finally:
+            os.kill(control, signal.SIGCONT)
+        assert b" 200 " in sock.recv(1000)
+    assert cloud.ask("GET", parts).json()["missing"] == []
+
+
 def test_the_process_that_terminates_tls_keeps_nothing(with_tls: ImageCloud) -> None:
     cloud, image = with_tls, with_tls.create()
     with begin_upload(cloud, image):
@@ -231,6 +253,10 @@ def test_the_openstack_command_and_its_sdk(
     image(f"stage --file {file} two")
     image("import two")
     image(f"import --method web-download --uri {web.put('disk', file.read_bytes())} three")
+    made.append(cloud.create(name="four", disk_format="raw", container_format="bare"))
+    (one,) = cloud.ask("GET", "/v2/images?name=one&visibility=all").json()["images"]
+    remote = f"--remote-region {cloud.credentials()['OS_REGION_NAME']} --remote-image {one['id']}"
+    image(f"import four --method glance-download {remote} --remote-service-interface public")
     for one in made:
         wait_for(lambda one=one: cloud.show({"self": f"/v2/images/{one['id']}"})["size"])
     assert "success" in image("task list")
