@@ -40,6 +40,7 @@ class StoredObject:
         content_type: as it was written.
         modified_s: when, in seconds since 1970.
         metadata: lower-case name → value; empty in listings.
+        sha256: in hexadecimal, only from a write `with_sha256`; beside the MD5 it costs little.
     """
 
     name: str
@@ -48,6 +49,7 @@ class StoredObject:
     content_type: str
     modified_s: float
     metadata: Mapping[str, str] = field(default_factory=dict)
+    sha256: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,9 +89,15 @@ class Multipart(Protocol):
         """Begin an upload, and return its id."""
 
     async def write(
-        self, upload_id: str, number: int, chunks: AsyncIterable[bytes], md5: str | None = None
-    ) -> str:
-        """Store a part, whole or not at all, in place of one of the same number; return its MD5.
+        self,
+        upload_id: str,
+        number: int,
+        chunks: AsyncIterable[bytes],
+        md5: str | None = None,
+        *,
+        with_sha256: bool = False,
+    ) -> StoredObject:
+        """Store a part, whole or not at all; it replaces one of the same number.
 
         Numbers go from 1 to `PARTS_MAX`. Only the last part may be below `PART_SIZE_BYTES_MIN`.
 
@@ -131,6 +139,7 @@ class Account(Protocol):
         *,
         content_type: str = BINARY,
         metadata: Mapping[str, str] | None = None,
+        with_sha256: bool = False,
     ) -> StoredObject:
         """Store an object, replacing an existing one; create its container if it is missing.
 

@@ -8,9 +8,9 @@ import os
 import statistics
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -79,6 +79,11 @@ class User:
         """Return the path of a new image's bytes."""
         return "/image" + self.ask("POST", "/image/v2/images", {"name": "bench"})["file"]
 
+    def delete(self, *images: str) -> None:
+        """Free the room of some images."""
+        for image in images:
+            self.ask("DELETE", image.removesuffix("/file"))
+
     def clone(self, image: str) -> None:
         """Make a volume of an image, and wait until it can be used."""
         told = {"volume": {"size": 2, "imageRef": image.split("/")[-2]}}
@@ -94,21 +99,29 @@ class User:
 
 def run(quick: bool) -> list[Row]:
     """Measure everything; if quick, with an eighth of the bytes."""
-    size_mib, port = 128 if quick else 1024, free_port()
-    flags = ("--services", "identity,image,volume", "--set", f"control.listen={HOST}:{port}")
+    size_mib = 128 if quick else 1024
+    with _cloud("--set", "image.hash_algorithm=sha256") as (user, cloud):
+        rows = _transfers(user, cloud, size_mib, PUT="upload, with SHA-256 for SHA-512,")
+    with _cloud() as (user, cloud):
+        rows = [*_transfers(user, cloud, size_mib, PUT="upload", GET="download"), *rows]
+        return [*rows, *_tokens(user, size_mib), *_clones(user, 2 * size_mib)]
+
+
+@contextmanager
+def _cloud(*flags: str) -> Iterator[tuple[User, Cloud]]:
+    port = free_port()
+    flags += ("--services", "identity,image,volume", "--set", f"control.listen={HOST}:{port}")
     with tempfile.TemporaryDirectory() as scratch:
         cloud = Cloud(Path(scratch, "data"), ("--workers", "1", "--devices", "1", *flags))
         (noise := Path(scratch, "noise")).write_bytes(os.urandom(16 * MIB))
         try:
             cloud.start()
-            user = User(cloud, port, noise)
-            rows = _transfers(user, cloud, size_mib)
-            return [*rows, *_clones(user, 2 * size_mib), *_tokens(user, size_mib)]
+            yield User(cloud, port, noise), cloud
         finally:
             cloud.stop()
 
 
-def _transfers(user: User, cloud: Cloud, size_mib: int) -> list[Row]:
+def _transfers(user: User, cloud: Cloud, size_mib: int, **names: str) -> list[Row]:
     swift, images = cloud.create("bench") + "image", [user.new_image() for _ in range(2)]
 
     def measure(name: str, method: str) -> Row:
@@ -116,12 +129,14 @@ def _transfers(user: User, cloud: Cloud, size_mib: int) -> list[Row]:
         turns = compare(len(images), lambda: transfer(next(paths)), partial(transfer, swift, cloud))
         return ratio_row(f"{name} of {size_mib} MiB, MiB/s, against Swift", turns, at_least=0.8)
 
-    return [measure("upload", "PUT"), measure("download", "GET")]
+    rows = [measure(name, method) for method, name in names.items()]
+    user.delete(*images)
+    return rows
 
 
 def _clones(user: User, size_mib: int) -> list[Row]:
     user.transfer("PUT", size_mib, image := user.new_image())
-    first_ms, *later_ms = (_time_ms(user.clone, image) for _ in range(6))
+    first_ms, *later_ms = (_time_ms(user.clone, image) for _ in range(10))
     return [
         value_row(f"first clone of a raw image of {size_mib} MiB, ms", first_ms, at_most=1000),
         value_row("a later clone, ms", statistics.median(later_ms), at_most=50),

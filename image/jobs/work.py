@@ -34,25 +34,30 @@ async def take(site: Site, order: Order, peer: Peer | None = None) -> Order:
     consumers: list[Consumer] = []
     source = partial(_bring, site, order) if peer is None else peer.receive
     form = Form(order.get("form", ""), source)
-    wants_md5 = "md5" in algorithms
+    by_store: set[str] = set()
 
     async def write(chunks: Chunks) -> None:
-        if md5 := await store.write(order["target"][1], chunks, size_bytes):
-            intake.sums["md5"] = md5
+        if isinstance(store, OwnStore):
+            wants = "sha256" in by_store
+            intake.sums.update(
+                await store.write_hashing(name, chunks, size_bytes, with_sha256=wants)
+            )
+        else:
+            await store.write(name, chunks, size_bytes)
 
     if order.get("target"):
-        store = open_store(site, order["target"][0])
+        store, name = open_store(site, order["target"][0]), order["target"][1]
         consumers.append(write)
-        if isinstance(store, OwnStore) and store.may_tell_md5(size_bytes):
-            algorithms.discard("md5")
+        if isinstance(store, OwnStore):
+            by_store = algorithms & store.may_tell(size_bytes)
     if "unpacked_max" in order:
         consumers.append(partial(intake.inspect, order["unpacked_max"]))
-    consumers += [partial(intake.digest, one) for one in algorithms]
+    consumers += [partial(intake.digest, one) for one in algorithms - by_store]
     await intake.run(form.read if "form" in order else source, consumers)
-    if wants_md5 and "md5" not in intake.sums:  # they came slowly, or were many and not announced
+    if untold := by_store - intake.sums.keys():  # they came slowly, or were many and not announced
         again = Intake(site.world.threads, intake.size_bytes, sums=intake.sums)
-        written = partial(store.read, order["target"][1], 0, intake.size_bytes)
-        await again.run(written, [partial(again.digest, "md5")])
+        written = partial(store.read, name, 0, intake.size_bytes)
+        await again.run(written, [partial(again.digest, one) for one in untold])
     check_sums(intake.sums, expected)
     content = None if intake.content is None else asdict(intake.content)
     return {

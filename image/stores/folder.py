@@ -23,7 +23,7 @@ class FolderStore:
         self._threads = world.threads
         self._folder = folder
 
-    async def write(self, name: str, chunks: Chunks, _size_bytes: int | None) -> str:
+    async def write(self, name: str, chunks: Chunks, _size_bytes: int | None) -> None:
         """Keep bytes."""
         await self._run(self._disk.make_folder, self._folder)
         with closing(await self._run(self._disk.create, self._folder)) as file:
@@ -32,7 +32,6 @@ class FolderStore:
             await self._run(file.sync)
             await self._run(file.link, self._folder / name)
         await self._run(self._disk.sync_folder, self._folder)
-        return ""
 
     async def read(self, name: str, start: int, stop: int, sink: Sink) -> None:
         """Pass on a range."""

@@ -16,7 +16,7 @@ class HttpStore:
     def __init__(self, web: Web) -> None:
         self._web = web
 
-    async def write(self, _name: str, _chunks: Chunks, _size_bytes: int | None) -> str:
+    async def write(self, _name: str, _chunks: Chunks, _size_bytes: int | None) -> None:
         """Refuse."""
         raise ForbiddenError("A web server is read-only.")
 

@@ -18,8 +18,8 @@ class Store(Protocol):
     Every method raises UnavailableError if the store cannot do it now.
     """
 
-    async def write(self, name: str, chunks: Chunks, size_bytes: int | None) -> str:
-        """Keep bytes durably, whose number may be known. Return their MD5 if it comes for free.
+    async def write(self, name: str, chunks: Chunks, size_bytes: int | None) -> None:
+        """Keep bytes durably, whose number may be known.
 
         On cancel, and after an error: `delete` removes what is left.
 

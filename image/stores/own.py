@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 import trio
 
 from atoll.jobs.job import Sink
-from atoll.object_store import PART_SIZE_BYTES_MIN, Account
+from atoll.object_store import PART_SIZE_BYTES_MIN, Account, StoredObject
 from image.stores.interface import Chunks, Splitter
 from storage.settings import StorageSettings
 from storage.volume import loans
@@ -36,32 +36,38 @@ class OwnStore:
 
     def __init__(self, account: Account, limits: StorageSettings) -> None:
         self._account = account
-        self._limits = limits
+        self._part_size_bytes = limits.object_size_bytes_max
+        self._part_s = limits.request_deadline_s / 2
 
-    def may_tell_md5(self, size_bytes: int | None) -> bool:
-        """Tell whether so many bytes may fit one part, whose ETag is then their MD5."""
-        return (size_bytes or 0) <= self._limits.object_size_bytes_max
+    def may_tell(self, size_bytes: int | None) -> set[str]:
+        """Return the hashes that `write_hashing` is likely to tell of so many bytes."""
+        return {"md5", "sha256"} if (size_bytes or 0) <= self._part_size_bytes else set()
 
-    async def write(self, name: str, chunks: Chunks, size_bytes: int | None) -> str:
+    async def write(self, name: str, chunks: Chunks, size_bytes: int | None) -> None:
         """Keep bytes."""
-        if (
-            size_bytes is not None
-            and size_bytes <= PART_SIZE_BYTES_MAX
-            and self.may_tell_md5(size_bytes)
-        ):
-            return (await self._account.write(CONTAINER, name, chunks)).etag
+        await self.write_hashing(name, chunks, size_bytes, with_sha256=False)
+
+    async def write_hashing(
+        self, name: str, chunks: Chunks, size_bytes: int | None, *, with_sha256: bool
+    ) -> dict[str, str]:
+        """Keep bytes; if they fit one part, return the hashes that the store has computed."""
+        if size_bytes is not None and size_bytes <= min(PART_SIZE_BYTES_MAX, self._part_size_bytes):
+            return _sums(
+                await self._account.write(CONTAINER, name, chunks, with_sha256=with_sha256)
+            )
         multipart, splitter = self._account.multipart(CONTAINER, name), Splitter(chunks)
-        upload_id = await multipart.begin()
-        md5s: list[str] = []
-        while not md5s or await splitter.has_more():
-            md5s.append(await multipart.write(upload_id, len(md5s) + 1, self._part(splitter)))
+        upload_id, number = await multipart.begin(), 1
+        first = await multipart.write(upload_id, 1, self._part(splitter), with_sha256=with_sha256)
+        while await splitter.has_more():
+            number += 1
+            await multipart.write(upload_id, number, self._part(splitter))
         await multipart.complete(upload_id)
-        return md5s[0] if len(md5s) == 1 else ""
+        return _sums(first) if number == 1 else {}
 
     async def _part(self, splitter: Splitter) -> Chunks:
         """Yield as much as the store takes in one request, by size and by time."""
-        ends_s, size_bytes = trio.current_time() + self._limits.request_deadline_s / 2, 0
-        async with aclosing(splitter.part(self._limits.object_size_bytes_max)) as pieces:
+        ends_s, size_bytes = trio.current_time() + self._part_s, 0
+        async with aclosing(splitter.part(self._part_size_bytes)) as pieces:
             async for piece in pieces:
                 yield piece
                 size_bytes += len(piece)
@@ -78,3 +84,7 @@ class OwnStore:
         """Remove an object, and parts that were to become it. A base may keep it a while."""
         await self._account.multipart(CONTAINER, name).abort()
         await loans.discard(self._account, CONTAINER, name)
+
+
+def _sums(stored: StoredObject) -> dict[str, str]:
+    return {"md5": stored.etag} | ({"sha256": stored.sha256} if stored.sha256 else {})

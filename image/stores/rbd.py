@@ -52,7 +52,7 @@ class RbdStore:
         self._run = world.threads.limited(1).run  # a silent Ceph holds no thread of the engine
         self._settings = settings
 
-    async def write(self, name: str, chunks: Chunks, size_bytes: int | None) -> str:
+    async def write(self, name: str, chunks: Chunks, size_bytes: int | None) -> None:
         """Keep bytes. Objects that would hold only zeroes are not written."""
         splitter, offset, room = Splitter(chunks), 0, size_bytes or 0
         async with self._pool() as (pool, stack):
@@ -67,7 +67,6 @@ class RbdStore:
                 offset += len(data)
             await self._run(_call, "rbd_flush", device)
             await self._run(_call, "rbd_resize", device, offset)
-        return ""
 
     async def read(self, name: str, start: int, stop: int, sink: Sink) -> None:
         """Pass on a range."""

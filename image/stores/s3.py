@@ -28,7 +28,7 @@ class S3Store:
         self._world = world
         self._url = url
 
-    async def write(self, name: str, chunks: Chunks, _size_bytes: int | None) -> str:
+    async def write(self, name: str, chunks: Chunks, _size_bytes: int | None) -> None:
         """Keep bytes. Each part is sent with its MD5."""
         splitter = Splitter(chunks)
         async with self._bucket() as bucket:
@@ -45,7 +45,6 @@ class S3Store:
             body = xml.document("CompleteMultipartUpload", parts)
             done = _taken(await bucket.ask("POST", name, upload, body=body))
             xml.parse(done.body, "CompleteMultipartUploadResult")  # an error may come with 200
-        return ""
 
     async def read(self, name: str, start: int, stop: int, sink: Sink) -> None:
         """Pass on a range."""

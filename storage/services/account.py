@@ -87,14 +87,16 @@ class StoredAccount:
         *,
         content_type: str = BINARY,
         metadata: Mapping[str, str] | None = None,
+        with_sha256: bool = False,
     ) -> StoredObject:
         """Store an object."""
         with answering(), self._epochs.request():
             engine = await self._engine()
             place = await ensure_container(engine, self._name, container)
         attributes = Attributes(content_type, metadata or {}, {})
+        body = ChunkBody(chunks, with_sha256=with_sha256)
         with translating(), self._epochs.request():  # engine and body bound their own waits
-            return describe(await engine.put_object(place, name, attributes, ChunkBody(chunks)))
+            return body.describe(await engine.put_object(place, name, attributes, body))
 
     def multipart(self, container: str, name: str) -> StoredMultipart:
         """Return an object that is written in parts."""

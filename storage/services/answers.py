@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Final
 
 import trio
@@ -29,6 +30,7 @@ from storage.model.errors import (
 from storage.model.object import ObjectRecord
 from storage.model.timestamp import seconds
 from storage.proxy.multipart.errors import MultipartError
+from storage.proxy.payloads.hashing import Hashes, Result
 
 ANSWER_DEADLINE_S: Final = 60.0
 """For each answer of the store, and for each chunk in either direction."""
@@ -68,8 +70,19 @@ def answering() -> Iterator[None]:
 class ChunkBody:
     """What a service writes, as the engine takes it in."""
 
-    def __init__(self, chunks: AsyncIterable[bytes]) -> None:
+    def __init__(self, chunks: AsyncIterable[bytes], *, with_sha256: bool = False) -> None:
         self._chunks = aiter(chunks)
+        self._with_sha256 = with_sha256
+        self._sha256: Result | None = None
+
+    def hand_over(self, hashes: Hashes) -> None:
+        """Have the engine hash; see `Hashes.take_over`."""
+        if self._with_sha256:
+            self._sha256 = hashes.add_sha256()
+
+    def describe(self, record: ObjectRecord) -> StoredObject:
+        """Return the attributes of the object that this has become."""
+        return replace(describe(record), sha256=self._sha256.digest().hex() if self._sha256 else "")
 
     async def receive(self) -> bytes:
         """Return the next bytes; none at the end."""

@@ -36,17 +36,24 @@ class StoredMultipart:
             return (await uploads.create(place, self._name, Attributes(BINARY, {}, {}))).id
 
     async def write(
-        self, upload_id: str, number: int, chunks: AsyncIterable[bytes], md5: str | None = None
-    ) -> str:
+        self,
+        upload_id: str,
+        number: int,
+        chunks: AsyncIterable[bytes],
+        md5: str | None = None,
+        *,
+        with_sha256: bool = False,
+    ) -> StoredObject:
         """Store a part."""
+        body = ChunkBody(chunks, with_sha256=with_sha256)
         with translating(), self._epochs.request():
             with answering():
                 uploads, place = await self._open()
                 upload = await uploads.find(place, self._name, upload_id)
             part = await uploads.upload_part(
-                place, upload, number, upload.attributes, ChunkBody(chunks), etag=md5
+                place, upload, number, upload.attributes, body, etag=md5
             )
-        return part.etag
+        return body.describe(part)
 
     async def parts(self, upload_id: str) -> Mapping[int, StoredObject]:
         """Return the stored parts."""

@@ -31,16 +31,17 @@ async def test_the_object_store_with_images_larger_than_its_objects() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part_mib", [5, 7])
-async def test_the_md5_of_an_unannounced_size(
+async def test_the_hashes_of_an_unannounced_size(
     tmp_path: Path, web: WebServer, part_mib: int
 ) -> None:
     data, limit = bytes(range(251)) * 25_000, {"object_size_bytes_max": part_mib * 2**20}
-    order = {"url": web.put("disk", data), "target": ("store", "a"), "algorithms": ["md5"]}
+    names = ("md5", "sha256", "sha512")
+    order = {"url": web.put("disk", data), "target": ("store", "a"), "algorithms": names}
     async with engine_in_memory() as engine:
         config = Config({"storage": limit, "image": web.rules})
         site = Site(config, tmp_path, real_world(), accounts_of(engine))
         taken = await take(site, order | {"size_max": len(data)})
-    assert taken["sums"] == {"md5": hashlib.md5(data, usedforsecurity=False).hexdigest()}
+    assert taken["sums"] == {name: hashlib.new(name, data).hexdigest() for name in names}
 
 
 async def test_a_folder(tmp_path: Path) -> None:
