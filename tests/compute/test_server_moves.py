@@ -27,6 +27,11 @@ pytestmark = pytest.mark.slow
 LIVE = ("os-migrateLive", {})
 
 
+@pytest.fixture(autouse=True)
+def _no_wait_for_watchdogs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(evacuating, "FENCE_S", 0)
+
+
 async def eventually(is_so: Callable[[], Awaitable[object]]) -> Any:
     with trio.fail_after(PATIENCE_S):
         while not (found := await is_so()):
@@ -190,7 +195,7 @@ def test_control_that_heard_nobody_for_a_while_blames_no_host() -> None:
     for now_s in (*range(0, 60, 10), *range(100, 170, 10)):
         contact.note(now_s * 1000)
         steady += [now_s] * contact.is_steady(now_s * 1000)
-    assert steady == [50, 150, 160]
+    assert steady == [40, 50, 140, 150, 160]
     assert not contact.is_steady(200_000)
 
 

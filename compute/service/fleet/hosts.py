@@ -10,7 +10,7 @@ from compute.service.work import Ref, Work
 
 HOSTS, TOMBSTONES = model.hosts, model.tombstones
 ZONE = "nova"
-SILENCE_MS_MAX = 45_000
+SILENCE_MS_MAX = 35_000
 """A host that was not heard of for so long counts as down. Agents report every 10 s."""
 GAP_MS_MAX = 20_000
 

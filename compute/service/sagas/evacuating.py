@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import trio
 from sqlalchemy import ColumnElement, select
 
 from atoll.failures import InvalidError
@@ -20,7 +21,7 @@ from compute.service.sagas import devices, guests, resizing
 from compute.service.sagas.running import Job, ServerSaga
 from compute.service.servers import SERVERS
 from compute.service.work import Ref, Work, count, time_of
-from compute.wanted import Power
+from compute.wanted import FENCE_S, Power
 
 REST_MS = 30_000
 """After which what failed is tried again."""
@@ -106,6 +107,7 @@ def try_again(work: Work, server_id: str) -> None:
 
 async def _move(job: Job, facts: Facts) -> None:
     await devices.move(job, facts["host"], *facts["left"])
+    await trio.sleep(FENCE_S)  # its guest may have run there until now
 
 
 def _succeed(work: Work, server: Ref, facts: Facts) -> None:
