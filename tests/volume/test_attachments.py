@@ -32,6 +32,11 @@ async def test_servers_have_volumes(cloud: Cinder) -> None:
     assert (await alice.get(f"attachments/{first.id}"))["connection_info"] == {}
     told = await alice.refused(409, "DELETE", f"attachments/{first.id}")
     assert told == f"Detach volume from instance {first.server_id} using the Compute API"
+    await alice.act(shown, "os-reset_status", status="error")
+    await alice.act(shown, "os-force_detach", 409, attachment_id=first.id, connector=None)
+    await alice.act(shown, "os-terminate_connection", 409, connector={})
+    await alice.act(shown, "os-detach", 400, attachment_id=second.id)
+    await alice.act(shown, "os-reset_status", status="in-use")
     await volumes.detach(first.id)
     await volumes.detach(first.id)
     await volumes.attach(second)

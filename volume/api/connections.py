@@ -100,9 +100,9 @@ def detach(work: Work, call: Call[Any]) -> None:
 
 @transaction
 def force_detach(work: Work, call: Call[Any]) -> None:
-    """Take a volume from whoever has it."""
+    """Take a volume from whoever has it, but for a server of this cloud."""
     for id_ in _named(work, call):
-        attachments.detach(work, id_, is_owner=True)
+        attachments.detach(work, id_)
 
 
 def _held(work: Work, call: Call[Any]) -> list[Ref]:

@@ -8,6 +8,7 @@ from starlette.responses import Response
 
 from atoll.failures import ForbiddenError
 from atoll.web import Call, Json, enclosed
+from image.attributes import Visibility
 from volume import model
 from volume.api.bodies import Closed, Id, Key, MetadataBody, Name, Nothing, merged
 from volume.api.calls import action, added, caller_of, operation, told, transaction
@@ -27,7 +28,7 @@ class Upload(Closed):
     disk_format: DiskFormat | None = None
     container_format: Literal["bare"] | None = None
     force: bool | None = None
-    visibility: Literal["private", "shared", "community", "public"] | None = None
+    visibility: Visibility | None = None
     protected: bool | None = None
 
 
