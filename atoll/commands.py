@@ -183,13 +183,18 @@ def _ask(folder: DataFolder, question: str) -> Answer:
 @click.option("--keep-guests", is_flag=True, help="Leave guests and their networks running.")
 def down(data: Path, keep_guests: bool) -> None:
     """Finish the requests under way and stop the cloud. Succeeds if none runs."""
+    from contextlib import ExitStack
+
     from atoll.data_folder import DataFolder
-    from atoll.registry import LEFTOVERS, load
+    from atoll.registry import BEFORE_DOWN, LEFTOVERS, load
     from atoll.supervisor.lock import stop_holder
     from atoll.world import real_world
 
     folder = DataFolder(data.absolute())
-    stopped = stop_holder(folder.lock, STOP_PATIENCE_S)
+    with ExitStack() as stack:
+        for path in () if keep_guests else BEFORE_DOWN:
+            stack.enter_context(load(path)(folder.root, real_world()))
+        stopped = stop_holder(folder.lock, STOP_PATIENCE_S)
     for path in () if keep_guests else LEFTOVERS:
         load(path)(folder.root, real_world())
     click.echo("stopped" if stopped else f"no cloud runs on {folder.root}")

@@ -39,6 +39,9 @@ BOOTSTRAP: Sequence[str] = (
 )
 """Called in this order by `atoll up`: ``def prepare(config, data, world) -> Bootstrap``."""
 
+BEFORE_DOWN: Sequence[str] = ("compute.leftovers:shut_down_first",)
+"""Context managers, given ``data`` and ``world``, within which `atoll down` stops the cloud."""
+
 LEFTOVERS: Sequence[str] = (
     "compute.leftovers:remove",
     "net.leftovers:remove",

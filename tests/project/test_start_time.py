@@ -47,6 +47,7 @@ def test_help_costs_little_more_than_click() -> None:
         ("import atoll.cli", set()),
         ("import atoll.commands", set()),
         ("import atoll.config, atoll.log, atoll.metrics", {"trio"}),
+        ("import compute.bootstrap, compute.leftovers", {"trio", "storage"}),
         ("import atoll.role", {"trio"}),
         ("import atoll.supervisor.start, atoll.control.bootstrap", {"trio"}),
         (
