@@ -13,10 +13,10 @@ from atoll.data_folder import DataFolder
 from atoll.world import World
 from ring.builder import Builder
 from storage.data_folder import StorageFolder
-from storage.fleet.devices import Change, Replacement
+from storage.fleet.devices import Change, Replacement, estimate
 from storage.fleet.status import UP, fleet_status
 from storage.ledger.ledger import Ledger
-from storage.node.planning import known_device
+from storage.node.planning import known_device, plan_replacement
 from storage.node.report import ask_nodes, ask_supervisor
 from storage.node.running import Running, find_node
 
@@ -80,9 +80,15 @@ async def drain(running: Running, devices: Collection[int], *, is_preview: bool)
 async def replace(running: Running, device: int, *, is_preview: bool) -> dict[str, Any]:
     """Begin to fill a new disk in the place of a device, and return what that takes.
 
+    A device of another node has only a preview, whose `folder` is None.
+
     Raises:
         OperatorError: the device works, belongs to another node, or its folder is not empty.
     """
+    rings = running.node.follower.rings
+    known_device(rings, device)
+    if is_preview and not running.node.identity.owns(rings.devices[device]):
+        return {**asdict(await estimate(running, plan_replacement(rings, device))), "folder": None}
     replacement = await running.world.threads.run(Replacement, running, device)
     found = asdict(await replacement.preview())
     if not is_preview:

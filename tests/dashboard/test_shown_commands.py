@@ -3,14 +3,18 @@
 import json
 import os
 import re
+import shlex
+import sys
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 import pytest
 import trio
 from dashboard_cloud import QCOW2, DashboardCloud, dashboard_cloud
 from furnishing import TEMPLATE, furnish
-from text_browser import PATIENCE_S, Browser
+from text_browser import PATIENCE_S, Browser, Page, form_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 
@@ -30,6 +34,50 @@ FILES = {
     ".ssh/id_ed25519.pub": b"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + b"B" * 43,
 }
 """That the commands name."""
+DAWN = "objects/photos > dawn"
+BUTTONS = (
+    ("servers", "Stop", "web-1", "+Stopped"),
+    ("servers", "Start", "web-1", "-Stopped"),
+    ("servers", "Restart", "web-1", ""),
+    ("servers > web-1", "Stop", "", "+Stopped"),
+    ("servers > db-1 > Disks", "Detach shop-data", "", "-Detach"),
+    ("servers > db-1 > Addresses", "Remove default", "", "-Lets in"),
+    ("networks/addresses", "Lead there", "web-1", "+db-1"),
+    ("networks/addresses", "Delete", "db-1", "-db-1"),
+    ("networks/balancers > door", "Remove web-1", "", "+No servers"),
+    ("networks/balancers", "Delete", "door", "-door"),
+    ("servers", "Delete", "db-1", "-db-1"),
+    ("networks/list", "Delete", "back", "-back"),
+    ("networks/list", "Delete", "spare", "-spare"),
+    ("networks/rules > web", "Delete", "port 80", "-port 80"),
+    ("networks/rules", "Delete", "web", "-web"),
+    ("volumes > db-data", "Go back to before-import", "", ""),
+    ("volumes/snapshots", "Delete", "before-import", "-Ready"),
+    ("volumes/backups", "Delete", "nightly", ""),
+    ("volumes", "Delete", "db-data", "-db-data"),
+    ("stacks", "Delete", "shop", "-shop"),
+    ("images", "Import Harbour Linux", "", "+Yours"),
+    ("images", "Delete", "Debian", "-Debian"),
+    (DAWN, "Remove place", "", "-harbour"),
+    (DAWN, "Restore version 1", "", "+243 bytes"),
+    ("objects/photos", "Delete", "tides", "-tides"),
+    ("objects/photos", "Delete folders", "2026", "-2026"),
+    ("objects/photos/settings", "Remove rule 2", "", "-second"),
+    ("objects/photos/settings", "Remove rule 1", "", "-first"),
+    ("objects/photos/settings", "Discard half", "", "-half"),
+    ("objects/spare", "Upload folder", "", "+site.yaml"),
+    ("objects", "Delete", "spare", "-spare"),
+    ("access", "Delete", "mira", "-mira"),
+    ("access/credentials", "Delete", "backups", "-backups"),
+    ("operator/users", "Disable", "mira", "+Disabled"),
+    ("operator/users", "Enable", "mira", "-Disabled"),
+    ("operator/users/projects > pier", "Remove member from mira", "", "+Nobody"),
+    ("operator/users", "Delete", "mira", "-Enabled"),
+    ("operator/users/projects", "Delete", "pier", "-Enabled"),
+    ("operator/hosts", "Disable nova-compute on host1", "", "+Disabled"),
+    ("operator/hosts", "Disable cinder-volume on host1@simulated", "", "+Disabled"),
+)
+"""A page and links from there, a button, the row to tick, and the text that comes or goes."""
 
 
 async def environment(
@@ -42,7 +90,7 @@ async def environment(
         "AWS_DEFAULT_REGION": "us-east-1",
         "AWS_EC2_METADATA_DISABLED": "true",
         "HOME": str(home),
-        "PATH": ":".join((*programs, os.defpath)),
+        "PATH": ":".join((*programs, str(Path(sys.executable).parent), os.defpath)),
         "OS_AUTH_TYPE": "password",
         "OS_AUTH_URL": cloud.url.replace("dashboard/", "identity/v3"),
         "OS_PASSWORD": getattr(cloud.identity.passwords, user),
@@ -54,7 +102,7 @@ async def environment(
 async def settle(browser: Browser) -> None:
     """Wait until what a command began is over, as its user would."""
     with trio.fail_after(PATIENCE_S):
-        for path in ("stacks", "servers", "volumes"):
+        for path in ("stacks", "servers", "volumes", "volumes/snapshots"):
             while re.search("state busy|Resized", (page := await browser.get(path)).html):
                 for id_ in page.tree.xpath("//tr[contains(., 'Resized')]/@id"):
                     await browser.submit("servers", do="keep", server=id_)
@@ -62,39 +110,107 @@ async def settle(browser: Browser) -> None:
             assert "state bad" not in page.html, page
 
 
-async def test_they_work(mirror: Any, tmp_path: Path) -> None:
-    home, ran, failures = tmp_path / "home", set[str](), []
-    (home / ".ssh").mkdir(parents=True)
+@pytest.fixture
+def home(tmp_path: Path) -> Path:
+    (tmp_path / "home/.ssh").mkdir(parents=True)
     for name, data in FILES.items():
-        (home / name).write_bytes(data)
+        (tmp_path / "home" / name).write_bytes(data)
+    return tmp_path / "home"
+
+
+@pytest.fixture
+async def cloud(mirror: Any, tmp_path: Path) -> AsyncIterator[DashboardCloud]:
     async with dashboard_cloud(tmp_path, mirror.settings) as cloud:
         await furnish(cloud)
         admin = cloud.identity.admin
         for one in (await admin.get("/v3/endpoints"))["endpoints"]:  # this cloud has another port
             url = one["url"].replace("http://127.0.0.1:5000/", cloud.url.removesuffix("dashboard/"))
             await admin.do("PATCH", f"/v3/endpoints/{one['id']}", {"endpoint": {"url": url}}, 200)
-        for user, below in (("demo", ""), ("admin", "operator")):
-            browser = await cloud.signed_in(user)
-            variables = await environment(cloud, browser, user, home)
-            urls = [one.url for one in await browser.crawl(below, once_a_kind=True)]
-            for url in sorted(urls, key=lambda one: (one.endswith("password"), one)):
-                page = await browser.get(url)
-                for shown in page.tree.xpath("//details[@class='same']//pre"):
-                    text = "".join(shown.xpath(".//text()[not(ancestor::*[@hidden])]"))
-                    if text in ran or "IMAGE" in text:  # which is not chosen yet
-                        continue
-                    ran.add(text)
-                    if text.startswith("heat_template_version"):
-                        await (await browser.get("stacks/new")).press(
-                            "Create stack", name=f"s{len(ran)}", template=text
-                        )
-                    else:
-                        failures += await run(
-                            text.replace("https://example.org/disk.qcow2", mirror.url), variables
-                        )
-                    await settle(browser)
+        yield cloud
+
+
+def copied(shown: Any) -> str:
+    return "".join(shown.xpath(".//text()[not(ancestor::*[@hidden])]"))
+
+
+async def test_those_of_forms_work(cloud: DashboardCloud, mirror: Any, home: Path) -> None:
+    ran, failures = set[str](), []
+    for user, below in (("demo", ""), ("admin", "operator")):
+        browser = await cloud.signed_in(user)
+        variables = await environment(cloud, browser, user, home)
+        urls = [one.url for one in await browser.crawl(below, once_a_kind=True)]
+        for url in sorted(urls, key=lambda one: (one.endswith("password"), one)):
+            page = await browser.get(url)
+            for shown in page.tree.xpath("//*[@class='same']//figure[not(@data-button)]/pre"):
+                text = copied(shown).replace("https://example.org/disk.qcow2", mirror.url)
+                if text in ran or "IMAGE" in text:  # which is not chosen yet
+                    continue
+                ran.add(text)
+                if text.startswith("heat_template_version"):
+                    form = await browser.get("stacks/new")
+                    await form.press("Create stack", name=f"s{len(ran)}", template=text)
+                else:
+                    failures += await run(text, variables)
+                await settle(browser)
     assert not failures, "\n".join(failures)
     assert len(ran) > 45
+
+
+async def test_those_of_buttons_work(cloud: DashboardCloud, home: Path) -> None:
+    browsers = {user: await cloud.signed_in(user) for user in ("demo", "admin")}
+    variables = {user: await environment(cloud, one, user, home) for user, one in browsers.items()}
+    await furnish_for_buttons(*browsers.values())
+    begin = "aws s3api create-multipart-upload --bucket photos --key half"
+    failures = await run(begin, variables["demo"])
+    for way, button, row, change in BUTTONS:
+        path, *links = way.split(" > ")
+        user = "admin" if path.startswith("operator") else "demo"
+        page = await browsers[user].get(path)
+        for link in links:
+            page = await page.follow(link)
+        failures += await run(command_of(page, button, row), variables[user])
+        if change and not await comes_about(page, change):
+            failures.append(f"{way}, {button}: no {change}")
+        await settle(browsers["demo"])
+    assert not failures, "\n".join(failures)
+
+
+async def comes_about(page: Page, change: str) -> bool:
+    """Load a page again until it has a text more often (+) or less often (-) than it had."""
+    sign, text = int(f"{change[0]}1"), change[1:]
+    with trio.move_on_after(PATIENCE_S) as waiting:
+        while (
+            sign * ((await page.browser.get(page.url)).text.count(text) - page.text.count(text))
+            <= 0
+        ):
+            await trio.sleep(0.2)
+    return not waiting.cancelled_caught
+
+
+async def furnish_for_buttons(demo: Browser, admin: Browser) -> None:
+    for prefix in ("first", "second"):
+        page = await (await demo.get("objects/photos/settings")).press("Add rule", prefix=prefix)
+        await page.press("Add this rule")
+    await (await demo.get("objects")).press("Create bucket", name="spare")
+    await (await demo.get("networks/list")).press("Create router", name="spare")
+    await (await (await demo.get("volumes")).follow("shop-data")).press("Attach volume")
+    await (await admin.get("operator/users/projects")).press("Create project", name="pier")
+    users = await admin.get("operator/users")
+    await users.press("Create user", name="mira", password="s3cret", project="pier")
+    await settle(demo)
+
+
+def command_of(page: Page, button: str, row: str) -> str:
+    """Return the command of a button, with a row ticked as the script would have it."""
+    part = page.tree
+    if row:
+        tick = part.xpath("//tbody/tr[contains(., $row)]//input", row=row)[0]
+        part = form_of(tick)
+        for one in part.xpath(".//var[@data-ticked]"):
+            one.text = shlex.quote(unquote(tick.get("value")))
+    found = part.xpath(".//figure[figcaption=$button]/pre", button=button)
+    assert found, f"no command for {button} on {page}"
+    return copied(found[0])
 
 
 async def run(text: str, variables: dict[str, str]) -> list[str]:

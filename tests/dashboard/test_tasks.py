@@ -52,6 +52,7 @@ def test_servers(walk: Walk) -> None:
     for key in ("Tab", "Enter", "Shift+Insert", "Shift+Escape"):
         walk.page.keyboard.press(key)
     frame.get_by_text(text).first.wait_for()
+    assert frame.locator("span + .xterm-cursor").count(), "the cursor is behind the text"
     walk.go("Addresses and rules")
     walk.press("Add group", "Remove web")
     walk.go("Events", "First boot", "Servers")

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from starlette.responses import JSONResponse, Response
 
+from compute.names import FIRST_KEY_PAIR
 from dashboard.pages.networks.addresses import get_address
 from dashboard.pages.networks.rules import lets_in
 from dashboard.pages.servers.listing import POWER_ACTIONS
@@ -45,6 +46,7 @@ async def show_server(visit: Visit) -> View:
     return View(
         "servers/summary.html",
         server=await _find(visit),
+        first_key=FIRST_KEY_PAIR,
         output=await _output(visit, LAST_LINES),
         sizes=await visit.all("compute", "flavors", "detail"),
     )
