@@ -30,6 +30,8 @@ PAUSES: Final = 2
 """A duty rests so many times as long as it has worked."""
 ABANDONED_S: Final = 300.0
 """A node that is silent so long loses its volumes, so that their segments get all copies again."""
+BORROW_S: Final = 60.0
+"""An image is copied only after so long: the first guests that boot from it come first."""
 STALE_S: Final = 600
 """What a command began so long ago, it will not finish."""
 
@@ -44,7 +46,7 @@ class Upkeep:
         short: the volumes with such a segment that lacks a copy.
     """
 
-    def __init__(self, volumes: Volumes) -> None:
+    def __init__(self, volumes: Volumes, borrow_s: float = BORROW_S) -> None:
         self.held: Counter[int] = Counter()
         self.short: set[str] = set()
         self._volumes = volumes
@@ -53,6 +55,8 @@ class Upkeep:
         self._unsettled: list[Ref] = []
         self._silent_since: dict[str, float] = {}
         self._roots: dict[str, int] = {}
+        self._borrow_s = borrow_s
+        self._copy_at: dict[str, float] = {}
 
     async def run(self) -> None:
         """Do everything again and again."""
@@ -156,9 +160,13 @@ class Upkeep:
         """Make families independent of the images that they began with."""
         cleaner = self._volumes.cleaner
         for family in sorted(cleaner.borrowing):
+            now_s = trio.current_time()
+            if now_s < self._copy_at.setdefault(family, now_s + self._borrow_s):
+                continue
             with _trying(family):
                 await cleaner.copy_base(family)
                 cleaner.borrowing.discard(family)
+                del self._copy_at[family]
 
     async def tidy(self) -> None:
         """Finish what any node left when it died. One node does it for all."""

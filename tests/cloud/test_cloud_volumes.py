@@ -288,10 +288,10 @@ def test_a_volume_begins_with_an_object_of_parts(running: RunningCloud) -> None:
             await loans.discard(account, "data", "raw")
             uri = (await client.attach("lent", "guest")).uri or ""
             is_lent = True
-            with trio.fail_after(120):
+            with trio.fail_after(300):
                 while is_lent:
                     is_lent = bool(await account.list("data"))
                     qemu_io(uri, "read -P 1 0 20M", "read -P 2 20M 20M", "read -P 0 40M 24M")
-                    await trio.sleep(1)
+                    await trio.sleep(10)
 
     ask(running, work)

@@ -156,7 +156,7 @@ class Process:
         world, self._root = machine.real or (simulated, Path("/"))
         self.volumes = Volumes(world, self, nursery, fleet.layout)
         self.exports = Exports(self.volumes)
-        self.upkeep = Upkeep(self.volumes)
+        self.upkeep = Upkeep(self.volumes, borrow_s=0)
 
     def _use_disk(self, operation: str, path: Path) -> None:
         if self._machine.process is self:

@@ -47,7 +47,7 @@ class Cleaner:
 
     Attributes:
         wanted: the families that may have room to give back.
-        borrowing: those that still read an image; they are cleaned once they have copied it.
+        borrowing: those that still read an image. Its segments stay whole until all are stored.
         families: held by who walks maps, or closing might drop their pages meanwhile.
     """
 
@@ -170,9 +170,9 @@ class Cleaner:
 
     async def clean(self, family: str, live_share_max: float = LIVE_SHARE_MAX) -> None:
         """Remove the closed segments of a family that are unused, and shrink the sparse ones."""
-        if (base := await self._catalog.base(family)) and base.origin:
+        base = await self._catalog.base(family)
+        if is_borrowing := bool(base and base.origin):
             self.borrowing.add(family)
-            return
         reader = self._readers.of(family)
         async with self.families[family]:
             # Before the registers: a segment that is closed later has blocks that they do not know.
@@ -181,9 +181,11 @@ class Cleaner:
             if not members:
                 return  # a family ends after its last segment, so this is no reason to delete any
             registers = [one for one in members.values() if one]
-            marks = Marks(stored.keys() - {one.number for each in registers for one in each.log})
+            spared = {one.number for each in registers for one in each.log}
+            spared.update(segments_of(base.size_bytes) if base and is_borrowing else ())
+            marks = Marks(stored.keys() - spared)
             if len(marks.segments):
-                await walk(reader, _roots(registers), marks.add, marks.add)
+                await walk(reader, _roots(registers), marks.add, marks.add, skips_base=is_borrowing)
         counts = [int(np.unpackbits(one).sum()) for one in marks.used]
         for at in np.argsort(counts, kind="stable"):  # the emptiest first: a full disk needs that
             number = int(marks.segments[at])
@@ -195,7 +197,8 @@ class Cleaner:
             else:
                 continue
             reader.close(number)
-        if gone := [ref for ref, register in members.items() if register is None]:
+        gone = [ref for ref, register in members.items() if register is None]
+        if gone and not is_borrowing:
             await self._catalog.families.change(family, partial(_without, gone))
 
     async def _shrink(self, listed: Listed, is_used: NDArray[np.bool_]) -> None:

@@ -26,6 +26,8 @@ async def walk(
     on_data: Visit,
     on_pages: Visit = lambda _: None,
     within: Collection[int] | None = None,
+    *,
+    skips_base: bool = False,
 ) -> None:
     """Visit everything that some roots lead to. A page that several share is read once.
 
@@ -35,11 +37,12 @@ async def walk(
         on_data: gets the places of data.
         on_pages: gets those of pages.
         within: if given, only what lies in these segments is visited and followed.
+        skips_base: whether implied pages are left out; they lead only to the segments of the base.
     """
 
     def wanted(words: Places) -> Places:
         if within is None:
-            return words[np.flatnonzero(words)]
+            return words[np.flatnonzero(words >> np.uint64(SEGMENT_SHIFT) if skips_base else words)]
         return words[np.isin(words >> np.uint64(SEGMENT_SHIFT), np.array([*within], np.uint64))]
 
     below = [wanted(np.array([*roots], np.uint64))]

@@ -68,6 +68,17 @@ async def test_no_other_image_is_served(autojump_clock: MockClock) -> None:
             await node.read(B)
 
 
+async def test_room_returns_while_there_is_none_for_the_image(autojump_clock: MockClock) -> None:
+    async with nodes(segments=14) as (node,):
+        node.fleet.images["raw"] = bytes(block(1, 300))
+        await node.volumes.create(B, 2 * MIB, ORIGIN)
+        for number in range(2, 8):
+            await node.write(B, 0, number, 40)
+            await node.close_all(B)
+        await trio.sleep(5)
+        assert (await node.read(B), [*node.fleet.images]) == ([7] * 40 + [1] * 260, ["raw"])
+
+
 def test_implied_words() -> None:
     def below(word: int) -> list[int]:
         return np.trim_zeros(np.frombuffer(upper_page(word, 1026 * MIB + 1), "<u8")).tolist()
