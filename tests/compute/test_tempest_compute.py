@@ -21,6 +21,7 @@ pytestmark = [pytest.mark.long, pytest.mark.sandbox(deadline_s=8 * 3600)]
 
 CROWDED = ("--set", "compute.vcpus_a_processor=16")
 LEFT_OUT = {
+    "test_image_(size|stage)_quota": "they expect that one upload may exceed the quota",
     "test_assisted_volume_snapshots": "only Cinder's drivers for NFS ask for those",
 }
 """Tests that are not run → why."""
@@ -28,6 +29,7 @@ NEED_GUESTS = "test_novnc|test_get_console_output|test_live_migration_with_trunk
 """Tests that do not skip themselves where no guest boots and no packet moves."""
 SKIPPED = {
     "Skipped until bug": "tempest has switched it off",
+    "range[1.29": "there is no Placement API",
     "out of the configuration range": "it needs a later microversion, of compute or of volumes",
     "Neutron allows": "it is for nova-network",
     "Neutron does not check": "it is for nova-network",
@@ -43,9 +45,9 @@ SKIPPED = {
     "vTPM": "there is no key manager",
     "certified_image": "there is no key manager",
     "Encrypted volume": "there is no key manager",
-    "placement based QoS": "there is no Placement API",
-    "unified limits": "it needs Nova's and Glance's names of registered limits",
+    "unified limits": "limits are called instances, cores and ram",
     "migration_source_host": "the same tests run without naming hosts",
+    "At least one L3 agent": "a host has one agent for all of its networks, of another type",
     "Horizon": "the dashboard is another one",
 }
 """What tempest says of tests that it skips → why that is so."""
@@ -64,8 +66,17 @@ def furnish(cloud: RunningCloud, folder: Path, image: Path) -> Configuration:
         "flavor_ref_alt": user.flavor("larger", 1, 192),
         "min_compute_nodes": 2,
     }
+    register_in_region(user, told["identity"]["region"])
     told["volume"]["volume_type_multiattach"] = "shared"
     return told | {"scenario": {"img_file": image}, "image-feature-enabled": {"import_image": True}}
+
+
+def register_in_region(user: User, region: str) -> None:
+    """Have the limits of images for a region, where tempest sets them; the cloud's are for all."""
+    glance = user.named("/v3/services", "glance")["id"]
+    for one in user.ask("GET", f"/v3/registered_limits?service_id={glance}")["registered_limits"]:
+        changes = {"registered_limit": {"region_id": region}}
+        user.ask("PATCH", f"/v3/registered_limits/{one['id']}", changes)
 
 
 def upload(user: User, image: Path, name: str) -> str:
