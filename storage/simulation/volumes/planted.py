@@ -79,7 +79,7 @@ BUGS = {
     "lonely-flush": Bug(
         "a flush waits for one copy only",
         (Patch(OpenSegment, "_count_synced", _count_any_copy), _suffering(slow=0.1, wipe=0.01)),
-        seed=9,
+        seed=19,
         nodes=3,
     ),
     "believed-entries": Bug(
@@ -92,7 +92,7 @@ BUGS = {
             Patch(storage.volume.front.recovery, "_check", _do_nothing),
             _suffering(rot=0.03, power=0.02),
         ),
-        seed=9,
+        seed=3,
     ),
     "unsynced-name": Bug(
         "the names of segments are not synced",
@@ -106,7 +106,7 @@ BUGS = {
     "late-write": Bug(
         "a forwarded write that was given up and repeated still takes effect",
         (Patch(storage.volume.front.service, "_guard", _ignore_ticket), _suffering(loss=0.1)),
-        seed=5,
+        seed=32,
         nodes=3,
     ),
     "forgotten-clone": Bug(
