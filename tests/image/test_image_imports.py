@@ -195,7 +195,7 @@ async def test_several_stores(cloud: IdentityCloud, admin: Person, tmp_path: Pat
     assert (await admin.ask("GET", image["file"])).body == data, "the next store takes over"
     file.write_bytes(data[::-1])
     with pytest.raises(UnavailableError, match="folder has a wrong checksum"):
-        await cloud.apps["image"].state.read(image["id"], 0, len(data))
+        await cloud.apps["image"].state.relay(image["id"], 0, len(data))
     await admin.do("DELETE", f"/v2/stores/store/{image['id']}")
     await admin.do("DELETE", f"/v2/stores/folder/{image['id']}", status=403)
     assert "wrong checksum" in await bring(admin, image, COPY, stores=["store"])

@@ -49,7 +49,7 @@ def test_tempest(tmp_path: Path, web: WebServer, monkeypatch: pytest.MonkeyPatch
                     "http_image": web.put("raw", DISK),
                     "http_qcow2_image": web.put("qcow2", converted("qcow2")),
                     # Its listings upload noise as the first six, so these have no header.
-                    "disk_formats": "raw,ami,ari,aki,ploop,raw,qcow2",
+                    "disk_formats": "raw,ami,ari,aki,ploop,raw,qcow2,iso",
                     "image_caching_enabled": True,
                     "build_timeout": 60,
                 },
