@@ -61,7 +61,7 @@ class ComputeSettings:
     )
     evacuates: bool = setting(
         True,
-        "Start the servers of a host on other hosts once it has been silent for 45 s. "
+        "Start the servers of a host on other hosts once it has been silent for 35 s. "
         "Set it alike on all hosts: it also has one that is cut off freeze its guests.",
     )
     offloads_shelved: bool = setting(

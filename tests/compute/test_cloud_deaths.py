@@ -2,15 +2,21 @@
 
 import os
 import signal
+import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 
+from postgresql import postgresql
+from rabbitmq import rabbitmq
 from real_cloud import FLAGS, OURS, Client, end, is_over, processes
+from real_user import User, until
 from running_cloud import RunningCloud, wait_for
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
@@ -80,3 +86,51 @@ def test_a_server_outlives_them_all(cloud: RunningCloud) -> None:
         boot = now
     assert happened == DEATHS
     client.becomes("web", "ACTIVE")
+
+
+def test_a_server_outlives_broker_and_database_and_shuts_down_with_its_cloud(
+    tmp_path: Path, tiny_image: Path
+) -> None:
+    def obeys(action: str, status: str) -> None:
+        user.act(server_id, action)
+        user.becomes(server_id, status)
+
+    def answers() -> bool:
+        with suppress(OSError, AssertionError):  # the control process ends with its database
+            return bool(user.show(server_id))
+        return False
+
+    cloud = RunningCloud(tmp_path / "data")
+    with rabbitmq(tmp_path) as broker, postgresql() as database, ExitStack() as stack:
+        stack.callback(end, cloud)
+        flags = ("--set", f"bus.url={broker.url}", "--set", f"database.url={database.url()}")
+        cloud.start(*FLAGS, *flags)
+        user = User(cloud.folder.root)
+        server_id = user.create()
+        user.first_boot(server_id)
+        ask_boot = partial(subprocess.check_output, [*user.ssh(), f"date >/root/x; sync; {BOOT}"])
+        boot = ask_boot()
+
+        broker.kill()
+        assert ask_boot() == boot
+        user.act(server_id, "pause")  # which waits for the broker
+        broker.start()
+        user.becomes(server_id, "PAUSED")
+        obeys("unpause", "ACTIVE")
+
+        database.kill()
+        assert ask_boot() == boot
+        until(lambda: "DatabaseError" in cloud.errors)
+        database.start()
+        until(answers)
+        obeys("pause", "PAUSED")
+        obeys("unpause", "ACTIVE")
+        assert ask_boot() == boot
+
+        user.inside("echo 0 >/proc/sys/vm/dirty_writeback_centisecs; echo unsynced >/root/note")
+        assert cloud.atoll("down", patience_s=PATIENCE_S).returncode == 0
+        cloud.wait()
+        cloud.start(*FLAGS, *flags)
+        assert User(cloud.folder.root).inside("cat /root/note") == "unsynced"
+    raised = [one["exception"] for one in cloud.events() if "exception" in one]
+    assert [one for one in raised if "DatabaseError" not in one] == []
