@@ -15,7 +15,7 @@ from storage.fleet.host_cli import empty_host, host
 UNIT = """\
 [Unit]
 Description=Atoll, the node in {folder}
-Wants=network-online.target
+Wants=network-online.target atoll-guests.service
 After=network-online.target
 RequiresMountsFor={folder}
 StartLimitIntervalSec=0
@@ -29,11 +29,31 @@ KillMode=process
 OOMPolicy=continue
 TimeoutStopSec=120
 LimitNOFILE=infinity
+Slice=atoll.slice
 User={user}
 
 [Install]
 WantedBy=multi-user.target
 """
+GUESTS_UNIT = """\
+[Unit]
+Description=Atoll, the guests of the node in {folder}
+Wants=atoll.service
+# So it is stopped first, while the node still serves their disks.
+After=atoll.service
+
+[Service]
+# The agent moves guests into this cgroup, which may have no process of its own then.
+ExecStart=/bin/sh -c 'cd {slice}/%n && mkdir -p idle && echo 0 >idle/cgroup.procs; exec sleep inf'
+ExecStartPre=-+/bin/chown {user} {slice}/cgroup.procs
+ExecStop={down}
+Delegate=cpu memory pids
+OOMPolicy=continue
+TimeoutStopSec=900
+Slice=atoll.slice
+User={user}
+"""
+SLICE = "/sys/fs/cgroup/atoll.slice"
 _address_option = click.option(
     "--address", required=True, metavar="HOST:PORT", help="Where other nodes reach this one."
 )
@@ -195,7 +215,7 @@ def leave(data: Path, timeout_s: float) -> None:
 )
 @click.argument("options", nargs=-1, type=click.UNPROCESSED)
 def install(data: Path, listen: str, user: str, folder: Path, options: tuple[str, ...]) -> None:
-    """Write a systemd unit that starts the node in DIR at boot.
+    """Write systemd units that start the node in DIR at boot, and shut its guests down in time.
 
     Files in DIR that belong to root are given to the user. OPTIONS after "--" are passed to
     `atoll up`.
@@ -208,7 +228,10 @@ def install(data: Path, listen: str, user: str, folder: Path, options: tuple[str
     words = (program, "up", "--data", root, "--listen", listen, *options)
     start, reload = map(command, (words, (program, "reload", "--data", root)))
     text = UNIT.format(folder=quoted(root), command=start, reload=reload, user=user)
-    for line in write_unit(folder / "atoll.service", text):
+    down = command((program, "down", "--data", root))
+    guests = GUESTS_UNIT.format(folder=quoted(root), down=down, user=user, slice=SLICE)
+    wrote, _ = write_unit(folder / "atoll-guests.service", guests)
+    for line in (wrote, *write_unit(folder / "atoll.service", text)):
         click.echo(line)
 
 
