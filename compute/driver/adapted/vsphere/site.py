@@ -14,6 +14,7 @@ from atoll.world import Disk, DiskError, read_file
 FILE_NAME = "vsphere.toml"
 _SIZE_BYTES_MAX = 65_536
 
+Name = Annotated[str, Field(min_length=1)]
 Vlan = Annotated[int, Field(ge=1, le=4094)]
 
 
@@ -33,15 +34,15 @@ class Site(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    server: str
+    server: Name
     port: Annotated[int, Field(ge=1, le=65_535)] = 443
-    user: str
+    user: Name
     password: SecretStr
     trust: str | None = None
     host: str = ""
-    datastore: str
-    switch: str = "vSwitch0"
-    trunk: str
+    datastore: Name
+    switch: Name = "vSwitch0"
+    trunk: Name
     vlans: tuple[Vlan, Vlan]
 
 
