@@ -17,10 +17,9 @@ PATIENCE_MS = 400_000
 BOOT = """#!/bin/sh
 mkdir /www; echo hello >/www/index.html; httpd -h /www
 dumpkmap | tr 'cho/' 'ho/c' | loadkmap || exit 1
-sed -i 's|/bin/getty|& -n -l /bin/sh|' /etc/inittab; kill -HUP 1; kill $(pidof getty)
 exit 3
 """
-"""A web server, a keyboard that nobody has, shells on both consoles, and a failure to be shown."""
+"""A web server, a keyboard that nobody has, and a failure to be shown."""
 TEXT = "zy|@{ü}€ Ж\\~^"
 
 
