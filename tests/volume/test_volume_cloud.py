@@ -142,7 +142,7 @@ async def test_attachments_end_that_their_client_left(real: VolumeCloud) -> None
         paths.append(f"volumes/{volume['id']}")
         uris.append(one["connection_info"]["data"]["uri"])
     async with open_export(real_world().network, uris[0]) as guest:
-        os.kill(real.pid("control"), 9)
+        await trio.to_thread.run_sync(real.kill, "control")
         await trio.to_thread.run_sync(real.wait_until_running)
         assert [real.settled(path)["status"] for path in paths] == ["in-use", "available"]
         await guest.write(0, b"it lives")
