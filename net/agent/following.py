@@ -198,7 +198,13 @@ class Agent:
             await self._settled.wait()
         from net.agent.host import UPLINKS
 
-        await watch_table(host_table(self._host.cloud), lambda: self._settle({UPLINKS}))
+        async def repair() -> None:
+            async with self._touching:
+                if self._host is None or await self._world.threads.run(self._host.has_own_rules):
+                    return
+            await self._settle({UPLINKS})
+
+        await watch_table(host_table(self._host.cloud), repair)
 
     async def _probe(self, message: Message) -> Body:
         """Tell whether a port has a guest, and whether that answers at an address."""

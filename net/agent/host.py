@@ -20,7 +20,7 @@ from net.agent.judging import Judge, as_judged, keeps, narrows
 from net.agent.kernel.changing import carry_out, demolish
 from net.agent.kernel.connections import cut
 from net.agent.kernel.neighbours import announce
-from net.agent.kernel.nftables import RulesError
+from net.agent.kernel.nftables import RulesError, loaded_stamp
 from net.agent.kernel.reading import Unchanged, read
 from net.agent.plan import Give, Plug, ServerStep, Step, Tune, plan, unknown_taps
 from net.agent.report import Plugged, Report
@@ -95,6 +95,7 @@ class Host:
         self._waiting: set[str] = set()  # ids with an interface whose other end is new or missing
         self._unchanged = Unchanged(NETWORK_SETTINGS)
         self._firewalls = Firewalls(cloud)
+        self._stamp: Stamp | None = None  # that the host's own rules should have
 
     def take(self, document: Document) -> None:
         """Note what is wanted of a network or router.
@@ -153,6 +154,10 @@ class Host:
                 with suppress(ValueError):  # it is among the problems
                     found[id_] = self._plan(document, self._shape(document, document.thing), there)
         return {id_: steps for id_, steps in found.items() if steps}
+
+    def has_own_rules(self) -> bool:
+        """Return whether the rules in the host's own namespace are still as they were loaded."""
+        return loaded_stamp(host_place(self.cloud)) == self._stamp
 
     def close(self) -> None:
         """Let go of all sockets; the networks stay."""
@@ -280,6 +285,7 @@ class Host:
             self._unchanged.clear()  # segments depend on them
         self._site = replace(self._site, interfaces=machine.links, wireless=wireless)
         shape, problems = self._host_shape(networks, machine)
+        self._stamp = shape.stamp
         links = {**machine.links, **shape.links}.values()
         self._hosts = {one.ip for link in links for one in link.addresses}
         self._hosts.update(
