@@ -43,7 +43,7 @@ DEADLINE_S = 120
 
 
 def run(quick: bool) -> list[Row]:
-    """Measure in a sandbox. A quick run leaves out the idle agent, which takes half a minute."""
+    """Measure in a sandbox. A quick run leaves out the idle agent, which takes a minute."""
     if os.geteuid() or not all(map(which, ("dnsmasq", "busybox"))):
         raise NotInstalledError("it needs root, dnsmasq and busybox")
     inner = (sys.executable, "-m", __name__, *(["--quick"] if quick else []))
@@ -159,7 +159,7 @@ def _idle_rows(pid: int) -> Iterator[Row]:
         ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]
         return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")  # with the programs that it ran
 
-    time.sleep(3)
+    time.sleep(CHECK_INTERVAL_S + 1)  # the first check after a change still belongs to it
     before_s = cpu_s()
     time.sleep(CHECK_INTERVAL_S)
     name = f"agent with {NETWORKS * PORTS_EACH:,} ports in {NETWORKS} networks"

@@ -47,25 +47,29 @@ GUESTS = tuple(
 )
 ONE, TWO = GUESTS[:2]
 _OWNERS = ", ".join(f'"{naming.tap(p.id)}" . {p.mac} . {p.addresses[0]}' for p in (ONE, TWO))
-LEAST_RULES = f"""
-table inet least {{
+_TAPS = ", ".join(f'"{naming.tap(port.id)}"' for port in (ONE, TWO))
+PLAIN_RULES = f"""
+table inet plain {{
     chain tracking {{ type filter hook prerouting priority filter;
         ct state established,related meta mark set 1
+        ct state invalid meta mark set 2
     }}
 }}
-table bridge least {{
+table bridge plain {{
     chain spoofing {{ type filter hook prerouting priority -350; policy drop;
-        ether type arp accept
+        iifname != {{ {_TAPS} }} accept
+        iifname . ether saddr . arp saddr ip {{ {_OWNERS} }} accept
         iifname . ether saddr . ip saddr {{ {_OWNERS} }} accept
     }}
     chain groups {{ type filter hook forward priority filter; policy drop;
         ether type arp accept
-        meta mark 1 accept
+        iifname {{ {_TAPS} }} udp sport 67 drop
+        meta mark vmap {{ 1 : accept, 2 : drop }}
         tcp dport 22 accept
     }}
 }}
 """
-"""The least that holds two guests to their addresses and to a stateful group."""
+"""What one would write for two guests alone: anti-spoofing, no DHCP server, a stateful group."""
 
 
 class Cabled(LinuxBridge):
@@ -92,9 +96,9 @@ def rows(quick: bool) -> Iterator[Row]:
     near, far = _connect(hosts, 1, GUESTS), _connect(hosts, 2, (ONE,), (TWO,))
     for name, ours, reference, least in (
         (
-            "one host / the least rules",
+            "one host / plain rules for two",
             near,
-            _connect(hosts, 3, (ONE, TWO), rules=LEAST_RULES),
+            _connect(hosts, 3, (ONE, TWO), rules=PLAIN_RULES),
             0.9,
         ),
         ("one host / a bare bridge", near, _connect(hosts, 4, (ONE, TWO), rules=""), None),
