@@ -28,7 +28,7 @@ def test_the_whole_api(tmp_path: Path) -> None:
     cloud = RunningCloud(tmp_path / "data")
     cloud.start(*FLAGS, *QUICK_LOGINS)
     try:
-        outcomes = run(tmp_path, configuration(cloud, tmp_path), "tempest.api.network", workers=2)
+        outcomes = run(tmp_path, configuration(cloud, tmp_path), "tempest.api.network", workers=4)
     finally:
         end(cloud)
     judge(outcomes, SKIPPED)

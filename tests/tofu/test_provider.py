@@ -11,6 +11,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from itertools import chain
 from pathlib import Path
+from urllib.parse import urlencode
 
 import pytest
 
@@ -31,7 +32,6 @@ TOFU = TOOLS / "opentofu" / "bin" / "tofu"
 SUITE = TOOLS / "bin" / "provider.test"
 SIDE_BY_SIDE = 6
 HOST = "devstack"
-SETTINGS = (*QUICK_LOGINS, "--set", "s3.region=RegionOne")
 pytestmark = [
     pytest.mark.long,
     pytest.mark.sandbox(deadline_s=3 * 3600),
@@ -70,18 +70,32 @@ def chosen(subject: str) -> list[str]:
     return [one for one in names.split() if re.search(wanted, one) and not re.search(left_out, one)]
 
 
+def furnish(admin: User) -> None:
+    """Give a cloud what the tests expect of DevStack."""
+    for id_, name, disk in (("99", "m1.acctest", 10), ("98", "m1.resize", 11)):
+        size = {"vcpus": 1, "ram": 512, "disk": disk, "OS-FLV-EXT-DATA:ephemeral": 10}
+        admin.ask("POST", f"{NOVA}/flavors", {"flavor": {"id": id_, "name": name, **size}})
+    admin.ask("POST", f"{admin.cinder}/types", {"volume_type": {"name": "lvmdriver-1"}})
+    public, subnets = admin.named(f"{NEUTRON}/networks", PUBLIC), f"{NEUTRON}/subnets"
+    admin.ask("PUT", f"{subnets}/{public['subnets'][0]}", {"subnet": {"name": "public-subnet"}})
+    second = {"cidr": "2001:db8::/64", "ip_version": 6, "enable_dhcp": False}
+    admin.ask("POST", subnets, {"subnet": {"network_id": public["id"], **second}})
+    nova = {"service_id": admin.named("/v3/services", "nova")["id"], "interface": "public"}
+    (first,) = admin.ask("GET", f"/v3/endpoints?{urlencode(nova)}")["endpoints"]
+    admin.ask("POST", "/v3/regions", {"region": {"id": "RegionOne"}})
+    again = {**nova, "url": first["url"], "region_id": "RegionOne"}
+    admin.ask("POST", "/v3/endpoints", {"endpoint": again})
+
+
 class Acceptance:
-    """A cloud with what the tests expect of DevStack."""
+    """Runs the tests against a cloud."""
 
     def __init__(self, cloud: RunningCloud, folder: Path) -> None:
         self._data, self._folder = cloud.folder.root, folder
         people = json.loads(IdentityFolder(self._data).clouds.read_text())["clouds"].values()
         self._passwords = {one["auth"]["username"]: one["auth"]["password"] for one in people}
         admin = User(self._data)
-        for id_, name, disk in (("99", "m1.acctest", 10), ("98", "m1.resize", 11)):
-            size = {"vcpus": 1, "ram": 512, "disk": disk, "OS-FLV-EXT-DATA:ephemeral": 10}
-            admin.ask("POST", f"{NOVA}/flavors", {"flavor": {"id": id_, "name": name, **size}})
-        admin.ask("POST", f"{admin.cinder}/types", {"volume_type": {"name": "lvmdriver-1"}})
+        furnish(admin)
         self._environment = os.environ | cloud.credentials()
         self._environment |= {
             "TF_ACC": "1",
@@ -164,14 +178,14 @@ class Acceptance:
 
 def test_servers_and_volumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SIMULATED_HOSTS", HOST)
-    with simulated_cloud(tmp_path / "data", *SETTINGS) as cloud:
+    with simulated_cloud(tmp_path / "data", *QUICK_LOGINS) as cloud:
         Acceptance(cloud, tmp_path).check(chosen("Compute|Block[sS]torage"))
 
 
 def test_networks_and_load_balancers(tmp_path: Path) -> None:
     cloud = RunningCloud(tmp_path / "data")
     try:
-        cloud.start(*FLAGS, *SETTINGS)
+        cloud.start(*FLAGS, *QUICK_LOGINS)
         Acceptance(cloud, tmp_path).check(chosen("Networking|LB|LoadBalancer"))
     finally:
         end(cloud)
