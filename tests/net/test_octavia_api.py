@@ -158,3 +158,11 @@ async def test_security_groups_narrow_what_listeners_allow(cloud: Neutron, balan
     assert await clients() == [f"{address(friend)}/32", "10.0.0.0/8"]
     await alice.put(f"lbaas/loadbalancers/{id_}", loadbalancer={"vip_sg_ids": []})
     assert await clients() == ["", "10.0.0.0/8"]
+
+
+async def test_a_batch_resets_what_it_does_not_say(cloud: Neutron, balancer: Any) -> None:
+    path = f"lbaas/pools/{balancer['pools'][0]['id']}/members"
+    for said, shown in (({"weight": 5, "monitor_port": 81}, (5, 81)), ({}, (1, None))):
+        await cloud.alice.ask("PUT", path, {"members": [MEMBERS[0] | said]})
+        (member,) = await cloud.alice.get(path)
+        assert (member["weight"], member["monitor_port"]) == shown

@@ -218,6 +218,7 @@ SERVICE = Service(
         Route("GET", "/", list_versions, f"{KIND}:look"),
         *_ROUTES,
         *(replace(one, path=one.path.replace("/v2/", "/v2.0/")) for one in _ROUTES),  # Go's clients
+        *_QUOTAS.routes("/v2.0/quotas", set_status=202, reset_status=202),  # the same
     ),
     permissions={
         f"{KIND}:look": "public",

@@ -24,6 +24,8 @@ _BEHIND = {
     "TCP": ("HTTP", "HTTPS", "TCP", *_PROXY),
     "UDP": ("UDP",),
 }
+_UNSAID = dict.fromkeys(("weight", "backup", "admin_state_up", "monitor_address", "monitor_port"))
+"""What a batch resets of a member, unless it says otherwise."""
 _HTTP_CHECK = {
     "http_method": "GET",
     "url_path": "/",
@@ -125,7 +127,7 @@ def set_members(work: Work, pool_id: str, refs: Sequence[Ref], *, only_adds: boo
         MEMBERS.remove(work, old[key])
     for key, ref in new.items():
         if key in old:
-            MEMBERS.change(work, old[key], {**ref, "project_id": old[key]["project_id"]})
+            MEMBERS.change(work, old[key], {**_UNSAID, **ref, "project_id": old[key]["project_id"]})
         else:
             create_member(work, {**ref, "pool_id": pool_id})
 
