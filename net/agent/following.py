@@ -188,7 +188,7 @@ class Agent:
                 self._answering.offer(host.doors)
                 self._settled.set()
                 self._settled, self._is_told = trio.Event(), False
-            observed = await self._world.threads.run(self._observer.look)
+            observed = await self._world.threads.run(self._observer.look, trio.current_time())
             self._is_told &= observed == self._observed
             self._observed = observed
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
@@ -51,11 +50,11 @@ class Observer:
         """Let go of all sockets."""
         self._prober.close()
 
-    def look(self) -> Body:
+    def look(self, now_s: float) -> Body:
         """Return leases, meters and balancers, and have dead servers started. It blocks."""
         host, leases, routers = self._host, {}, {}
-        if time.monotonic() >= self._count_at_s:
-            self._counted, self._count_at_s = {}, time.monotonic() + COUNT_INTERVAL_S
+        if now_s >= self._count_at_s:
+            self._counted, self._count_at_s = {}, now_s + COUNT_INTERVAL_S
         for id_, folders in host.servers.items():
             if not all(map(server_pid, folders)):
                 host.unsettled.add(id_)
@@ -76,7 +75,11 @@ class Observer:
             for id_, router in routers.items()
             if router.meters and (counted := self._counters(id_))
         }
-        return {"leases": expiries, "metered": metered, "balancers": self._balancers(routers)}
+        return {
+            "leases": expiries,
+            "metered": metered,
+            "balancers": self._balancers(routers, now_s),
+        }
 
     async def probe(self, world: World, network_id: str, port_id: str, address: str) -> Body:
         """Tell whether a port has a guest, and whether that answers. On cancel: nothing happens."""
@@ -92,7 +95,7 @@ class Observer:
                 return {"is_attached": True, "answers": await answers(sock, port.mac, at)}
         return {"is_attached": False, "answers": False}
 
-    def _balancers(self, routers: dict[str, Router]) -> dict[str, Statistics]:
+    def _balancers(self, routers: dict[str, Router], now_s: float) -> dict[str, Statistics]:
         """Return how balancers do, and have routers follow the health of members."""
         host, found = self._host, {}
         balancers = [(id_, one) for id_, router in routers.items() for one in router.balancers]
@@ -103,7 +106,7 @@ class Observer:
             if pool.monitor and pool.is_probed
             for member in pool.members
         )
-        failing = self._prober.look(targets, time.monotonic())
+        failing = self._prober.look(targets, now_s)
         for id_, balancer in balancers:
             told = statistics(balancer_folder(place(host.cloud, id_).folder, balancer.id))
             states = told["members"] if told else {}

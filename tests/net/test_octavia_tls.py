@@ -19,6 +19,14 @@ from net.service.net import ITSELF
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
+CHOICES = {
+    "client_authentication": "OPTIONAL",
+    "client_ca_tls_container_ref": "tls/shop.ca",
+    "tls_ciphers": "TLS13-AES-128-GCM-SHA256:ECDHE+AESGCM",
+    "hsts_max_age": 9,
+    "hsts_preload": True,
+}
+
 
 @pytest.fixture
 def files(tmp_path: Path) -> dict[str, bytes]:
@@ -86,11 +94,7 @@ async def test_https_reaches_the_healthy_member(
         "protocol_port": 443,
         "default_tls_container_ref": "tls/shop.p12",
         "default_pool": pool,
-        "client_authentication": "OPTIONAL",
-        "client_ca_tls_container_ref": "tls/shop.ca",
-        "tls_ciphers": "TLS13-AES-128-GCM-SHA256:ECDHE+AESGCM",
-        "hsts_max_age": 9,
-        "hsts_preload": True,
+        **CHOICES,
         "l7policies": [policy],
     }
     body = {"vip_subnet_id": subnet["id"], "listeners": [listener]}

@@ -11,6 +11,23 @@ from net.api.octavia.service import COLLECTIONS
 pytestmark = pytest.mark.long
 
 ODD = (None, "", 0, -1, 2**70, "x y;\n", "fd00::1", [], [""], [{}], {})
+PLAIN = {
+    "default_security_group_rule": {"direction": "ingress"},
+    "subnetpool": {"prefixes": ["10.0.0.0/8"]},
+    "bandwidth_limit_rule": {"max_kbps": 1},
+    "dscp_marking_rule": {"dscp_mark": 8},
+    "minimum_bandwidth_rule": {"min_kbps": 1},
+    "packet_rate_limit_rule": {"max_kpps": 1},
+    "minimum_packet_rate_rule": {"min_kpps": 1},
+    "address_scope": {"ip_version": 4},
+    "network_segment_range": {"network_type": "vxlan", "minimum": 1, "maximum": 2},
+    "conntrack_helper": {"helper": "ftp", "protocol": "tcp", "port": 21},
+    "security_group_default_statefulness": {"stateful": True},
+    "flavor": {"service_type": "L3_ROUTER_NAT"},
+    "member": {"address": "10.0.0.9", "protocol_port": 1},
+    "rule": {"type": "PATH", "compare_type": "REGEX", "value": "/"},
+}
+"""Valid bodies that name no other resource."""
 
 
 async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
@@ -38,7 +55,7 @@ async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
         "policy_id": (await admin.make("policy", "qos"))["id"],
         "floatingip_id": (await admin.make("floatingip", **floating))["id"],
     }
-    return {
+    return PLAIN | {
         "subnet": {**network, "cidr": "10.1.0.0/24"},
         "port": network,
         "floatingip": floating,
@@ -47,21 +64,13 @@ async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
             "direction": "ingress",
             "protocol": "icmp",
         },
-        "default_security_group_rule": {"direction": "ingress"},
-        "subnetpool": {"prefixes": ["10.0.0.0/8"]},
         "trunk": {"port_id": port["id"]},
-        "bandwidth_limit_rule": {"max_kbps": 1},
-        "dscp_marking_rule": {"dscp_mark": 8},
-        "minimum_bandwidth_rule": {"min_kbps": 1},
-        "packet_rate_limit_rule": {"max_kpps": 1},
-        "minimum_packet_rate_rule": {"min_kpps": 1},
         "port_forwarding": {
             "protocol": "tcp",
             "internal_port_id": port["id"],
             "internal_port": 1,
             "external_port": 1,
         },
-        "address_scope": {"ip_version": 4},
         "rbac_policy": {
             "object_type": "security_group",
             "object_id": port["security_groups"][0],
@@ -69,19 +78,14 @@ async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
             "target_tenant": "bob",
         },
         "segment": {"network_id": (await admin.make("network"))["id"], "network_type": "vxlan"},
-        "network_segment_range": {"network_type": "vxlan", "minimum": 1, "maximum": 2},
         "metering_label_rule": {
             "metering_label_id": label.json["metering_label"]["id"],
             "direction": "egress",
             "source_ip_prefix": "10.0.0.0/8",
         },
-        "conntrack_helper": {"helper": "ftp", "protocol": "tcp", "port": 21},
-        "security_group_default_statefulness": {"stateful": True},
-        "flavor": {"service_type": "L3_ROUTER_NAT"},
         "loadbalancer": {"vip_subnet_id": subnet["id"]},
         "listener": {"loadbalancer_id": balancer["id"], "protocol": "HTTP", "protocol_port": 2},
         "pool": {"loadbalancer_id": balancer["id"], **pool},
-        "member": {"address": "10.0.0.9", "protocol_port": 1},
         "healthmonitor": {
             "pool_id": parents["pool_id"],
             "type": "HTTP",
@@ -90,7 +94,6 @@ async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
             "max_retries": 1,
         },
         "l7policy": policy,
-        "rule": {"type": "PATH", "compare_type": "REGEX", "value": "/"},
     }, parents
 
 

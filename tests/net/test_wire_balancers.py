@@ -4,6 +4,7 @@ import http.client
 import select
 import socket
 import ssl
+import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
@@ -94,7 +95,7 @@ def test_members_share_the_load_while_they_are_healthy(wire: Lab) -> None:
     pool = replace(POOL, monitor=monitor, members=(replace(MEMBERS[0], weight=3), MEMBERS[1]))
 
     def told() -> dict:
-        return Observer(wire.host).look()["balancers"][BALANCER]
+        return Observer(wire.host).look(0)["balancers"][BALANCER]
 
     with web_server(TWO, "two"):
         settle(wire, balanced(LISTENER, replace(pool, monitor=None)))
@@ -332,7 +333,7 @@ def test_udp_is_balanced_by_the_kernel(wire: Lab) -> None:
         assert not udp.ask(to=("10.0.0.70", 53), within_s=SILENCE_S)
         wire.settle(balanced(UDP, replace(UDP_POOL, algorithm="SOURCE_IP")))
         assert len({udp.ask() for _ in range(4)}) == 1
-        told = Observer(wire.host).look()["balancers"][BALANCER]["listeners"][UDP.id]
+        told = Observer(wire.host).look(0)["balancers"][BALANCER]["listeners"][UDP.id]
         assert told == {"total_connections": 266, "bytes_in": 266 * 33, "bytes_out": 266 * 30}
         wire.settle(
             balanced(replace(UDP, connections_max=1), replace(UDP_POOL, members=MEMBERS[:1]))
@@ -371,7 +372,7 @@ def test_clients_of_udp_leave_a_member_that_fails(wire: Lab, kind: str) -> None:
     with Datagrams() as udp, closing(Observer(wire.host)) as observer:
 
         def is_told(state: str) -> bool:
-            told = observer.look()["balancers"][BALANCER]["members"]
+            told = observer.look(time.monotonic())["balancers"][BALANCER]["members"]
             return told == {id_(11): "ONLINE", id_(12): state}
 
         wire.settle(balanced(UDP, pool))

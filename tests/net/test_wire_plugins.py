@@ -235,7 +235,7 @@ def test_an_outside_controller_sets_the_flows_and_groups_still_hold(tmp_path: Pa
         assert host.comes(lambda: not is_stopped(two, one, "10.0.0.11"))
         assert is_stopped(one, two, "10.0.0.12")
         dismiss(naming.run_folder(host.cloud) / naming.SWITCH / "ovs-vswitchd")
-        Observer(host.host).look()
+        Observer(host.host).look(0)
         assert host.host.unsettled
         assert not host.host.settle(host.host.unsettled).problems
         assert host.comes(lambda: not is_stopped(two, one, "10.0.0.11"))

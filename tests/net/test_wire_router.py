@@ -265,7 +265,7 @@ def test_labels_count_what_passes_the_gateway_across_changes(wire: Lab, world: N
     flood(guest, "world", WORLD, 3)
     wire.settle(changed(router, meters=meters[::-1]))
     flood("", guest, str(OUTSIDE[50]), 2)
-    told = Observer(wire.host).look()["metered"][router.id]
+    told = Observer(wire.host).look(0)["metered"][router.id]
     assert [told[one.id] for one in meters] == [3 * 1028, 0, 2 * 1028]
 
 
