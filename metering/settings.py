@@ -20,7 +20,7 @@ class MeteringSettings:
     """What is counted of each project (Gnocchi 1), and what it costs."""
 
     collect: tuple[str, ...] = setting(
-        ("instance", "volume", "image", "floating_ip", "swift_account"),
+        ("instance", "volume", "image", "floating_ip", "network_meter", "swift_account"),
         "Types of things that are counted. Plug-ins add more (docs/metering.md).",
     )
     interval_s: int = setting(

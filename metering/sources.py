@@ -92,6 +92,14 @@ async def look_at_addresses(context: ServiceContext) -> Sequence[Usage]:
     return await context.service(Net).read(ITSELF, floating.list_usage)
 
 
+async def look_at_labels(context: ServiceContext) -> Sequence[Usage]:
+    """Return what the metering labels of routers have counted."""
+    from net.service.extensions import metering
+    from net.service.net import ITSELF, Net
+
+    return await context.service(Net).read(ITSELF, metering.list_usage)
+
+
 async def look_at_accounts(context: ServiceContext) -> Sequence[Usage]:
     """Return what projects keep in the store."""
     from identity.service import projects
@@ -137,6 +145,11 @@ BUILT_IN: Final[Mapping[str, Source]] = {
     "image": Source(meters={"image.size": _BYTES()}, look=look_at_images, service="image"),
     "floating_ip": Source(
         meters={"ip.floating": Meter(unit="ip")}, look=look_at_addresses, service="network"
+    ),
+    "network_meter": Source(
+        meters={"network.meter": Meter(unit="label"), "bandwidth": _BYTES(has_duration=False)},
+        look=look_at_labels,
+        service="network",
     ),
     "swift_account": Source(
         meters={
