@@ -70,6 +70,7 @@ class Collection:
         readers: the rule for looking.
         writers: the rule for changing.
         prepare: runs before the transaction of a listing or a change, and may add attributes.
+        settle: runs between a change and its answer, given the row as it was.
     """
 
     name: str
@@ -92,6 +93,7 @@ class Collection:
     readers: str = READER
     writers: str = MEMBER
     prepare: Callable[[Net, Caller, Ref], Awaitable[None]] | None = None
+    settle: Callable[[Net, Ref], Awaitable[None]] | None = None
 
     @property
     def url(self) -> str:
@@ -224,11 +226,14 @@ class Collection:
         )
         await self._prepare(net, caller, changes)
 
-        def work(transaction: Work) -> Ref:
-            changed = change(transaction, self._row(transaction, call), changes)
-            return self.show(transaction, [changed])[0]
+        def work(transaction: Work) -> tuple[Ref, Ref]:
+            old = self._row(transaction, call)
+            return old, self.show(transaction, [change(transaction, old, changes)])[0]
 
-        return {self.name: await net.write(caller, work)}
+        old, shown = await net.write(caller, work)
+        if self.settle:
+            await self.settle(net, old)
+        return {self.name: shown}
 
     async def _delete(self, remove: Callable[[Work, Ref], None], net: Net, call: Call[Any]) -> Json:
         if self.remove_all and queries.flag(call, "cascade"):

@@ -104,6 +104,8 @@ FLOATING_IPS = Collection(
     create=floating.create,
     change=floating.change,
     remove=floating.remove,
+    # Or whoever connects right after the answer would reach the former server.
+    settle=lambda net, old: net.wait_for_hosts(old["router_id"] or ""),
     filters=("router_id",),
     narrow={"status": None},
 )

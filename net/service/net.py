@@ -6,16 +6,18 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Concatenate, ParamSpec, TypeVar
 
+import trio
 from sqlalchemy import Connection
 
 from atoll.sealer import Sealer
 from atoll.sql import notify
 from atoll.web import ServiceContext
 from identity.service.identity import Identity
-from net.service.hosts.delivery import commit_changes
+from net.service.hosts.delivery import commit_changes, is_pending
 from net.service.work import Work
 
 CHANGED = "net.changed"
+PATIENCE_S, LOOK_S = 5.0, 0.05
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -103,6 +105,12 @@ class Net:
             return result
 
         return await self.database.write(work)
+
+    async def wait_for_hosts(self, id_: str) -> None:
+        """Wait until hosts have a router or network as it is now, but not for one that is late."""
+        with trio.move_on_after(PATIENCE_S):
+            while await self.read(ITSELF, is_pending, id_):
+                await trio.sleep(LOOK_S)
 
     def _work(self, connection: Connection, caller: Caller) -> Work:
         return Work(

@@ -108,6 +108,13 @@ def acknowledge(work: Work, host: str, done: Mapping[str, int]) -> None:
         )
 
 
+def is_pending(work: Work, id_: str) -> bool:
+    """Return whether a working host has yet to carry out a change of a document."""
+    working = select(model.hosts.c.name).filter_by(is_used=True, is_failed=False)
+    is_behind = _SENT.c.done_revision < _SENT.c.revision
+    return bool(work.where(_SENT, is_behind, _SENT.c.host.in_(working), id=id_))
+
+
 def _place(work: Work) -> dict[str, set[str]]:
     """Return the hosts of all that was touched.
 
