@@ -1,4 +1,4 @@
-"""Every member of every body and every filter, with odd values: none is a mistake of the cloud's."""
+"""Every member of every body and filter, with odd values: none is a mistake of the cloud's."""
 
 import re
 from collections.abc import Iterator

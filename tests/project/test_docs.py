@@ -95,6 +95,7 @@ def test_third_party_imports_are_declared() -> None:
     declared = {name.replace("-", "_") for name in re.findall(r"(?:^| )([\w.-]+)", needs)}
     known = {*sys.stdlib_module_names, *LAYERS, *declared, "setuptools"}
     known |= {"libvirt", "libvirt_qemu"}  # of libvirt-python, which only long tests install
+    known |= {"pyVim", "pyVmomi"}  # of pyvmomi, likewise
     known |= {
         module
         for module, packages in packages_distributions().items()
