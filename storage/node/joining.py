@@ -31,6 +31,8 @@ JOIN = "join"
 JOIN_DEADLINE_S = 60.0
 PATIENCE_S = 900.0
 RETRY_S = 2.0
+_WAIT = "changing"
+"""A refusal with this word makes a node of any version ask again."""
 
 
 class Welcome(NamedTuple):
@@ -79,7 +81,7 @@ async def take_in(
     file = replace(plan.file, nodes={**rings.file.nodes, node.address: number})
     with epochs.request():
         if not await Decisions(engine).decide(file):
-            raise RingInputError("the rings were changed meanwhile")
+            raise RingInputError(f"the rings are {_WAIT}: another change came first")
     return number, devices, file
 
 
@@ -148,7 +150,7 @@ async def ask_to_join(
                 except PeerRefusedError as error:
                     failure = str(error)
                 except CallRefusedError as error:
-                    if "changing" not in str(error):
+                    if _WAIT not in str(error):
                         failure = str(error)
                     elif told != str(error):
                         told = str(error)

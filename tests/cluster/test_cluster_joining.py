@@ -3,6 +3,7 @@
 import os
 import socket
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 import pytest
@@ -65,13 +66,18 @@ def test_three_machines_become_one_cluster(nodes: list[RunningCloud], tmp_path: 
         assert client.put("/early").status == 201
         assert client.put("/early/bird", b"worm").status == 201
     token = first.atoll("cluster", "token").stdout.strip()
-    for node in others:
+
+    def join(node: RunningCloud) -> RunningCloud:
         joined = node.atoll(
             *("node", "join", seed, "--token", token, "--address", free_address()),
             patience_s=PATIENCE_S,
         )
         assert joined.returncode == 0, joined.stderr
-        node.start(*FLAGS)
+        return node
+
+    with ThreadPoolExecutor() as threads:  # at once: one has to wait for the other
+        for joining in as_completed([threads.submit(join, node) for node in others]):
+            joining.result().start(*FLAGS)
 
     def is_whole() -> bool:
         fleet = nodes[-1].fleet()
