@@ -194,7 +194,8 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
             "coded_page": (0, b"", 10),
             "fragment_debts": (b"", 10),
         }
-        assert set(arguments) == set(reads.BY_NAME)
+        defined = {one.name for one in vars(reads).values() if isinstance(one, reads.Read)}
+        assert set(arguments) == defined  # `BY_NAME` has those of other tests too
         for name, values in arguments.items():
             wanted = await seen.local.read(reads.BY_NAME[name], *values)
             found = await remote.read(reads.BY_NAME[name], *values)
