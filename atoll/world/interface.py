@@ -86,7 +86,10 @@ class File(Protocol):
         """
 
     def link(self, path: Path) -> None:
-        """Give an unnamed file its name. The name is durable only after `Disk.sync_folder`.
+        """Give an unnamed file its name. It is durable after `sync` and `Disk.sync_folder`.
+
+        The folder alone is not enough: ext4 without a journal leaves the file's count of links at
+        zero on the disk, and `fsck` then removes it.
 
         Raises:
             FileExistsError: the name is taken.

@@ -161,6 +161,7 @@ def _create(disk: Disk, path: Path) -> BlockFile:
         _write_head(file, Head())
         file.sync()
         file.link(path)
+        file.sync()
         disk.sync_folder(path.parent)
     except BaseException:
         file.close()

@@ -199,7 +199,7 @@ class PayloadWriter:
         checked = bytes(self._table) + about + tail
         seal = xxhash.xxh3_128_digest(checked)
         self._file.write(checked + seal)
-        self._file.sync()
+        self._file.sync()  # first, so that a file with a name is always whole
         try:
             self._file.link(self._path)
         except FileExistsError:
@@ -207,6 +207,7 @@ class PayloadWriter:
             if not _is_whole(self._disk, self._path, self._size_bytes, seal, blocks):
                 self._disk.unlink(self._path)
                 self._file.link(self._path)
+        self._file.sync()  # see `File.link`
         self._file.close()
         return seal, self._identity.digest()
 

@@ -1,0 +1,46 @@
+"""Payload files on a real ext4. A copy of its device, taken while mounted, is a power cut."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from atoll.world import real_world
+from storage.device.payload import PayloadFolder
+
+WRITE_ID = bytes(range(12))
+DATA = os.urandom(200_000)
+
+
+def run(*command, check=True):
+    return subprocess.run(command, capture_output=True, check=check, timeout=120)
+
+
+@pytest.fixture(params=["has_journal", "^has_journal"])
+def mounted(request, tmp_path):
+    device, folder = tmp_path / "device", tmp_path / "mounted"
+    folder.mkdir()
+    if not shutil.which("mkfs.ext4"):
+        pytest.skip("needs e2fsprogs")
+    run("mkfs.ext4", "-O", request.param, device, "16M")
+    if run("mount", "-o", "loop", device, folder, check=False).returncode:
+        pytest.skip("needs the right to mount")
+    yield device, folder
+    run("umount", folder)
+
+
+def test_a_published_payload_survives(mounted, tmp_path):
+    device, folder = mounted
+    payloads = PayloadFolder(real_world().disk, folder)
+    payloads.format()
+    run("sync", "--file-system", folder)
+    writer = payloads.create(WRITE_ID)
+    writer.write(DATA)
+    writer.publish({})
+    payloads.disk.sync_folder(payloads.folder(WRITE_ID))
+
+    left = shutil.copyfile(device, tmp_path / "left")
+    run("e2fsck", "-fy", left, check=False)
+    found = run("debugfs", "-R", f"cat {payloads.path(WRITE_ID).relative_to(folder)}", left)
+    assert found.stdout.startswith(DATA), found.stderr
