@@ -86,7 +86,8 @@ class Duties:
                 duty.failures = 0
             except Exception as error:
                 duty.failures += 1
-                log.error("a duty failed", error, duty=name)
+                if duty.failures.bit_count() == 1:  # ever more rarely, as an outage may last
+                    log.error("a duty failed", error, duty=name, failures=duty.failures)
             duty.ended_s = self._world.clock.monotonic_s()
             with trio.move_on_after(duty.interval_s):
                 await duty.wanted.wait()

@@ -161,6 +161,6 @@ def _transact(
     except DBAPIError as error:
         if code_of(error) in _LOST_RACES:
             raise _LostRaceError from error
-        if isinstance(error, OperationalError):
+        if error.connection_invalidated or isinstance(error, OperationalError):
             raise DatabaseError(str(error.orig)) from error
         raise

@@ -117,11 +117,12 @@ def work_and_notify(
 ) -> tuple[T, bool]:
     """Run a transaction's work and store its notifications; also return whether any can be sent."""
     waiting: list[tuple[str, Mapping[str, Any]]] = []
-    connection.info[_WAITING] = waiting
+    info = connection.info  # which a broken connection no longer hands out
+    info[_WAITING] = waiting
     try:
         result = work(connection, *arguments)
     finally:
-        del connection.info[_WAITING]
+        del info[_WAITING]
     now = asdict(moment(world.clock)) if waiting else {}
     rows: list[dict[str, object]] = [
         {

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from itertools import chain
 
-import trio
 from starlette.requests import Request
 
 from atoll.policy import NOBODY, Caller
@@ -36,7 +35,7 @@ from identity.roles import DOMAIN, PROJECT, SYSTEM
 from identity.roster.bearer import Bearer, RefusedBearerError
 from identity.service.deletion import DELETE_PROJECT, Estate
 from identity.service.first_start import prepare
-from identity.service.identity import Identity, open_identity
+from identity.service.identity import CATCH_UP_INTERVAL_S, Identity, open_identity
 from identity.service.visiting import INTERVAL_S, visit
 from identity.settings import IdentitySettings
 from identity.signers import find_signer
@@ -66,18 +65,13 @@ ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
     """Open identity, and create what every cloud has from its first start."""
     secret, settings = secret_of(context.data, context.world), context.config[IdentitySettings]
-    async with (
-        open_identity(
-            context.database, context.data, secret, settings, context.world, context.sagas
-        ) as identity,
-        trio.open_nursery() as nursery,
-    ):
+    async with open_identity(
+        context.database, context.data, secret, settings, context.world, context.sagas
+    ) as identity:
         context.sagas.know(DELETE_PROJECT, Estate(identity, context.purge))
         where = region(context.config), context.catalog
         await identity.write(prepare, first_passwords(secret), *where, context.quotas)
-        nursery.start_soon(identity.keep_publishing)
         yield identity
-        nursery.cancel_scope.cancel()
 
 
 async def authenticate(identity: Identity, request: Request, kind: str) -> Caller:
@@ -140,7 +134,10 @@ SERVICE: Service[Identity] = Service(
     error_body=error_body,
     schema=SCHEMA,
     catalog=(CatalogEntry("identity", "keystone", "/v3"),),
-    duties=(Duty("outsiders", visit, INTERVAL_S),),
+    duties=(
+        Duty("outsiders", visit, INTERVAL_S),
+        Duty("roster", Identity.refresh_roster, CATCH_UP_INTERVAL_S),
+    ),
     authenticate=authenticate,
     login_path="/v3",
 )

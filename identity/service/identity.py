@@ -10,9 +10,9 @@ from typing import Concatenate, ParamSpec, TypeVar
 import trio
 
 from atoll.failures import TooManyError
+from atoll.reconciler import Report
 from atoll.saga import Sagas
 from atoll.sql import Database
-from atoll.ticking import rest
 from atoll.world import World
 from identity.driver.opening import Directories
 from identity.fixed_users import FixedUsers
@@ -123,11 +123,10 @@ class Identity(Transactions):
         if self._is_shared:
             await self.publish()
 
-    async def keep_publishing(self) -> None:
-        """Apply changes by other processes, until cancelled."""
-        while True:
-            await self.publish()
-            await rest(CATCH_UP_INTERVAL_S)
+    async def refresh_roster(self) -> Report:
+        """Apply changes by other processes, also those of commands on this machine."""
+        await self.publish()
+        return {}
 
     async def hash_password(self, password: str) -> str:
         """Return the hash of a password, to be stored."""

@@ -195,3 +195,14 @@ async def test_it_is_told_which_rule_a_change_breaks(database: Database) -> None
             await database.write(add, table, row)
         told = [one for one in (is_duplicate, is_reference) if one(failure.value)]
         assert told == ([is_told] if is_told else []), row
+
+
+async def test_a_connection_that_breaks_is_the_databases_fault(database: Database) -> None:
+    def lose(connection: Connection) -> None:
+        connection.connection.driver_connection.close()
+        add_shelf(connection, "a")
+
+    with pytest.raises(DatabaseError):
+        await database.write(lose)
+    await database.write(add_shelf, "b")
+    assert await database.read(names) == ["b"]

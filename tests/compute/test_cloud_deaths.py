@@ -5,7 +5,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
@@ -95,11 +95,6 @@ def test_a_server_outlives_broker_and_database_and_shuts_down_with_its_cloud(
         user.act(server_id, action)
         user.becomes(server_id, status)
 
-    def answers() -> bool:
-        with suppress(OSError, AssertionError):  # the control process ends with its database
-            return bool(user.show(server_id))
-        return False
-
     cloud = RunningCloud(tmp_path / "data")
     with rabbitmq(tmp_path) as broker, postgresql() as database, ExitStack() as stack:
         stack.callback(end, cloud)
@@ -122,10 +117,10 @@ def test_a_server_outlives_broker_and_database_and_shuts_down_with_its_cloud(
         assert ask_boot() == boot
         until(lambda: "DatabaseError" in cloud.errors)
         database.start()
-        until(answers)
         obeys("pause", "PAUSED")
         obeys("unpause", "ACTIVE")
         assert ask_boot() == boot
+        assert cloud.role("control")["deaths"] == 0
 
         user.inside("echo 0 >/proc/sys/vm/dirty_writeback_centisecs; echo unsynced >/root/note")
         assert cloud.atoll("down", patience_s=PATIENCE_S).returncode == 0
