@@ -1,16 +1,37 @@
-"""What a driver answers that has no `Feature`."""
+"""What the drivers share that have no `Feature`."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 
 from compute.driver.interface import DriverError, Tap
 from compute.streams import Buffered
 from compute.wanted import Guest
 
 
-class Stationary:
+class Stationary(ABC):
     """The base of drivers whose guests stay where and how they were started."""
+
+    def __init__(self) -> None:
+        self._starting: set[str] = set()
+
+    @abstractmethod
+    async def cut_power(self, guest_id: str) -> None:
+        """End a guest at once."""
+
+    @asynccontextmanager
+    async def _start_of(self, guest_id: str) -> AsyncIterator[None]:
+        """Count a guest as starting during a block; if that fails, end what there is of it."""
+        self._starting.add(guest_id)
+        try:
+            yield
+        except DriverError:
+            await self.cut_power(guest_id)
+            raise
+        finally:
+            self._starting.discard(guest_id)
 
     async def suspend(self, guest_id: str) -> None:
         """Refuse."""

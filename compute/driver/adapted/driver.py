@@ -47,12 +47,12 @@ class AdaptedDriver(Stationary):
     """See `compute.driver.interface.Driver`."""
 
     def __init__(self, hypervisor: Hypervisor, folder: Path, world: World) -> None:
+        super().__init__()
         self._hypervisor = hypervisor
         self._folder = folder
         self._threads = world.threads
         self._files = world.disk
         self._host: Host | None = None
-        self._starting: set[str] = set()
         self._found: Mapping[str, Found] = {}
 
     async def describe(self) -> Host:
@@ -79,14 +79,8 @@ class AdaptedDriver(Stationary):
         """Have a guest ready to run, unless it is there."""
         if (await self._call(guest.id, self._look)).phase is not Phase.DEAD:
             return
-        self._starting.add(guest.id)
-        try:
+        async with self._start_of(guest.id):
             await self._call(guest.id, lambda _id: self._define(cloud, guest, taps, drive))
-        except DriverError:
-            await self.cut_power(guest.id)
-            raise
-        finally:
-            self._starting.discard(guest.id)
 
     async def resume(self, guest_id: str) -> None:
         """Let a guest run."""

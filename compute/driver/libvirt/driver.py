@@ -63,11 +63,11 @@ class LibvirtDriver(Stationary):
     """See `compute.driver.interface.Driver`. libvirt would move no interface with a guest."""
 
     def __init__(self, folder: Path, program: Program, world: World) -> None:
+        super().__init__()
         self._folder = folder
         self._program = program
         self._world = world
         self._connection: Any = None
-        self._starting: set[str] = set()
         self._seen: object = None
 
     async def describe(self) -> Host:
@@ -127,14 +127,8 @@ class LibvirtDriver(Stationary):
             for port_id in reversed(guest.ports):
                 domains.plug_port(domain, port_id, taps[port_id])
 
-        self._starting.add(guest.id)
-        try:
+        async with self._start_of(guest.id):
             await self._call(guest.id, create)
-        except DriverError:
-            await self.cut_power(guest.id)
-            raise
-        finally:
-            self._starting.discard(guest.id)
 
     async def resume(self, guest_id: str) -> None:
         """Let a guest run."""
