@@ -110,6 +110,6 @@ def test_on_simulated_hosts(tmp_path: Path, tiny_image: Path) -> None:
 def test_with_real_guests(tmp_path: Path, tiny_image: Path) -> None:
     with two_hosts(tmp_path, *QUICK_LOGINS, *CROWDED) as hosts:
         told = furnish(hosts.one, tmp_path, tiny_image)
-        packages = "tempest.scenario", "tempest.api.compute"
+        packages = "tempest.api.compute", "tempest.scenario"
         judge(run(tmp_path, told, *packages, left_out=LEFT_OUT, workers=3), SKIPPED)
         check_in_order(hosts.one)

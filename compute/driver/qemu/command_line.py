@@ -28,7 +28,8 @@ _SANDBOX = "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=d
 _DMI = "manufacturer=OpenStack Foundation,product=OpenStack Nova,family=Virtual Machine"
 """By this cloud-init knows where it is."""
 _OPEN_FILES_MAX = 1024
-_CODE_CACHE_MIB_MIN, _CODE_CACHE_MIB_MAX = 32, 256
+_CODE_CACHE_MIB_MIN, _CODE_CACHE_MIB_MAX = 128, 256
+"""For translated code. Even a small Linux overflows 32 MiB as it boots, and is translated anew."""
 
 
 def command_line(
