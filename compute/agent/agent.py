@@ -132,10 +132,22 @@ class Agent:
 
     @asynccontextmanager
     async def resting(self) -> AsyncIterator[None]:
-        """Neither report nor begin anything until the end of the block."""
-        async with self._looking:
+        """Begin nothing until the end of the block. Reports go on: a silent host is evacuated."""
+        async with self._looking, trio.open_nursery() as nursery:
             self._wake()
+            nursery.start_soon(self._report_stopping)
             yield
+            nursery.cancel_scope.cancel()
+
+    async def _report_stopping(self) -> None:
+        """Report for ever. Control would take a guest that has halted for one that wants to."""
+        while True:
+            self._found = {
+                id_: replace(found, phase=Phase.DEAD) if found.phase is Phase.HALTED else found
+                for id_, found in (await self._driver.find()).items()
+            }
+            await self._following.ask(await self._report(is_stopping=True))
+            await trio.sleep(REPEAT_S)
 
     def status(self) -> Mapping[str, object]:
         """Return how things stand, for `atoll status`."""
@@ -194,8 +206,8 @@ class Agent:
         is_unmarked = found.phase in (Phase.DEAD, Phase.STARTING) and not found.cloud
         return is_unmarked or found.cloud == self._cloud
 
-    async def _report(self) -> Report:
-        host = await self._driver.describe()
+    async def _report(self, *, is_stopping: bool = False) -> Report:
+        host = replace(await self._driver.describe(), is_stopping=is_stopping)
         return Report(
             cloud=self._cloud,
             name=self._name,

@@ -1,7 +1,7 @@
 """Shuts a host's guests down while their disks are still served.
 
 `atoll down` asks the agent for that by connecting to a socket. The agent answers when they are off,
-and starts none until the connection ends. Control hears of no shutdown, so it still wants them.
+and starts none until the connection ends. Control still wants them, and gives the host no others.
 """
 
 from __future__ import annotations

@@ -140,6 +140,7 @@ class Host:
         booted_s: when it booted, in seconds since 1970.
         features: of its driver.
         address: "host:port" where its agent takes migrations and serves consoles.
+        is_stopping: whether its agent shuts all guests down.
     """
 
     kind: str
@@ -151,6 +152,7 @@ class Host:
     booted_s: int = 0
     features: tuple[Feature, ...] = ()
     address: str = ""
+    is_stopping: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

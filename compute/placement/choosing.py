@@ -31,6 +31,7 @@ class Candidate:
         servers: ids of those on it that the request asks about.
         labels: what the metadata of its aggregates says, with all values of each key.
         live_kind: equal among hosts that can send each other running guests; empty if it cannot.
+        is_stopping: whether it shuts down.
     """
 
     name: str
@@ -44,6 +45,7 @@ class Candidate:
     servers: frozenset[str] = frozenset()
     labels: Mapping[str, Sequence[str]] = field(default_factory=dict)
     live_kind: str = ""
+    is_stopping: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,7 +127,9 @@ def is_ready(host: Candidate, _request: Request) -> Obstacle | None:
     """Keep to hosts that work."""
     if not host.is_enabled:
         return Obstacle("is disabled", "are disabled")
-    return None if host.is_heard else Obstacle("does not answer", "do not answer")
+    if not host.is_heard:
+        return Obstacle("does not answer", "do not answer")
+    return Obstacle("is shutting down", "are shutting down") if host.is_stopping else None
 
 
 def is_meant(host: Candidate, request: Request) -> Obstacle | None:

@@ -17,7 +17,9 @@ from nova import PATIENCE_S, Nova, no_tap, nova
 
 from atoll.failures import ConflictError
 from atoll.saga import Step
+from compute.agent.shutdown import shut_down
 from compute.driver.interface import DriverError, Found, Phase
+from compute.driver.simulated import SimulatedDriver
 from compute.service import duties
 from compute.service.fleet import hearing, hosts
 from compute.service.sagas import evacuating, live_migration, rescuing, resizing, running, shelving
@@ -188,6 +190,42 @@ async def test_the_servers_of_a_silent_host_start_elsewhere(
     await cloud.alice.becomes(server.id, "ACTIVE")
     await cloud.join("a", cloud.hosts["a"], no_tap)
     await server.is_only_on("b")
+
+
+async def test_a_rescued_server_leaves_a_dead_host_too(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cloud = server.cloud
+    await server.do("rescue", {}, "RESCUE")
+    await cloud.compute.write(ITSELF, hosts.change, "b", vcpus_used=32)
+    await server.silence("a")
+    monkeypatch.setattr(cloud.compute.contact, "is_steady", lambda _now_ms: True)
+    await duties.watch(cloud.compute)
+    assert "1 lacks 1 vCPU" in (await cloud.alice.becomes(server.id, "RESCUE"))["fault"]["message"]
+    await cloud.compute.write(ITSELF, hosts.change, "b", vcpus_used=0)
+    monkeypatch.setattr(evacuating, "REST_MS", -2000)
+    await duties.watch(cloud.compute)
+    await cloud.alice.becomes(server.id, "RESCUE")
+    await server.do("unrescue")
+    await cloud.join("a", cloud.hosts["a"], no_tap)
+    assert len((await server.is_only_on("b")).devices) == 2
+
+
+async def test_a_host_that_shuts_down_keeps_its_servers_and_gets_no_more(tmp_path: Path) -> None:
+    async def is_known() -> bool:
+        return (await cloud.compute.read(ITSELF, hosts.get, "a"))["facts"]["is_stopping"]
+
+    async with nova(tmp_path) as cloud:
+        driver, image_id = SimulatedDriver(boot_s=0, answer_s=0.02), cloud.shelf.new_image().id
+        agent = await cloud.join("a", driver, no_tap)
+        first = await cloud.alice.create(imageRef=image_id)
+        await cloud.alice.becomes(first, "ACTIVE")
+        async with agent.resting():
+            await shut_down(driver, 30)
+            await eventually(is_known)
+            second = await cloud.alice.becomes(await cloud.alice.create(imageRef=image_id), "ERROR")
+            assert "1 is shutting down" in second["fault"]["message"]
+            assert (await cloud.alice.get(f"servers/{first}"))["status"] == "ACTIVE"
 
 
 def test_control_that_heard_nobody_for_a_while_blames_no_host() -> None:

@@ -212,6 +212,7 @@ def _candidates(work: Work, rows: Select[Any], company: dict[str, set[str]]) -> 
             servers=frozenset(company.get(row["name"], ())),
             labels=row["labels"],
             live_kind=live_kind(row),
+            is_stopping=row["facts"].get("is_stopping", False),
         )
         for row in work.rows(rows.add_columns(hosts.is_up(work).label("is_up")))
     ]

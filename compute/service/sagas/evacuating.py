@@ -29,7 +29,7 @@ REST_MS = 30_000
 
 def evacuate(work: Work, server_id: str, host: str = "", *, stops: bool = False) -> None:
     """Begin to move a server away from a host that is down; it runs there if it ran."""
-    movable = *states.OF_POWER.values(), states.ERROR
+    movable = *states.OF_POWER.values(), states.RESCUED, states.ERROR
     server = servers.find_ready(work, server_id, "evacuate", *movable)
     if host and hosts.get(work, host)["name"] == server["host"]:
         raise InvalidError("The target host can't be the same one.")
@@ -53,7 +53,7 @@ def _is_due(work: Work) -> ColumnElement[bool]:
 def _should_run(server: Ref) -> bool:
     if server["vm_state"] == states.ERROR:
         return (server["fault"] or {}).get("code") == states.TRANSIENT
-    return server["vm_state"] in (states.ACTIVE, states.STOPPED, states.RESIZED)
+    return server["vm_state"] in (states.ACTIVE, states.STOPPED, states.RESIZED, states.RESCUED)
 
 
 def stranded(work: Work, *conditions: ColumnElement[bool]) -> list[str]:
@@ -76,13 +76,15 @@ def rescue_stranded(work: Work, server_id: str) -> None:
     """Evacuate a server if it is still stranded, or say why that cannot be."""
     if not stranded(work, SERVERS.c.id == server_id):
         return
-    if servers.find(work, server_id)["vm_state"] == states.RESIZED:
+    before = servers.find(work, server_id)["vm_state"]
+    if before == states.RESIZED:
         resizing.confirm(work, server_id)
     try:
         evacuate(work, server_id)
     except NoHostError as error:
         reason = f"Its host does not answer. {error}"
-        servers.blame(work, server_id, reason, states.TRANSIENT, vm_state=states.ERROR)
+        state = before if before == states.RESCUED else states.ERROR  # which would heal to ACTIVE
+        servers.blame(work, server_id, reason, states.TRANSIENT, vm_state=state)
 
 
 def unsettled(work: Work, *conditions: ColumnElement[bool]) -> list[str]:

@@ -112,7 +112,9 @@ async def wait_for_tombstones(job: Job) -> None:
 
 def follow_power(work: Work, server: Ref, _facts: Facts) -> None:
     """End a saga with the state that says what the guest does."""
-    servers.change(work, server["id"], vm_state=states.OF_POWER[server["power"]])
+    roles = {disk["role"] for disk in servers.disks_of(work, server["id"])}
+    state = states.RESCUED if servers.RESCUE in roles else states.OF_POWER[server["power"]]
+    servers.change(work, server["id"], vm_state=state)
 
 
 HALT = Step("power_off", halt, undo=define)
