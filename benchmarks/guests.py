@@ -1,5 +1,7 @@
-"""Real guests under TCG: how fast they start and move, and what they cost beside QEMU.
+"""Real guests under TCG: how fast they start, move and come back, and their cost beside QEMU.
 
+A death counts from `kill -9` until the guest has written to its disk by ssh and obeyed the API.
+RabbitMQ and PostgreSQL are started again at once; the host stays off. `placement` has scheduling.
 It uses the tests' two hosts, in a network, processes and /run of its own, which needs root.
 """
 
@@ -7,13 +9,16 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from threading import Event
@@ -22,9 +27,16 @@ from benchmarks.load import KIB, NotInstalledError
 from benchmarks.report import Row, value_row
 from compute.names import first_image
 
-sys.path += [str(Path(__file__).parents[1] / "tests" / name) for name in ("compute", "sandbox")]
+sys.path += [
+    str(Path(__file__).parents[1] / "tests" / name)
+    for name in ("chassis", "cloud", "compute", "sandbox")
+]
 
-from real_user import NEUTRON, NOVA, User, until
+from postgresql import PROGRAMS, PostgreSQL, postgresql
+from rabbitmq import IS_INSTALLED, RabbitMQ, rabbitmq
+from real_cloud import FLAGS, end, process_of
+from real_user import COUNT, NEUTRON, NOVA, RECOUNT, User, until
+from running_cloud import RunningCloud
 from sandbox import ENTER
 from two_hosts import TwoHosts, two_hosts
 
@@ -34,15 +46,22 @@ LOOK_S = 0.02
 
 def run(quick: bool) -> list[Row]:
     """Measure in a sandbox; a quick run is the same."""
-    if os.geteuid() or not first_image().exists():
-        raise NotInstalledError("it needs root and build/tiny.qcow2")
-    rows: list[Row] = json.loads(subprocess.check_output([*ENTER, sys.executable, "-m", __name__]))
-    return rows
+    if os.geteuid() or not (first_image().exists() and PROGRAMS and IS_INSTALLED):
+        raise NotInstalledError("it needs root, PostgreSQL, RabbitMQ and build/tiny.qcow2")
+    told = subprocess.check_output([*ENTER, sys.executable, "-m", __name__])
+    return [json.loads(line) for line in told.splitlines()]
 
 
-def _measure(hosts: TwoHosts) -> Iterator[Row]:
-    user = User(hosts.one.folder.root)
-    until(lambda: len(user.hosts_up()) == 2)
+def _measure(folder: Path) -> Iterator[Row]:
+    with two_hosts(folder) as hosts:
+        user = User(hosts.one.folder.root)
+        until(lambda: len(user.hosts_up()) == 2)
+        yield from _starts_and_moves(hosts, user)
+        yield from _deaths_on_hosts(hosts, user)
+    yield from _deaths_of_bus_and_database(folder)
+
+
+def _starts_and_moves(hosts: TwoHosts, user: User) -> Iterator[Row]:
     server, login = user.describe(), [*user.ssh(), "true"]
     yield value_row("first server of its image, POST to running, s", _start(user, server))
     _delete_all(user)
@@ -54,8 +73,10 @@ def _measure(hosts: TwoHosts) -> Iterator[Row]:
 
     (web,) = _servers(user)
     user.first_boot(web["id"])
+    user.inside(COUNT)
     silence_s = max(_silence_s(user, web["id"], host) for host in ("two", "one"))
     yield value_row("live migration, longest silence, s", silence_s, at_most=1)
+    yield value_row("live migration, lost writes", int(user.inside(RECOUNT)), at_most=0)
     _delete_all(user)
 
     before_mib = _beside_qemu_mib()
@@ -66,6 +87,60 @@ def _measure(hosts: TwoHosts) -> Iterator[Row]:
     yield value_row("memory beside QEMU, MiB a guest", each_mib, at_most=40)
     control_mib = _memory_mib(Path(f"/proc/{hosts.one.pid('control')}"), "Rss:")
     yield value_row("memory of the control process, MiB", control_mib, at_most=250)
+    _delete_all(user)
+
+
+def _deaths_on_hosts(hosts: TwoHosts, user: User) -> Iterator[Row]:
+    server_id = user.create(availability_zone="nova:two")
+    user.first_boot(server_id)
+    deaths = {
+        "the API and its own bus": partial(hosts.one.kill, "control"),
+        "the agent": partial(hosts.two.kill, "compute"),
+        "the volume front": partial(hosts.two.kill, "nbd"),
+        "QEMU": lambda: os.kill(process_of(hosts.two, server_id), signal.SIGKILL),
+        "the host": hosts.switch_off,
+    }
+    for victim, kill in deaths.items():
+        yield _recovery(user, server_id, victim, kill)
+
+
+def _deaths_of_bus_and_database(folder: Path) -> Iterator[Row]:
+    def restart(server: RabbitMQ | PostgreSQL) -> None:
+        server.kill()
+        server.start()
+
+    cloud = RunningCloud(folder / "alone")
+    with rabbitmq(folder) as bus, postgresql() as database, ExitStack() as stack:
+        stack.callback(end, cloud)
+        cloud.start(
+            *FLAGS, "--set", f"bus.url={bus.url}", "--set", f"database.url={database.url()}"
+        )
+        user = User(cloud.folder.root)
+        server_id = user.create()
+        user.first_boot(server_id)
+        yield _recovery(user, server_id, "RabbitMQ", partial(restart, bus))
+        yield _recovery(user, server_id, "PostgreSQL", partial(restart, database))
+
+
+def _recovery(user: User, server_id: str, victim: str, kill: Callable[[], None]) -> Row:
+    """Return how long it takes until all is as before a death."""
+
+    def listens() -> bool:  # ssh would wait ever longer between its tries
+        with suppress(OSError), socket.create_connection((address, 22), timeout=0.5):
+            return True
+        return False
+
+    address = user.address()
+    user.inside(f"echo {victim} >/root/note; sync")
+    began_s = time.monotonic()
+    kill()
+    until(listens, pause_s=LOOK_S)
+    assert user.inside("cat /root/note && rm /root/note && sync") == victim
+    user.becomes(server_id)
+    for action, status in (("pause", "PAUSED"), ("unpause", "ACTIVE")):
+        user.act(server_id, action)
+        user.becomes(server_id, status)
+    return value_row(f"death of {victim}, s", time.monotonic() - began_s, at_most=60)
 
 
 def _servers(user: User, query: str = "") -> list[dict[str, str]]:
@@ -133,5 +208,6 @@ def _memory_mib(process: Path, kind: str) -> float:
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as folder, two_hosts(Path(folder)) as both:
-        print(json.dumps(list(_measure(both))))
+    with tempfile.TemporaryDirectory() as folder:
+        for one in _measure(Path(folder)):
+            print(json.dumps(one), flush=True)

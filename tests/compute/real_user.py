@@ -16,6 +16,11 @@ from net.names import FIRST_PORT
 PATIENCE_S = 300
 NOVA, NEUTRON, GLANCE = "/compute/v2.1", "/network/v2.0", "/image/v2"
 BOOT = "cat /proc/sys/kernel/random/boot_id"
+COUNT = """(n=0; until [ -e /run/stop ]; do n=$((n + 1)); echo $n >>/root/count; sync; usleep 50000
+done; echo $n >/run/last) >/dev/null 2>&1 &"""
+RECOUNT = """touch /run/stop; until [ -s /run/last ]; do sleep 1; done
+echo 3 >/proc/sys/vm/drop_caches; seq $(cat /run/last) | diff -a - /root/count 2>&1 | wc -l"""
+"""Ends the writes of `COUNT`, and prints 0 if the disk has exactly those."""
 
 
 def until(find: Callable[[], Any], patience_s: float = PATIENCE_S, pause_s: float = 0.5) -> Any:

@@ -13,7 +13,7 @@ import pytest
 sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 
 from real_cloud import is_over, process_of
-from real_user import BOOT, GLANCE, NEUTRON, NOVA, PATIENCE_S, User, until
+from real_user import BOOT, COUNT, GLANCE, NEUTRON, NOVA, PATIENCE_S, RECOUNT, User, until
 from two_hosts import TwoHosts, two_hosts
 
 from atoll.supervisor.lock import holder
@@ -23,11 +23,6 @@ from compute.agent.place import guests_folder, watchdog_lock
 from compute.wanted import FENCE_S
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
-
-COUNT = """n=0; until [ -e /run/stop ]; do n=$((n + 1)); echo $n >>/root/count; sync; usleep 50000
-done; echo $n >/run/last"""
-RECOUNT = """touch /run/stop; until [ -s /run/last ]; do sleep 1; done
-echo 3 >/proc/sys/vm/drop_caches; seq $(cat /run/last) | cmp - /root/count"""
 
 
 @pytest.fixture
@@ -47,7 +42,7 @@ def user(hosts: TwoHosts) -> User:
 def test_a_guest_moves_there_and_back_and_loses_no_write(hosts: TwoHosts, user: User) -> None:
     server_id = user.create(availability_zone="nova:one")
     assert user.becomes(server_id) == "one"
-    boot = user.inside(f"({COUNT}) >/dev/null 2>&1 & {BOOT}")
+    boot = user.inside(f"{COUNT} {BOOT}")
     user.migrate_live(server_id, "two")
     assert user.inside(BOOT) == boot
     assert "ready after" in user.act(server_id, "os-getConsoleOutput", {})["output"]
@@ -55,7 +50,7 @@ def test_a_guest_moves_there_and_back_and_loses_no_write(hosts: TwoHosts, user: 
     assert left.returncode == 0, left.stderr
     assert user.becomes(server_id) == "one"
     hosts.switch_off()
-    assert user.inside(f"{RECOUNT} && {BOOT}") == boot
+    assert user.inside(f"{RECOUNT}; {BOOT}").split() == ["0", boot]
 
 
 def test_copies_of_a_server_outlive_their_host(hosts: TwoHosts, user: User) -> None:
