@@ -130,6 +130,7 @@ class Shelf:
                     file.write(zlib.decompress(self._sealer.open(sealed, piece.encode())))
                 await self._world.threads.run(file.sync)
                 file.link(folder / name)
+                await self._world.threads.run(file.sync)  # its count of links
             finally:
                 file.close()
 

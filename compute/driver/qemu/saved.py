@@ -35,6 +35,7 @@ class SavedState:
             self._file.write(self._hash.digest())
             self._file.sync()
             self._file.link(path)
+            self._file.sync()  # its count of links
             self._world.disk.sync_folder(path.parent)
 
         await self._world.threads.run(finish)
