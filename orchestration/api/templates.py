@@ -201,7 +201,15 @@ ROUTES: Final = (
     Route("GET", f"{ONE}/template", get_template, _GET),
     Route("GET", f"{ONE}/environment", get_environment, _GET),
     Route("GET", f"{ONE}/files", get_files, _GET),
-    Route("POST", f"{PROJECT}/validate", validate_template, _LOOK, body=Asked, limits=LARGE),
+    Route(
+        "POST",
+        f"{PROJECT}/validate",
+        validate_template,
+        _LOOK,
+        body=Asked,
+        limits=LARGE,
+        is_change=False,
+    ),
     Route(
         "GET",
         _TYPES,
