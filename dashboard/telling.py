@@ -32,11 +32,17 @@ _SERVERS: Final[Mapping[str, State]] = {
     "REBOOT": State("busy", "Restarting"),
     "REBUILD": State("busy", "Being rebuilt"),
     "RESIZE": State("busy", "Being resized"),
+    "RESCUE": State("warn", "In rescue"),
+    "REVERT_RESIZE": State("busy", "Going back"),
+    "SHELVED": State("off", "Shelved"),
+    "SHELVED_OFFLOADED": State("off", "Shelved"),
     "MIGRATING": State("busy", "Moving"),
     "SHUTOFF": State("off", "Stopped"),
     "SUSPENDED": State("off", "Suspended"),
     "VERIFY_RESIZE": State("warn", "Resized"),
 }
+SERVER_STATUSES: Final = frozenset(_SERVERS)
+"""All that a server can have until it is deleted."""
 _TASKS: Final[Mapping[str, State]] = {
     "deleting": State("busy", "Being deleted"),
     "powering-off": State("busy", "Stopping"),

@@ -14,10 +14,13 @@ from dashboard.pages.access import identity_endpoint
 from dashboard.pages.usage import find_cost
 from dashboard.responses import HEADERS
 from dashboard.routing import page, route
-from dashboard.telling import names, server_state
+from dashboard.telling import SERVER_STATUSES, State, names, server_state
 from dashboard.visit import Thing, View, Visit, optional
 
 EVENTS: Final = 6
+LATEST: Final = 20
+"""How many of the servers that changed last are read in full, whatever their status."""
+_AT_REST: Final = ("ACTIVE", "SHUTOFF")
 
 CLOUD: Final = "atoll"
 """Name of the cloud in `clouds.yaml`."""
@@ -41,23 +44,39 @@ class Quota(NamedTuple):
 
 async def show_overview(visit: Visit) -> View:
     """Show what the project has, what it costs, whether it is safe, and how to connect to it."""
-    servers = await visit.all("compute", "servers", "detail")
+    servers, states, failed = await _servers(visit)
     account = await optional(visit.objects.about()) or {}
     events = await optional(visit.all("admin", "events", refused="false", limit="100"))
-    changes = (one for one in events or () if not one["operation"].endswith(":look"))
-    runs = groupby(changes, lambda one: one["operation"])  # such as the parts of one upload
+    runs = groupby(events or (), lambda one: one["operation"])  # such as the parts of one upload
     return View(
         "overview.html",
         account=account,
         cloud=CLOUD,
         cost=await optional(find_cost(visit)),
         events=[next(run) for _, run in runs][:EVENTS],
-        failed=[one for one in servers if one.get("fault")],
+        failed=failed,
         quotas=[one async for one in _quotas(visit, account)],
         safety=await optional(visit.one("admin", "safety")),
-        servers=names(servers),
-        states=Counter(server_state(one) for one in servers),
+        servers=servers,
+        states=states,
     )
+
+
+async def _servers(visit: Visit) -> tuple[dict[str, str], Counter[State], list[Thing]]:
+    """Return the names of all servers, their states, and those with a fault.
+
+    Most servers run or are stopped. They are counted by short lists, which cost far less.
+    """
+    path = "compute", "servers"
+    full = await visit.all(*path, "detail", sort_key="updated_at", limit=str(LATEST))
+    short: list[Thing] = []
+    if len(full) == LATEST:
+        full += await visit.all(*path, "detail", status=sorted(SERVER_STATUSES - {*_AT_REST}))
+        for status in _AT_REST:
+            short += ({**one, "status": status} for one in await visit.all(*path, status=status))
+    servers = {one["id"]: one for one in short + full}.values()
+    failed = [one for one in full if one.get("fault")]
+    return names(servers), Counter(map(server_state, servers)), failed
 
 
 async def _quotas(visit: Visit, account: Thing) -> AsyncIterator[Quota]:

@@ -13,8 +13,9 @@ from dashboard_cloud import ALL_BUT_THE_STORE, QCOW2, DashboardCloud, dashboard_
 from furnishing import TEMPLATE
 from text_browser import Browser
 
+from compute.service.states import STATUS_OF_STATE, STATUS_OF_TASK
 from dashboard.pages.usage import KINDS, Used, cost_of
-from dashboard.telling import parse_time
+from dashboard.telling import SERVER_STATUSES, parse_time
 from identity.totp import STEP_S, _code
 
 
@@ -63,6 +64,23 @@ async def test_a_server_from_the_form_to_its_end(cloud: DashboardCloud) -> None:
     asking = await page.press("Delete", "www")
     (await get("servers")).says("www Debian 13 Stopped")
     await (await asking.press("Delete www")).becomes("Start your first server")
+
+
+async def test_a_failed_server_is_found_among_many_and_started_again(
+    cloud: DashboardCloud, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dashboard.pages.overview.LATEST", 0)
+    get, admin = (await cloud.signed_in()).get, cloud.identity.admin_of("compute")
+    failed, _ = await cloud.new_server("db"), await cloud.new_server("web")
+    await admin.do(
+        "POST", f"/v2.1/servers/{failed}/action", {"os-resetState": {"state": "error"}}, 202
+    )
+    (await get("")).says("1 of 2 running", "1 failed")
+    page = await (await (await get(f"servers/{failed}")).press("Start again")).becomes("db Running")
+    await (await page.press("Stop")).becomes("db Stopped")
+    (await get("")).says("1 of 2 running", "1 stopped")
+    statuses = {*STATUS_OF_STATE.values(), *STATUS_OF_TASK.values()}
+    assert statuses - SERVER_STATUSES == {"DELETED", "SOFT_DELETED"}
 
 
 async def test_an_image_gets_the_size_that_it_needs(cloud: DashboardCloud) -> None:

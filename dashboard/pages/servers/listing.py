@@ -13,8 +13,8 @@ from dashboard.routing import page
 from dashboard.telling import SERVER_STATES, names
 from dashboard.visit import Thing, View, Visit
 
-ROWS: Final = 50
-"""Of one page. The script fetches the next ones while the user scrolls."""
+ROWS: Final = 30
+"""Of one page, which fills two screens. The script fetches the next ones while the user scrolls."""
 POWER: Final[Mapping[str, tuple[Thing, str]]] = {
     "start": ({"os-start": None}, "Starting"),
     "stop": ({"os-stop": None}, "Stopping"),
@@ -70,7 +70,9 @@ async def list_servers(visit: Visit) -> View:
 
 async def with_names(visit: Visit, servers: Sequence[Thing]) -> list[Thing]:
     """Return servers with the names of their images as `system`."""
-    images = names(await visit.all("image", "images")) if servers else {}
+    used = {one["image"]["id"] for one in servers if one["image"]}
+    only = {"id": f"in:{','.join(used)}"} if len(used) <= ROWS else {}  # filters are bounded
+    images = names(await visit.all("image", "images", **only)) if used else {}
     return [
         {"fault": None, **one, "system": one["image"] and images.get(one["image"]["id"])}
         for one in servers
