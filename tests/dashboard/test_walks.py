@@ -9,7 +9,9 @@ from typing import Any
 
 import pytest
 from proxies import behind
-from walking import CloudApart, Walk, cloud_apart
+from walking import CloudApart, Walk, cloud_apart, real_store
+
+from benchmarks.cluster.filling import fill
 
 pytestmark = pytest.mark.slow
 
@@ -138,24 +140,39 @@ def test_an_image_goes_on_after_a_closed_lid(
 
 
 @pytest.mark.long
-def test_a_million_names_scroll_both_ways(begin: Begin, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def entries(*_: object, marker: str, limit: str, **__: str) -> list[dict[str, object]]:
-        facts = {"bytes": 1, "content_type": "", "last_modified": "2026-01-01"}
-        numbers = range(int(marker or -1) + 1, 10**6)[: int(limit)]
-        return [{"name": f"{one:06}", **facts} for one in numbers]
-
+def test_a_million_names_scroll_both_ways(
+    walks: Begin, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def scroll_to(name: str, step: int) -> list[str]:
         assert walk.page.evaluate(_SCROLL, [name, step]) <= 801
         return walk.page.locator("tbody a").all_text_contents()
 
-    walk = begin()
-    monkeypatch.setattr("dashboard.store.swift.Account.entries", entries)
-    walk.open("objects/million?after=997999")
-    walk.tick("998003")
-    ticked, *names = scroll_to("999999", 10**6)
-    assert (ticked, names) == ("998003", [str(one) for one in range(int(names[0]), 10**6)])
-    assert scroll_to("998000", -(10**6)) == [str(one) for one in range(998_000, 998_800)]
-    assert walk.page.locator("tbody :checked").get_attribute("value") == "998003"
+    with real_store(tmp_path / "data") as (cloud, url, passwords):
+        new_bucket(walks(url, passwords), "million")
+        cloud.stop()
+    monkeypatch.setattr("benchmarks.cluster.filling.OBJECT_BYTES", 8)
+    fill(tmp_path / "data", "AUTH_demo", "million", 10**6)
+    with real_store(tmp_path / "data") as (_, url, passwords):
+        walk = walks(url, passwords)
+        walk.open("objects/million?after=997999")
+        walk.tick("998003")
+        ticked, *names = scroll_to("999999", 10**6)
+        assert (ticked, names) == ("998003", [str(one) for one in range(int(names[0]), 10**6)])
+        assert scroll_to("998000", -(10**6)) == [str(one) for one in range(998_000, 998_800)]
+        assert walk.page.locator("tbody :checked").get_attribute("value") == "998003"
+        walk.page.close()
+
+
+@pytest.mark.long
+def test_a_console_closes_when_its_user_signs_out(there: CloudApart, begin: Begin) -> None:
+    server_id, walk = there.run(there.cloud.new_server, "left open"), begin()
+    walk.open("console/serial?server=gone")
+    walk.sees("could not be found")
+    walk.open(f"console/serial?server={server_id}")
+    walk.sees("Connected")
+    walk.page.request.post(f"{walk.url}sign-out", headers={"sec-fetch-site": "same-origin"})
+    walk.sees("Your session has ended")
+    there.run(there.cloud.api("compute").do, "DELETE", f"/v2.1/servers/{server_id}")
 
 
 def test_a_session_follows_its_browser_to_another_network(begin: Begin) -> None:

@@ -6,6 +6,7 @@ still asked of Nova, which decides who may have one.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -13,16 +14,17 @@ import trio
 from starlette.datastructures import URL, QueryParams
 from starlette.responses import Response
 
-from atoll.failures import ConflictError, UnavailableError
+from atoll.failures import ConflictError, Failure, UnavailableError
 from atoll.web import HttpError
 from atoll.world import Stream
 from dashboard.origin import check_origin
 from dashboard.routing import route
-from dashboard.visit import Visit
+from dashboard.visit import Visit, optional
 
 if TYPE_CHECKING:
     from compute.console.service import Consoles
 
+CHECK_INTERVAL_S: Final = 5.0
 TYPES: Final = {"serial": "serial", "vnc": "novnc"}
 """Protocol → Nova's type of console."""
 _FILE: Final = ("{first}", "{second}", "{third}", "{fourth}", "{fifth}", "{sixth}")
@@ -60,9 +62,26 @@ async def _connect(visit: Visit, user: Stream) -> None:
     access = proxy.check(QueryParams(URL(url).query)["token"], Console(protocol))
     if access is None:
         raise UnavailableError("The console's token has ended already. Load the page again.")
-    with trio.move_on_after(max(0, visit.session.expires_s - visit.now_s)):
-        return await proxy.connect(access, user)
-    raise ConflictError("Your session has ended. Sign in again.")
+    failure: Failure | None = ConflictError("Your session has ended. Sign in again.")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(_end_with_session, visit, nursery.cancel_scope)
+        try:
+            await proxy.connect(access, user)
+            failure = None
+        except Failure as error:  # the nursery would wrap it in a group
+            failure = error
+        nursery.cancel_scope.cancel()
+    if failure:
+        raise failure
+
+
+async def _end_with_session(visit: Visit, console: trio.CancelScope) -> None:
+    """Close a console once the session's token has expired or is revoked, as by signing out."""
+    with suppress(HttpError):
+        while True:
+            await trio.sleep(CHECK_INTERVAL_S)
+            await optional(visit.get("identity", "auth", "projects"))
+    console.cancel()
 
 
 async def get_console_file(visit: Visit) -> Response:
