@@ -68,11 +68,17 @@ async def show_credentials(visit: Visit, new: Thing | None = None) -> View:
 
 async def identity_endpoint(visit: Visit) -> Thing:
     """Return the `url` and the `region` at which clients log in."""
+    found = await public_endpoint(visit, "identity")
+    return {**found, "url": f"{found['url'].rstrip('/').removesuffix('/v3')}/v3"}
+
+
+async def public_endpoint(visit: Visit, type_: str) -> Thing:
+    """Return where the catalogue has a service."""
     for service in await visit.all("identity", "auth", "catalog"):
         for one in service["endpoints"]:
-            if (service["type"], one["interface"]) == ("identity", "public"):
-                return {**one, "url": f"{one['url'].rstrip('/').removesuffix('/v3')}/v3"}
-    raise HttpError(404, "The catalogue has no public address of identity.")
+            if (service["type"], one["interface"]) == (type_, "public"):
+                return dict(one)
+    raise HttpError(404, f"The catalogue has no public address of {type_}.")
 
 
 async def _create_credential(visit: Visit) -> View:

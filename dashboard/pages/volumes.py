@@ -6,11 +6,12 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
+from dashboard.pages.access import public_endpoint
 from dashboard.pages.servers.tabs import attach, detach
 from dashboard.questions import Deletion, question
 from dashboard.routing import page
 from dashboard.telling import called, names
-from dashboard.visit import Thing, View, Visit
+from dashboard.visit import Thing, View, Visit, optional
 
 _VERSION: Final = {"openstack-api-version": "volume 3.66"}
 """Which grows attached volumes, and goes back to snapshots."""
@@ -76,7 +77,10 @@ async def list_backups(visit: Visit) -> View:
     """Show the backups, each with its last rehearsal."""
     backups = await _latest(visit, "backups", with_rehearsal="true")
     return View(
-        "volumes/backups.html", backups=backups, volumes=names(await visit.all("volume", "volumes"))
+        "volumes/backups.html",
+        backups=backups,
+        endpoint=await optional(public_endpoint(visit, "block-storage")),
+        volumes=names(await visit.all("volume", "volumes")),
     )
 
 

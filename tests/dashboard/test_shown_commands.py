@@ -51,6 +51,7 @@ BUTTONS = (
     ("networks/list", "Delete", "spare", "-spare"),
     ("networks/rules > web", "Delete", "port 80", "-port 80"),
     ("networks/rules", "Delete", "web", "-web"),
+    ("volumes/backups", "Rehearse now", "nightly", ""),
     ("volumes > db-data", "Go back to before-import", "", ""),
     ("volumes/snapshots", "Delete", "before-import", "-Ready"),
     ("volumes/backups", "Delete", "nightly", ""),
