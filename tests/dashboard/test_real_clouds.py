@@ -68,7 +68,8 @@ def paste_into_both_consoles(walk: Walk) -> None:
     walk.examine()
     connect("Screen")
     frame.locator("canvas:not([width='0'])").first.wait_for()
-    for way, text in (("numbers", f"cat >/dev/ttyS0\n43{TEXT}\n"), ("us", "44 A_cho\n")):
+    texts = {"numbers": f"cat >/dev/ttyS0\n43{TEXT}\n", "us": "44 A_cho\n", "de": "zYöÜé\n"}
+    for way, text in texts.items():
         frame.get_by_role("button", name="Paste text").click()
         frame.get_by_role("textbox").fill(text)
         frame.get_by_role("combobox").select_option(way)
@@ -77,7 +78,7 @@ def paste_into_both_consoles(walk: Walk) -> None:
         frame.get_by_role("button", name="Paste text").wait_for()
     walk.examine()
     walk.go("First boot")
-    walk.sees(f"43{TEXT} 44 A_ho/")  # the end proves that the keyboard is another
+    walk.sees(f"43{TEXT} 44 A_ho/ yZ;{{=e")  # layouts press keys, and the guest has another
 
 
 def serve_behind_a_balancer(walk: Walk) -> None:
