@@ -111,7 +111,8 @@ function tellTime(element) {
   yesterday.setDate(yesterday.getDate() - 1);
   const near = { [day(new Date())]: "Today", [day(yesterday)]: "Yesterday" }[day(then)];
   const year = then.getFullYear() === new Date().getFullYear() ? "" : ` ${then.getFullYear()}`;
-  element.textContent = near ? `${near}, ${CLOCK.format(then)}` : DAY.format(then) + year;
+  const hasClock = near || element.closest(".list"); // versions and events of one day differ by it
+  element.textContent = (near ?? DAY.format(then) + year) + (hasClock ? `, ${CLOCK.format(then)}` : "");
   element.title = `${DAY.format(then)}${year}, ${CLOCK.format(then)}`;
 }
 

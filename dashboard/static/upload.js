@@ -181,7 +181,7 @@ class Job {
   async image(one) {
     const { upload, missing, part_size } = await this.begin(one);
     await sideBySide(partsOf(one.file, part_size), async ([number, part]) => {
-      if (missing.includes(number)) await this.post("part", part, { upload, number, size: part.size });
+      if (missing.includes(number)) await this.post("part", part, { upload, number });
       this.advance(part.size);
     });
     await this.complete(one, { upload });

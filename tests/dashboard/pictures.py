@@ -18,7 +18,7 @@ sys.path += [
 from furnishing import furnish
 from walking import Walk, chromium, cloud_apart, real_store
 
-SIZES = {1280: 800, 390: 844}
+SIZES = {1280: 920, 390: 844}
 FOLDER, IS_ALL = Path(sys.argv[1]), "--all" in sys.argv
 
 
@@ -32,7 +32,7 @@ def take(walk: Walk, name: str, width: int = 1280, scheme: str = "light") -> Non
         page.emulate_media(color_scheme=colours)
         file = f"{name}-{size}-{colours}.png" if IS_ALL else f"{name}.png"
         page.screenshot(path=FOLDER / file, full_page=IS_ALL)
-    page.set_viewport_size({"width": 1280, "height": 800})
+    page.set_viewport_size({"width": 1280, "height": SIZES[1280]})
 
 
 def of_servers(walk: Walk) -> None:

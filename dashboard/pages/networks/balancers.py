@@ -34,7 +34,7 @@ _DELETE: Final = Deletion(
 
 def health(part: Thing) -> State:
     """Return the state of a balancer, or of a server behind it."""
-    if part.get("fault"):
+    if part.get("fault") or part["provisioning_status"] == "ERROR":
         return State("bad", "Failed")
     if part["provisioning_status"].startswith("PENDING"):
         return State("busy", "Being set up")
