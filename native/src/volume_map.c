@@ -293,7 +293,7 @@ struct shelf {
 
 static void store(struct shelf *shelf, struct page *page, int height)
 {
-    for (int i = 0; height && i < WORDS; i++)
+    for (int i = 0; height && i < WORDS && shelf->done < shelf->room; i++)
         if (page->below[i] && !page->below[i]->place)
             store(shelf, page->below[i], height - 1);
     if (shelf->done == shelf->room)
