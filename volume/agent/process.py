@@ -20,7 +20,7 @@ from volume.settings import VolumeSettings
 
 FOLDER = "volume"
 """Below the data folder."""
-SLOT = 4092
+SLOT = 4091
 """Tells this process's timestamps in the store from those of the others."""
 
 
