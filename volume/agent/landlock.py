@@ -14,7 +14,8 @@ import struct
 import sys
 
 SYSTEM = (b"/usr", b"/bin", b"/lib", b"/lib64")
-DENIED = (b"socket", b"io_uring_setup", b"kill", b"truncate", b"chmod", b"fchmodat")
+_SIGNALS = (b"kill", b"tkill", b"tgkill", b"rt_sigqueueinfo", b"rt_tgsigqueueinfo", b"pidfd_open")
+DENIED = (*_SIGNALS, b"socket", b"io_uring_setup", b"truncate", b"chmod", b"fchmodat")
 """Calls that reach beyond the folder, and that Landlock's first version does not cover."""
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
 _PATH_BENEATH = 1
