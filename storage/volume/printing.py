@@ -84,7 +84,7 @@ def attach_lines(name: str, attachment: AttachmentInfo) -> list[str]:
         "    <driver name='qemu' type='raw' discard='unmap'/>",
         f"    <source protocol='nbd' name='{export}'{tls}>",
         f"      <host {host}/>",
-        "      <reconnect delay='60'/>",
+        "      <reconnect delay='60'/> <!-- leave it out before libvirt 9.2 -->",
         "    </source>",
         "    <target dev='vdb' bus='virtio'/>",
         *(["    <readonly/>"] if attachment.is_read_only else []),
