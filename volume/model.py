@@ -171,11 +171,8 @@ backups = Table(
     _text("rehearsal", 16),
     _text("rehearsed_at", TIME_LENGTH),
     _prose("rehearsal_problem"),
-    _text("baseline_id", ID_LENGTH),
-    _text("baseline_host"),
 )
-"""A backup whose record was imported has the archive of the one that was exported. For
-baselines, see `volume.service.baselines`."""
+"""A backup whose record was imported has the archive of the one that was exported."""
 
 groups = Table(
     "volume_group",

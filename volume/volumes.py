@@ -168,12 +168,13 @@ class Volumes(Tables):
         await uploader.end_abandoned(self, self.images)
         return report
 
-    async def _connected(self) -> dict[str, bool]:
-        """Return whether the exports of late attachments have clients, as far as hosts answer."""
-        connected: dict[str, bool] = {}
+    async def _connected(self) -> dict[str, bool | None]:
+        """Return whether the exports of late attachments have clients; None for no answer."""
+        connected: dict[str, bool | None] = {}
 
         async def ask(backend: str, disk_id: str, export_id: str) -> None:
             question = {"ask": "connected", "disk_id": disk_id, "export_id": export_id}
+            connected[export_id] = None
             with suppress(Failure):
                 told = await self.bus.call(address_of(backend), question, deadline_s=ASK_DEADLINE_S)
                 connected[export_id] = bool(told["is_so"])

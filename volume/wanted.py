@@ -50,13 +50,6 @@ class Archive(Record):
     id: Id
 
 
-class Baseline(Record):
-    """An earlier backup of the project, and a disk that has its data."""
-
-    archive_id: Id
-    disk_id: Id
-
-
 class _Order(Record):
     """Something that a back end is to do.
 
@@ -224,7 +217,7 @@ class BackUp(_Order):
     size_bytes: Count
     archive: Archive
     is_full: bool = True
-    baseline: Baseline | None = None
+    volume_id: Id | None = None
 
     @property
     def makes(self) -> set[str]:
@@ -233,8 +226,8 @@ class BackUp(_Order):
 
     @property
     def reads(self) -> set[str]:
-        """The disks, and the chunks of the project."""
-        return {self.disk_id, (self.baseline or self).disk_id, self.archive.project_id}
+        """The disk, and the chunks of the project."""
+        return {self.disk_id, self.archive.project_id}
 
 
 class Forget(_Order):

@@ -5,17 +5,19 @@ what no other one has, and each of them can go at any time.
 
     volumes/NAME        the list: version, size of the volume, when, and the chunks' names
     chunks/HASH         4 MiB of a volume
+    stamps/VOLUME/NAME  version, and the hash of the chunk that had each stamp; it saves reading
     proofs/NAME         its date tells when the backup was last restored and compared
     making/ID           somebody makes a backup, and relies on chunks that are there
     removing/ID         somebody removes chunks that no backup needs
 
-Whoever begins either says so first, and then looks whether the other is under way.
+Whoever begins either says so first, and then looks whether the other is under way. Such a
+*sign* is a lease: who did not renew it in time stops, long before others disregard it.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -35,12 +37,13 @@ CONTAINER: Final = "volume-backups"
 VERSION: Final = 1
 CHUNK_BYTES: Final = 4 * 2**20
 LOOK_AHEAD_BYTES: Final = 2**30
-STALE_S: Final = 24 * 3600
-"""After which a sign is that of somebody who died."""
+RENEW_S: Final = 5.0
+LEASE_S: Final = 60.0
+STALE_S: Final = 2 * LEASE_S
+"""After which a sign is that of somebody who died. The difference is for clocks and late calls."""
 UNSIGN_S_MAX: Final = 10.0
-RENEW_CHUNKS: Final = 1000
 _LISTS, _CHUNKS, _MAKING, _REMOVING = "volumes/", "chunks/", "making/", "removing/"
-_PROOFS: Final = "proofs/"
+_PROOFS, _STAMPS = "proofs/", "stamps/"
 
 
 class Source(Protocol):
@@ -116,14 +119,14 @@ class Backups:
         size_bytes: int,
         *,
         is_full: bool = False,
-        parent: str = "",
-        changed: Sequence[tuple[int, int]] = (),
+        volume: str = "",
+        stamps: Mapping[int, str] | None = None,
     ) -> int:
         """Back up an export that does not change; return how many bytes were stored.
 
         A full backup relies on no chunk that is there, and so replaces damaged ones.
-        Otherwise, if the export differs from the backup `parent` only in the ranges `changed`
-        (offset and size), nothing else is read.
+        Otherwise chunks are not read that had their stamp in the latest backup of `volume`; see
+        `VolumeClient.stamps`.
 
         On cancel, and on failure: there is no backup, but chunks that the next one can use.
 
@@ -137,15 +140,14 @@ class Backups:
         if any(one.name == _LISTS + name for one in await self.names()):
             raise OperatorError(f"there is a backup {name!r} already")
         async with self._sign(_MAKING, _REMOVING) as renew:
-            known = set() if is_full else {one.name for one in await self._all(_CHUNKS)}
-            same = await self._unchanged(parent, changed, known) if parent and not is_full else {}
+            known = set() if is_full else {one.name for one in await self._all(_CHUNKS, renew)}
+            stamps, hashes = stamps or {}, {} if is_full else await self._hashes(volume, known)
             chunks: list[bytes] = []
             new_bytes, source = 0, _Chunks(export, size_bytes)
-            for offset in range(0, size_bytes, CHUNK_BYTES):
-                if len(chunks) % RENEW_CHUNKS == 0:
-                    await renew()
-                if len(chunks) in same and offset + CHUNK_BYTES <= size_bytes:
-                    chunks.append(same[len(chunks)])
+            for number, offset in enumerate(range(0, size_bytes, CHUNK_BYTES)):
+                await renew()
+                if stamps.get(number) in hashes:
+                    chunks.append(hashes[stamps[number]])
                     continue
                 data = await source.read(offset)
                 digest = blake3(data).digest() if data else b""
@@ -154,25 +156,34 @@ class Backups:
                     await self._put(_CHUNKS + digest.hex(), data)
                     known.add(_CHUNKS + digest.hex())
                     new_bytes += len(data)
-            await self._account.delete(CONTAINER, _PROOFS + name)  # of an earlier one
-            made_s = int(wall_s(self._world.clock))
-            await self._put(_LISTS + name, msgpack.packb((VERSION, size_bytes, made_s, chunks)))
+            if hashes := {stamps[at]: one for at, one in enumerate(chunks) if at in stamps}:
+                await self._put(f"{_STAMPS}{volume}/{name}", msgpack.packb((VERSION, hashes)))
+            await self._commit(name, size_bytes, chunks, renew)
         return new_bytes
 
-    async def _unchanged(
-        self, parent: str, changed: Sequence[tuple[int, int]], known: set[str]
-    ) -> dict[int, bytes]:
-        """Return the hashes of a backup's whole chunks that are stored and did not change."""
+    async def _commit(self, name: str, size_bytes: int, chunks: list[bytes], renew: _Renew) -> None:
+        """Store the list of a backup, unless its chunks may have been removed before that."""
+        await self._account.delete(CONTAINER, _PROOFS + name)  # of an earlier one
+        await renew()
+        made_s = int(wall_s(self._world.clock))
+        await self._put(_LISTS + name, msgpack.packb((VERSION, size_bytes, made_s, chunks)))
         try:
-            old = await self.get(parent)
+            await renew()
         except OperatorError:
-            return {}
-        whole = enumerate(old.chunks[: old.size_bytes // CHUNK_BYTES])
-        same = {number: one for number, one in whole if not one or _CHUNKS + one.hex() in known}
-        for offset, size_bytes in changed:
-            for number in range(offset // CHUNK_BYTES, -(-(offset + size_bytes) // CHUNK_BYTES)):
-                same.pop(number, None)
-        return same
+            await self._account.delete(CONTAINER, _LISTS + name)
+            raise
+
+    async def _hashes(self, volume: str, known: set[str]) -> dict[str, bytes]:
+        """Return stamp → hash of a volume's latest backup, for the chunks that are stored."""
+        with suppress(NotFoundError, ValueError, TypeError):  # then all is read
+            latest = max(await self._all(f"{_STAMPS}{volume}/"), key=lambda one: one.modified_s)
+            version, told = msgpack.unpackb(await self._get(latest.name))
+            if version == VERSION:
+                found = TypeAdapter(dict[str, bytes]).validate_python(told).items()
+                return {
+                    stamp: one for stamp, one in found if not one or _CHUNKS + one.hex() in known
+                }
+        return {}
 
     async def get(self, name: str) -> Backup:
         """Return a backup.
@@ -227,44 +238,60 @@ class Backups:
         Raises:
             OperatorError: a backup is being made.
         """
-        async with self._sign(_REMOVING, _MAKING):
+        async with self._sign(_REMOVING, _MAKING) as renew:
             await self._account.delete(CONTAINER, _PROOFS + name)
             await self._account.delete(CONTAINER, _LISTS + name)
+            names = {one.name.removeprefix(_LISTS) for one in await self.names()}
             needed: set[str] = set()
-            for one in await self.names():
-                backup = await self.get(one.name.removeprefix(_LISTS))
-                needed |= {_CHUNKS + digest.hex() for digest in backup.chunks}
-            for one in await self._all(_CHUNKS):
-                if one.name not in needed:
-                    await self._account.delete(CONTAINER, one.name)
+            for kept in sorted(names):
+                await renew()
+                needed |= {digest.hex() for digest in (await self.get(kept)).chunks}
+            for prefix, wanted in ((_STAMPS, names), (_CHUNKS, needed)):
+                for one in await self._all(prefix, renew):
+                    if one.name.rpartition("/")[2] not in wanted:
+                        await renew()
+                        await self._account.delete(CONTAINER, one.name)
 
     @asynccontextmanager
     async def _sign(self, ours: str, theirs: str) -> AsyncIterator[_Renew]:
         """Say what is being done, unless others do what excludes it."""
         if self._is_alone:
-            yield trio.lowlevel.checkpoint
+            yield trio.lowlevel.checkpoint_if_cancelled
             return
         sign = ours + self._world.random.randbytes(8).hex()
+        signed_s = wall_s(clock := self._world.clock)
 
         async def renew() -> None:
-            await self._put(sign, b"-")
+            nonlocal signed_s
+            if abs((now_s := wall_s(clock)) - signed_s) > RENEW_S:
+                await self._put(sign, b"-")
+                if wall_s(clock) - signed_s > LEASE_S:
+                    raise OperatorError(f"the command stood still for {LEASE_S:g} s; run it again")
+                signed_s = now_s
 
-        await renew()
         try:
-            now_s = wall_s(self._world.clock)
-            if any(one.modified_s > now_s - STALE_S for one in await self._all(theirs)):
-                raise OperatorError(f"another command is {theirs[:-1]} backups; try again later")
+            await self._put(sign, b"-")
+            for one in await self._all(theirs):
+                if one.modified_s > signed_s - STALE_S:
+                    raise OperatorError(
+                        f"another command is {theirs[:-1]} backups, or was killed in the last "
+                        f"{STALE_S:g} s; try again later"
+                    )
+                await self._account.delete(CONTAINER, one.name)
             yield renew
         finally:
             with trio.move_on_after(UNSIGN_S_MAX, shield=True):
                 await self._account.delete(CONTAINER, sign)
 
-    async def _all(self, prefix: str) -> list[StoredObject]:
+    async def _all(
+        self, prefix: str, renew: _Renew = trio.lowlevel.checkpoint
+    ) -> list[StoredObject]:
         found: list[StoredObject] = []
         while page := await self._account.list(
             CONTAINER, prefix=prefix, after=found[-1].name if found else ""
         ):
             found += page
+            await renew()
         return found
 
     async def _put(self, name: str, data: bytes) -> None:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import signal
 import sys
-from collections.abc import Awaitable, Callable
-from contextlib import ExitStack
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, astuple
 from functools import partial
 from pathlib import Path
@@ -61,7 +62,7 @@ def volume_group(context: click.Context) -> None:
 
     A cloud has to run on the data folder. A snapshot is named VOLUME@SNAPSHOT.
     """
-    # As with Ctrl-C, a command that is ended takes back its snapshot, its volume or its file.
+    # As with Ctrl-C, a command that is ended takes back its scratch volume and its file.
     for number, handler in (
         (signal.SIGINT, signal.default_int_handler),
         (signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT)),
@@ -357,7 +358,7 @@ def forget(data: Path, backup: str, as_json: bool) -> None:
 @_json_option
 def import_(data: Path, name: str, file: BinaryIO, format_: str | None, as_json: bool) -> None:
     """Make a volume NAME of a raw or qcow2 image; the FILE - is standard input."""
-    _do(data, lambda client: _images(data, client).load(name, file, format_))
+    _do(data, lambda _: _images(data).load(name, file, format_))
     _show(_do(data, lambda client: client.get(name)), as_json)
 
 
@@ -372,27 +373,43 @@ def export(data: Path, source: str, file: Path, format_: str | None, as_json: bo
     chosen = format_ or ("qcow2" if file.suffix.lower() == ".qcow2" else "raw")
 
     def save(target: BinaryIO) -> None:
-        _do(data, lambda client: _images(data, client).save(*_split(source), target, chosen))
+        _do(data, lambda _: _images(data).save(*_split(source), target, chosen))
 
     if str(file) == "-":
         save(sys.stdout.buffer)
         return
-    try:
-        target = file.open("xb")
-    except OSError as error:
-        raise OperatorError(f"{file}: {error.strerror}") from error
-    with target, ExitStack() as undo:
-        undo.callback(file.unlink)
+    with _creating(file) as target:
         save(target)
-        undo.pop_all()
     _print({"file": str(file), "format": chosen}, [f"{source} is in {file}"], as_json)
 
 
-def _images(data: Path, client: VolumeClient) -> Images:
+@contextmanager
+def _creating(file: Path) -> Iterator[BinaryIO]:
+    """Yield FILE.part, which becomes a new file once it is whole."""
+
+    def check_new() -> None:
+        if os.path.lexists(file):
+            raise OperatorError(f"{file}: File exists")
+
+    check_new()
+    part = Path(f"{file}.part")
+    try:
+        with part.open("xb") as target, ExitStack() as undo:
+            undo.callback(part.unlink)
+            yield target
+            check_new()
+            part.rename(file)
+            undo.pop_all()
+    except OSError as error:
+        raise OperatorError(f"{part}: {error.strerror}") from error
+
+
+def _images(data: Path) -> Images:
     from atoll.world import real_world
+    from storage.node.running import find_node
     from storage.volume.images import Images
 
-    return Images(real_world(), client, data)
+    return Images(real_world(), find_node(data).root)
 
 
 def _split(source: str) -> tuple[str, str | None]:

@@ -29,6 +29,10 @@ from storage.volume.model import (
 
 START_DEADLINE_S: Final = 10.0
 RETRY_S: Final = 0.1
+DEADLINE_S: Final = 600.0
+WALK_DEADLINE_S: Final = 7 * 24 * 3600.0
+"""For what goes through all of a volume."""
+STAMPS_AT_ONCE: Final = 4096
 
 
 class VolumeClient:
@@ -70,7 +74,13 @@ class VolumeClient:
         return _volume(await self._ask("snapshot", name=name, snapshot=snapshot))
 
     async def clone(
-        self, name: str, new: str, *, snapshot: str | None = None, size_bytes: int = 0
+        self,
+        name: str,
+        new: str,
+        *,
+        snapshot: str | None = None,
+        size_bytes: int = 0,
+        into: str = "",
     ) -> VolumeInfo:
         """Make a volume of a snapshot or of the present state. The source can be deleted then.
 
@@ -79,10 +89,12 @@ class VolumeClient:
             new: the name of the clone, which appears whole or not at all.
             snapshot: of the source.
             size_bytes: of the clone, if it is to be larger.
+            into: the pool of the clone, if it is another.
         """
-        return _volume(
-            await self._ask("clone", name=name, new=new, snapshot=snapshot, size_bytes=size_bytes)
+        told = await self._ask(
+            "clone", name=name, new=new, snapshot=snapshot, size_bytes=size_bytes, into=into
         )
+        return _volume(told)
 
     async def clone_together(self, sources: Mapping[str, str]) -> None:
         """Clone volumes as they all are at one moment. If that fails, some clones may be there.
@@ -92,32 +104,20 @@ class VolumeClient:
         """
         await self._ask("clone_together", sources=dict(sources))
 
-    async def changes(
-        self,
-        name: str,
-        since: str,
-        *,
-        grain_bytes: int,
-        snapshot: str | None = None,
-        since_snapshot: str | None = None,
-    ) -> list[tuple[int, int]]:
-        """Return offset and size of the ranges of a volume that may differ from an older state.
+    async def stamps(self, name: str, chunk_bytes: int) -> dict[int, str]:
+        """Return stamps of a volume's chunks, by their number, without reading its data.
 
-        Args:
-            name: of the volume.
-            since: the same, or one that is related by cloning. It has zeroes behind its end.
-            grain_bytes: ranges are rounded out to this, within the volume.
-            snapshot: of the volume; None for its present state.
-            since_snapshot: the same for `since`.
+        Chunks with equal stamps have equal bytes, in any volumes at any times. Some have none.
         """
-        told = await self._ask(
-            "changes",
-            name=name,
-            since=since,
-            snapshots=(snapshot, since_snapshot),
-            grain_bytes=grain_bytes,
-        )
-        return [(offset, size_bytes) for offset, size_bytes in told]
+        found: dict[int, str] = {}
+        for first in range(0, -(-(await self.get(name)).size_bytes // chunk_bytes), STAMPS_AT_ONCE):
+            stop = first + STAMPS_AT_ONCE
+            found.update(
+                await self._ask(
+                    "stamps", name=name, chunk_bytes=chunk_bytes, first=first, stop=stop
+                )
+            )
+        return found
 
     async def revert(
         self, name: str, snapshot: str | None = None, *, source: str | None = None
@@ -133,7 +133,7 @@ class VolumeClient:
 
     async def flatten(self, name: str) -> VolumeInfo:
         """Write all data of a volume again, in order, so that it shares none. It may be in use."""
-        return _volume(await self._ask("flatten", name=name))
+        return _volume(await self._ask("flatten", WALK_DEADLINE_S, name=name))
 
     async def seal(self, name: str) -> None:
         """Have the newest writes of a volume become objects soon, with all of their copies."""
@@ -181,7 +181,8 @@ class VolumeClient:
 
     async def usage(self, name: str) -> dict[str, Usage]:
         """Return the bytes of a volume (under "") and of its snapshots. It reads their maps."""
-        return {key: Usage(**one) for key, one in (await self._ask("usage", name=name)).items()}
+        told = await self._ask("usage", WALK_DEADLINE_S, name=name)
+        return {key: Usage(**one) for key, one in told.items()}
 
     async def room(self) -> Room:
         """Return how much is used and free."""
@@ -191,13 +192,17 @@ class VolumeClient:
         """Limit the sum of the sizes of the pool's volumes; 0 for no limit."""
         await self._ask("set_quota", size_bytes=size_bytes)
 
-    async def _ask(self, operation: str, **arguments: object) -> Any:
+    async def _ask(
+        self, operation: str, patience_s: float = DEADLINE_S, **arguments: object
+    ) -> Any:
         question = json.dumps({"do": operation, "pool": self._pool, **arguments})
         deadline_s = trio.current_time() + START_DEADLINE_S
         while True:
             try:
-                answer = await ask(self._network, self._socket, question)
-                break
+                with trio.move_on_after(patience_s):
+                    answer = await ask(self._network, self._socket, question)
+                    break
+                raise UnreachableError(f"the volumes did not answer within {patience_s:g} s")
             except OSError as error:
                 is_starting = isinstance(error, ConnectionRefusedError)
                 if not is_starting or trio.current_time() > deadline_s:

@@ -1,11 +1,15 @@
-"""Whole volumes on their way into backups and out of them, as any client could move them."""
+"""Whole volumes on their way into backups and out of them, as any client could move them.
+
+Commands work on volumes of the scratch pool, which users do not see. So one that is killed leaves
+nothing in their way, and `storage.volume.hosting.scratch` gives the room back.
+"""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 
@@ -15,53 +19,74 @@ from storage.auth.users_file import read_users_file
 from storage.data_folder import StorageFolder
 from storage.proxy.engine import Engine
 from storage.services.account import StoredAccount
-from storage.volume.backups import Backups
+from storage.volume.backups import CHUNK_BYTES, Backups
 from storage.volume.client import VolumeClient
-from storage.volume.errors import MissingError, NoRoomError
-from storage.volume.model import SnapshotInfo
+from storage.volume.errors import ERRORS, ExistsError, MissingError, NoRoomError
+from storage.volume.model import DEFAULT_POOL, SCRATCH_POOL
 from storage.volume.nbd.client import open_export
 
-FILLING: Final = "filling"
-"""The attachment of a volume that is not whole yet. If its maker is killed, it keeps guests off."""
-REHEARSAL_POOL: Final = "rehearsal"
+ATTACHMENT: Final = "command"
 UNDO_S_MAX: Final = 30.0
 
 
-@asynccontextmanager
-async def frozen(
-    world: World, client: VolumeClient, name: str, snapshot: str | None
-) -> AsyncIterator[SnapshotInfo]:
-    """Yield a snapshot; for None, one of the present state that is deleted afterwards."""
-    kept = f"copy.{world.random.randbytes(4).hex()}" if snapshot is None else snapshot
-    volume = await (client.snapshot(name, kept) if snapshot is None else client.get(name))
-    found = next((one for one in volume.snapshots if one.name == kept), None)
-    if found is None:
-        raise MissingError(f"{name} has no snapshot {kept!r}")
-    try:
-        yield found
-    finally:
-        if snapshot is None:
-            with trio.move_on_after(UNDO_S_MAX, shield=True):
-                await client.delete(name, kept)
+class Frozen(NamedTuple):
+    """A scratch volume that nobody writes to."""
+
+    name: str
+    size_bytes: int
+    uri: str
 
 
-@asynccontextmanager
-async def filling(
-    client: VolumeClient, name: str, size_bytes: int, data_bytes: int, *, keeps: bool = True
-) -> AsyncIterator[str]:
-    """Make a volume, and yield the URI to fill it by. If that fails, there is none."""
-    if data_bytes > (free_bytes := (await client.room()).free_bytes):
-        raise NoRoomError(f"that needs room for {data_bytes} bytes, and {free_bytes} are free")
-    await client.create(name, size_bytes)
-    is_whole = False
-    try:
-        yield (await client.attach(name, FILLING)).uri or ""
-        is_whole = True
-    finally:
-        with trio.move_on_after(UNDO_S_MAX, shield=True):
-            await client.detach(name, FILLING)
-            if not (is_whole and keeps):
-                await client.delete(name)
+class Scratch:
+    """Scratch volumes for those of `atoll volume`. Methods raise as those of `VolumeClient`.
+
+    Attributes:
+        client: of the scratch pool.
+    """
+
+    def __init__(self, world: World, data: Path) -> None:
+        self.client = VolumeClient(world.network, data, SCRATCH_POOL)
+        self._users = VolumeClient(world.network, data)
+        self._random = world.random
+
+    @asynccontextmanager
+    async def frozen(self, name: str, snapshot: str | None) -> AsyncIterator[Frozen]:
+        """Yield a clone of a snapshot, or of a volume as it is now."""
+        async with self._name() as own:
+            made = await self._users.clone(name, own, snapshot=snapshot, into=SCRATCH_POOL)
+            attached = await self.client.attach(own, ATTACHMENT, is_read_only=True)
+            yield Frozen(own, made.size_bytes, attached.uri or "")
+
+    @asynccontextmanager
+    async def filling(
+        self, new: str | None, size_bytes: int, data_bytes: int
+    ) -> AsyncIterator[str]:
+        """Yield the URI of zeroes. If the block ends well, they become a new volume, if named."""
+        room = await self._users.room()
+        if new is not None:
+            with suppress(MissingError):
+                await self._users.get(new)
+                raise ExistsError(f"there is a volume {new!r} already")
+            if 0 < room.quota_bytes < room.provisioned_bytes + size_bytes:
+                raise NoRoomError(f"{size_bytes} bytes more exceed the quota of {room.quota_bytes}")
+        if data_bytes > (free_bytes := room.free_bytes):
+            raise NoRoomError(f"that needs room for {data_bytes} bytes, and {free_bytes} are free")
+        async with self._name() as own:
+            await self.client.create(own, size_bytes)
+            yield (await self.client.attach(own, ATTACHMENT)).uri or ""
+            if new is not None:
+                await self.client.clone(own, new, into=DEFAULT_POOL)
+
+    @asynccontextmanager
+    async def _name(self) -> AsyncIterator[str]:
+        """Yield the name for a volume that is deleted afterwards: now, or else by the cloud."""
+        name = self._random.randbytes(8).hex()
+        try:
+            yield name
+        finally:
+            with trio.move_on_after(UNDO_S_MAX, shield=True), suppress(*ERRORS):
+                await self.client.detach(name, ATTACHMENT)
+                await self.client.delete(name)
 
 
 class Archive:
@@ -80,22 +105,24 @@ class Archive:
 
         self.backups = Backups(StoredAccount(user.account, engine), world)
         self._world = world
-        self._client = VolumeClient(world.network, data)
-        self._scratch = VolumeClient(world.network, data, REHEARSAL_POOL)
+        self._scratch = Scratch(world, data)
 
     async def make(self, name: str, snapshot: str | None, backup: str, *, is_full: bool) -> int:
         """Back up a snapshot, or a volume as it is now; return how many bytes were stored."""
         async with (
-            frozen(self._world, self._client, name, snapshot) as state,
+            self._scratch.frozen(name, snapshot) as state,
             open_export(self._world.network, state.uri) as export,
         ):
-            return await self.backups.make(backup, export, state.size_bytes, is_full=is_full)
+            stamps = await self._scratch.client.stamps(state.name, CHUNK_BYTES)
+            return await self.backups.make(
+                backup, export, state.size_bytes, is_full=is_full, volume=name, stamps=stamps
+            )
 
     async def restore(self, backup: str, new: str) -> None:
         """Make a volume of a backup."""
         found = await self.backups.get(backup)
         async with (
-            filling(self._client, new, found.size_bytes, found.data_bytes) as uri,
+            self._scratch.filling(new, found.size_bytes, found.data_bytes) as uri,
             open_export(self._world.network, uri) as export,
         ):
             await self.backups.restore(found, export)
@@ -103,18 +130,9 @@ class Archive:
     async def rehearse(self, backup: str) -> None:
         """Restore a backup to a scratch volume, compare its hashes, and date the proof."""
         found = await self.backups.get(backup)
-        await self.drop_scratch()
         room_bytes = 2 * found.data_bytes  # guests come first
-        name = self._world.random.randbytes(8).hex()
         async with (
-            filling(self._scratch, name, found.size_bytes, room_bytes, keeps=False) as uri,
+            self._scratch.filling(None, found.size_bytes, room_bytes) as uri,
             open_export(self._world.network, uri) as export,
         ):
             await self.backups.rehearse(backup, export)
-
-    async def drop_scratch(self) -> None:
-        """Remove what rehearsals left that were killed on this node."""
-        for one in await self._scratch.volumes():
-            if not one.clients and all(each.uri for each in one.attachments):
-                await self._scratch.detach(one.name, FILLING)
-                await self._scratch.delete(one.name)

@@ -18,8 +18,7 @@ import trio
 
 from atoll.world import World
 from native.volume import BLOCK_BYTES
-from storage.volume.client import VolumeClient
-from storage.volume.copying import filling, frozen
+from storage.volume.copying import Scratch
 from storage.volume.errors import VolumeError
 from storage.volume.nbd.client import open_export
 
@@ -71,13 +70,12 @@ class Images:
 
     Args:
         world: the real one.
-        client: has the volumes.
-        folder: holds what has to be a file but is a stream.
+        folder: of a running node; it also holds what has to be a file but is a stream.
     """
 
-    def __init__(self, world: World, client: VolumeClient, folder: Path) -> None:
+    def __init__(self, world: World, folder: Path) -> None:
         self._world = world
-        self._client = client
+        self._scratch = Scratch(world, folder)
         self._folder = folder
 
     @contextmanager
@@ -106,14 +104,14 @@ class Images:
             code, reason = await _qemu_img(source, "check", "-q", f"json:{json.dumps(image)}")
             if code not in (0, _ONLY_LEAKS):
                 raise VolumeError(f"the image is damaged or cut off: {reason}")
-        async with filling(self._client, name, size_bytes, facts.st_blocks * 512) as uri:
+        async with self._scratch.filling(name, size_bytes, facts.st_blocks * 512) as uri:
             target = ("-n", "--target-is-zero", "-O", "raw")
             return await _convert(source, *target, f"json:{json.dumps(image)}", uri)
 
     async def save(self, name: str, snapshot: str | None, target: BinaryIO, format_: str) -> None:
         """Write a snapshot, or a volume as it is now, to a stream or an empty file."""
         facts = os.fstat(target.fileno())
-        async with frozen(self._world, self._client, name, snapshot) as state:
+        async with self._scratch.frozen(name, snapshot) as state:
             arguments = ("-f", "raw", "-O", format_, state.uri)
             if stat.S_ISREG(facts.st_mode) and not facts.st_size:
                 await _convert(target, *arguments, f"/dev/fd/{target.fileno()}")

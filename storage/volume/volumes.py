@@ -10,9 +10,10 @@ from typing import Any, Final
 from weakref import WeakValueDictionary
 
 import trio
+from blake3 import blake3
 
 from atoll.world import World, wall_s
-from native.volume import BLOCK_BYTES, BLOCKS_MAX
+from native.volume import BLOCK_BYTES, BLOCKS_MAX, PAGE_WORDS
 from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.register import (
     PASSING,
@@ -46,15 +47,18 @@ from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.copies import Copies
 from storage.volume.segments.layout import Layout, number_of
 from storage.volume.segments.reading import Readers
-from storage.volume.segments.walking import differences, measure
+from storage.volume.segments.walking import find_leaves, measure
 from storage.volume.waiting import gather
 
 SIZE_BYTES_MAX: Final = BLOCKS_MAX * BLOCK_BYTES
+LEAF_BYTES: Final = PAGE_WORDS * BLOCK_BYTES
 ATTACHMENTS_MAX: Final = 1024
 MAKING_S: Final = 3.0
 """How long another who makes a volume of the same name is waited for."""
 NOTICE_S: Final = 5.0
 """For calls that only hasten what would happen anyway."""
+RELATIVE_S: Final = 15.0
+"""So long the usage of a volume waits for the newest writes of another."""
 
 
 class Volumes:
@@ -344,7 +348,9 @@ class Volumes:
 
     async def revert(self, key: str, snapshot: str | None, source_key: str) -> Register:
         """Have a detached volume be as a snapshot is, or as another of its family is now."""
-        register, source = await self._relatives(key, source_key)
+        register, source = await self.catalog.named(key), await self.catalog.named(source_key)
+        if register.family != source.family:
+            raise VolumeError(f"{register.name} and {source.name} are not related by cloning")
         async with self._state(source, snapshot) as state, self._passing(register.ref) as id_:
             pin = replace(state, name=id_, id=id_, made_s=self._now_s())
             register = await self.catalog.change(register.ref, lambda now: now.with_snapshot(pin))
@@ -358,22 +364,29 @@ class Volumes:
         self.cleaner.wanted.add(register.family)
         return register
 
-    async def changes(
-        self, keys: tuple[str, str], snapshots: tuple[str | None, str | None], grain_bytes: int
-    ) -> list[tuple[int, int]]:
-        """Return offset and size of the ranges in which a state may differ from a second one."""
-        _check_size(grain_bytes)
-        one, other = await self._relatives(*keys)
-        async with self._state(one, snapshots[0]) as new, self._state(other, snapshots[1]) as old:
-            roots, stop = (new.root or 0, old.root or 0), new.size_bytes
-            found = await differences(self.readers.of(one.family), roots, grain_bytes)
-        return [(at, min(size_bytes, stop - at)) for at, size_bytes in found if at < stop]
+    async def stamps(self, key: str, chunk_bytes: int, numbers: range) -> dict[int, str]:
+        """Return the stamps of some chunks, but for holes. Equal stamps tell of equal bytes.
 
-    async def _relatives(self, key: str, other_key: str) -> tuple[Register, Register]:
-        one, other = await self.catalog.named(key), await self.catalog.named(other_key)
-        if one.family != other.family:
-            raise VolumeError(f"{one.name} and {other.name} are not related by cloning")
-        return one, other
+        A stamp is a hash of where the map's pages about the chunk lie. A place is written once,
+        until its family has used all numbers of segments; from then on there are no stamps.
+        """
+        _check_size(chunk_bytes)
+        register = await self.catalog.named(key)
+
+        def leaves(first: int, stop: int) -> range:
+            return range(first * chunk_bytes // LEAF_BYTES, -(-stop * chunk_bytes // LEAF_BYTES))
+
+        async with self._state(register, None) as state:
+            reader, root = self.readers.of(register.family), state.root or 0
+            words = await find_leaves(reader, root, leaves(numbers.start, numbers.stop))
+        family, found = await self.catalog.families.get(register.family), {}
+        for number in numbers if family and family.serial <= self.copies.layout.numbers else ():
+            start = number * chunk_bytes
+            stop = min(start + chunk_bytes, state.size_bytes)
+            if start < stop and any(own := [*map(words.get, leaves(number, number + 1))]):
+                told = f"{register.family} {start} {stop} {own}"
+                found[number] = blake3(told.encode()).hexdigest(16)
+        return found
 
     # attachments
 
@@ -437,13 +450,23 @@ class Volumes:
     # room
 
     async def usage(self, key: str) -> dict[str, Usage]:
-        """Return the bytes of a volume, under "", and those of its snapshots."""
+        """Return the bytes of a volume, under "", and those of its snapshots.
+
+        A relative that does not answer counts with its stored root, as it does for cleaning.
+        """
         register = await self.catalog.named(key)
-        for one in (await self.catalog.members(register.family)).values():
-            if one and one.phase == Phase.READY and not one.is_rooted:
+
+        async def store_root(one: Register | None) -> None:
+            if not one or one.phase != Phase.READY or one.is_rooted:
+                return
+            if one.key == key:
                 await self.route(one.ref).call("checkpoint", False)
-        async with self.cleaner.families[register.family]:
-            members = await self.catalog.members(register.family)
+            elif one.owner in ("", *self.cluster.nodes()):
+                with suppress(*ERRORS):
+                    await self.route(one.ref).call("checkpoint", False, patience_s=RELATIVE_S)
+
+        await gather(store_root, (await self.catalog.members(register.family)).values())
+        async with self.cleaner.walking(register.family) as members:
             stored = await self.cluster.segments.listing(f"{register.family}/")
             register = members.pop(register.ref, None) or await self.catalog.get(register.ref)
             others = [one for one in members.values() if one]

@@ -23,7 +23,7 @@ from storage.volume import loans
 from storage.volume.client import VolumeClient
 from storage.volume.errors import VolumeError
 from storage.volume.images import HEAD_BYTES, judge
-from storage.volume.model import Origin
+from storage.volume.model import SCRATCH_POOL, Origin
 from storage.volume.printing import attach_lines
 
 MIB = 2**20
@@ -145,6 +145,24 @@ def test_images_go_in_and_out(running: RunningCloud, tmp_path: Path) -> None:
         ended.terminate()
         assert ended.wait(120)
     assert ask(running, lambda it: it.get("next")).snapshots == ()
+
+
+@pytest.mark.long
+def test_killed_commands_leave_nothing_in_the_way(cloud: RunningCloud, tmp_path: Path) -> None:
+    cloud.start()
+    (image := tmp_path / "image").write_bytes(b"\7" * MIB)
+    volume(cloud, "import", "whole", str(image))
+    (killer := tmp_path / "qemu-img").write_text("#!/bin/sh\nkill -9 $PPID\n")
+    killer.chmod(0o755)
+    for words in (("import", "half", image), ("export", "whole", tmp_path / "half")):
+        command = ["env", f"PATH={tmp_path}", *ATOLL, "volume", *words]
+        assert subprocess.call([*command, "--data", cloud.storage.root]) == -9
+    assert [(one["name"], one["snapshots"]) for one in volume(cloud, "list")] == [("whole", [])]
+    assert not (tmp_path / "half").exists()
+    volume(cloud, "import", "half", str(image))
+    scratch = VolumeClient(real_world().network, cloud.storage.root, SCRATCH_POOL)
+    wait_for(lambda: not trio.run(scratch.volumes), 300)
+    qemu_io(volume(cloud, "attach", "half")["uri"], "read -P 7 0 1M")
 
 
 @pytest.mark.parametrize(

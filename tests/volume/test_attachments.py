@@ -132,8 +132,8 @@ async def test_no_state_lasts_that_nobody_finishes(cloud: Cinder) -> None:
 
 async def test_an_abandoned_attachment_lasts_only_if_a_guest_is_connected(cloud: Cinder) -> None:
     alice = cloud.admin
-    used, left = await alice.make("volume", size=1), await alice.make("volume", size=1)
-    for volume in (used, left):
+    used, left, deleted = [await alice.make("volume", size=1) for _ in range(3)]
+    for volume in (used, left, deleted):
         await alice.act(volume, "os-initialize_connection", 200, connector={"host": HOST})
     disk = await cloud.disk(used)
     disk.connected = set(disk.exports)
@@ -146,9 +146,11 @@ async def test_an_abandoned_attachment_lasts_only_if_a_guest_is_connected(cloud:
         return [(await cloud.look(one))["status"] for one in (used, left)]
 
     cloud.cloud.clock.ahead_s, cloud.driver.failure = 25, "too busy to tell"
-    assert await states() == ["attaching", "attaching"]
+    assert await states() == ["error", "error"]
+    assert "does not tell whether" in await alice.reason(used)
+    await alice.do("DELETE", f"volumes/{deleted['id']}", status=202)
     cloud.driver.failure = ""
-    while "attaching" in (found := await states()):
+    while "error" in (found := await states()):
         pass  # a busy machine answers late
     assert found == ["in-use", "available"]
     assert not (await cloud.disk(left)).exports

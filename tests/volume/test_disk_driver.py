@@ -139,9 +139,9 @@ async def test_shared_disks_are_cloned_together_and_compared(driver: Driver) -> 
     assert await qemu_io(uri, "write -P 97 5M 4k", "discard 2M 4k")
     await driver.clone_together({after: disk, second: other})
     assert await read(driver, after, 2, 5 * MIB) == b"aa"
-    assert await driver.changes(after, before, MIB) == [(2 * MIB, MIB), (5 * MIB, MIB)]
-    for unrelated in (second, new_id()):
-        assert await driver.changes(after, unrelated, MIB) is None
+    old, new = [await driver.stamps(one, 2 * MIB) for one in (before, after)]
+    assert [old.get(number) == new.get(number) for number in range(3)] == [True, False, False]
+    assert new[0]
 
 
 @served

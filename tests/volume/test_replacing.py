@@ -59,24 +59,16 @@ async def test_backups_are_restored_and_deleted_in_any_order(cloud: Cinder) -> N
     assert not await account.list(CONTAINER)
 
 
-async def test_an_incremental_backup_reads_only_what_changed(cloud: Cinder) -> None:
+async def test_an_incremental_backup_reads_only_what_changed(
+    cloud: Cinder, monkeypatch: pytest.MonkeyPatch
+) -> None:
     same = b"a" * CHUNK_BYTES
     alice, volume = cloud.admin, await written(cloud, same + b"monday")
-
-    async def back_up(**more: object) -> tuple[Any, int]:
-        made = await alice.make("backup", volume_id=volume["id"], **more)
-        await cloud.rest()
-        (baseline_id,) = cloud.driver.disks.keys() - {volume["id"]}
-        return made, cloud.driver.disks[baseline_id].read_bytes // CHUNK_BYTES
-
-    first, _ = await back_up()
-    await alice.do("DELETE", f"backups/{(await back_up())[0]['id']}", status=202)
-    assert (await back_up(incremental=True))[1] == 2, "the baseline went with its backup"
-    (await cloud.disk(volume)).begins = same + b"friday"
-    last, chunks_read = await back_up(incremental=True)
-    assert chunks_read == 1
-    found = await alice.get("manageable_volumes?host=host1@simulated")
-    assert [one["safe_to_manage"] for one in found] == [False, False]
+    first, disk = await alice.make("backup", volume_id=volume["id"]), await cloud.disk(volume)
+    disk.begins, read, offsets = same + b"friday", type(disk).read, []
+    monkeypatch.setattr(type(disk), "read", lambda *at: offsets.append(at[1]) or read(*at))
+    last = await alice.make("backup", volume_id=volume["id"], incremental=True)
+    assert offsets == [CHUNK_BYTES]
     for path in (f"backups/{first['id']}", f"volumes/{volume['id']}"):
         await alice.do("DELETE", path, status=202)
     restored = await cloud.disk(await alice.make("volume", backup_id=last["id"]))

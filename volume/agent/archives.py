@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from atoll.object_store import ObjectStore
 from atoll.world import World
 from storage.volume.backups import CHUNK_BYTES, Backups
@@ -24,25 +22,17 @@ class Archives:
         """Store a backup, unless an earlier attempt did; return how many chunks it has."""
         backups, name = self._of(order.archive), order.archive.id
         if not any(one.name.endswith(name) for one in await backups.names()):
-            parent, changed = await self._changes(order)
+            stamps = await self._driver.stamps(order.disk_id, CHUNK_BYTES)
             async with self._driver.reading(order.disk_id) as source:
                 await backups.make(
                     name,
                     source,
                     order.size_bytes,
                     is_full=order.is_full,
-                    parent=parent,
-                    changed=changed,
+                    volume=order.volume_id or order.disk_id,
+                    stamps=stamps,
                 )
         return sum(map(bool, (await backups.get(name)).chunks))
-
-    async def _changes(self, order: BackUp) -> tuple[str, Sequence[tuple[int, int]]]:
-        """Return an earlier backup and where the disk differs from it, if the driver can tell."""
-        if since := order.baseline:
-            changed = await self._driver.changes(order.disk_id, since.disk_id, CHUNK_BYTES)
-            if changed is not None:
-                return since.archive_id, changed
-        return "", ()
 
     async def restore(self, order: Restore) -> None:
         """Make a disk of a backup. On cancel: there is none."""

@@ -6,7 +6,7 @@ disk, it does nothing else with it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol, runtime_checkable
 
@@ -52,10 +52,8 @@ class Driver(Protocol):
         What an earlier call made is replaced. On cancel: some may be there.
         """
 
-    async def changes(
-        self, disk_id: str, since_id: str, grain_bytes: int
-    ) -> Sequence[tuple[int, int]] | None:
-        """Return offset and size of all ranges in which two disks differ; None if unknown."""
+    async def stamps(self, disk_id: str, chunk_bytes: int) -> Mapping[int, str]:
+        """Return stamps of any chunks of a disk, by number. Equal ones tell of equal bytes."""
 
     def filling(self, disk_id: str, size_bytes: int) -> AbstractAsyncContextManager[Blocks]:
         """Yield zeroes to write to. They become a disk if the block ends well and there is none."""

@@ -5,11 +5,12 @@ A disk holds its bytes up to the last one that was written, so tests write near 
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 import trio
+from blake3 import blake3
 from typing_extensions import Buffer
 
 from storage.volume.export import Extent
@@ -28,11 +29,9 @@ class _Disk:
     exports: set[str] = field(default_factory=set)
     connected: set[str] = field(default_factory=set)
     limits: Limits = field(default_factory=Limits)
-    read_bytes: int = 0
 
     async def read(self, offset: int, size_bytes: int) -> memoryview:
         await trio.lowlevel.checkpoint()
-        self.read_bytes += size_bytes
         return memoryview(self.begins[offset : offset + size_bytes].ljust(size_bytes, b"\0"))
 
     async def extents(self, offset: int, size_bytes: int) -> list[Extent]:
@@ -95,19 +94,13 @@ class SimulatedDriver:
         found = {disk_id: await self._of(source_id) for disk_id, source_id in sources.items()}
         self.disks |= {id_: _Disk(one.size_bytes, one.begins) for id_, one in found.items()}
 
-    async def changes(
-        self, disk_id: str, since_id: str, grain_bytes: int
-    ) -> Sequence[tuple[int, int]] | None:
-        """Compare the bytes of two disks."""
-        new = (await self._of(disk_id)).begins
-        if since_id not in self.disks:
-            return None
-        old = self.disks[since_id].begins
-        return [
-            (at, grain_bytes)
-            for at in range(0, max(len(old), len(new)), grain_bytes)
-            if old[at : at + grain_bytes] != new[at : at + grain_bytes]
-        ]
+    async def stamps(self, disk_id: str, chunk_bytes: int) -> Mapping[int, str]:
+        """Return hashes of the chunks that are written to their end."""
+        data = (await self._of(disk_id)).begins
+        return {
+            number: blake3(data[number * chunk_bytes :][:chunk_bytes]).hexdigest()
+            for number in range(len(data) // chunk_bytes)
+        }
 
     @asynccontextmanager
     async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:

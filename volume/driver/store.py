@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import ParamSpec, TypeVar
@@ -109,17 +109,9 @@ class StoreDriver:
 
         await _ask(anew)
 
-    async def changes(
-        self, disk_id: str, since_id: str, grain_bytes: int
-    ) -> Sequence[tuple[int, int]] | None:
-        """Compare the maps of two disks, if they are related by cloning."""
-
-        async def compare() -> Sequence[tuple[int, int]] | None:
-            with suppress(VolumeError):
-                return await self._client.changes(disk_id, since_id, grain_bytes=grain_bytes)
-            return None
-
-        return await _ask(compare)
+    async def stamps(self, disk_id: str, chunk_bytes: int) -> Mapping[int, str]:
+        """Return what the map of a disk tells."""
+        return await _ask(self._client.stamps, disk_id, chunk_bytes)
 
     @asynccontextmanager
     async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:
@@ -186,7 +178,7 @@ class StoreDriver:
             attached = await _ask(self._client.attach, name, own, is_read_only=is_read_only)
             async with open_export(self._world.network, attached.uri or "") as export:
                 yield export
-        except (ExportError, ConnectionError) as error:
+        except ExportError as error:
             raise DriverError(f"The store's volume failed: {error}") from error
         finally:
             with trio.move_on_after(PATIENCE_S, shield=True):

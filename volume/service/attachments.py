@@ -23,7 +23,7 @@ from volume.service.work import Ref, Work
 from volume.wanted import Close, Open
 
 KIND = "Volume attachment"
-CLOUD_MS_MAX = 26_000
+CLOUD_MS_MAX = 24_000
 """A state that waits for a process of the cloud ends after so long."""
 MOVING = ("attaching", "reserved", "detaching")
 
@@ -266,7 +266,7 @@ def late_exports(work: Work) -> list[tuple[str, str, str]]:
     return found
 
 
-def end_late(work: Work, connected: Mapping[str, bool]) -> int:
+def end_late(work: Work, connected: Mapping[str, bool | None]) -> int:
     """Complete or end the attachments that nobody completed in time; return how many.
 
     What is served to a server of this cloud is that server's until somebody detaches it. So is
@@ -274,13 +274,16 @@ def end_late(work: Work, connected: Mapping[str, bool]) -> int:
 
     Args:
         work: the transaction.
-        connected: what hosts said of `late_exports`. One that is up but slow is asked again.
+        connected: what hosts said of `late_exports`; None for no answer. One that is up is asked
+            again, since a guest may live there. Meanwhile the volume is in `error`.
     """
     askable = {id_ for name, _, id_ in late_exports(work) if backends.get(work, name).is_up}
     count = 0
     for one in work.late(attachments):
         id_, may_wait = one["id"], work.now_ms < one["deadline_ms"] + backends.SILENCE_MS_MAX
-        if may_wait and id_ in askable and id_ not in connected:
+        if may_wait and id_ in askable and connected.get(id_) is None:
+            if id_ in connected:
+                _doubt(work, one)
             continue
         count += 1
         if one["is_guarded"] or connected.get(id_):
@@ -291,3 +294,14 @@ def end_late(work: Work, connected: Mapping[str, bool]) -> int:
             volume = get_volume(work, one["volume_id"])
             messages.tell(work, "VOLUME", volume, Purpose.ATTACH.value, reason)
     return count
+
+
+def _doubt(work: Work, one: Ref) -> None:
+    volume = get_volume(work, one["volume_id"])
+    if volume["status"] == "attaching":
+        work.change(volumes, volume["id"], status="error")
+        reason = (
+            f"The attachment {one['id']} was not completed in time, and the host {one['host']} "
+            "does not tell whether a guest uses it."
+        )
+        messages.tell(work, "VOLUME", volume, Purpose.ATTACH.value, reason)

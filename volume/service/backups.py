@@ -14,7 +14,7 @@ from atoll.failures import InvalidError
 from volume.errors import NoHostError, StateError
 from volume.model import backups
 from volume.scheduler import Request
-from volume.service import backends, baselines, orders, snapshots, usage, volumes
+from volume.service import backends, orders, snapshots, usage, volumes
 from volume.service.orders import Purpose
 from volume.service.volumes import archive_of, data_bytes, require
 from volume.service.work import Ref, Work
@@ -82,13 +82,10 @@ def create(
         size_bytes=source["size_gib"] * GIB,
         archive=archive_of(backup),
         is_full=not is_incremental,
-        baseline=baselines.find(work, backup) if is_incremental else None,
+        volume_id=volume_id,
     )
     orders.give(work, host, order, id_, Purpose.BACKUP)
-    if backends.get(work, host).shares_blocks:
-        work.change(backups, id_, baseline_id=disk_id, baseline_host=host)
-    else:
-        orders.give(work, host, End(disk_id=disk_id))
+    orders.give(work, host, End(disk_id=disk_id))
     return backup
 
 
@@ -119,7 +116,6 @@ def delete(work: Work, backup_id: str, *, is_forced: bool = False) -> None:
     if not is_forced:
         require("backup", backup, "be deleted", "available", "error")
     orders.withdraw(work, backup_id)
-    baselines.end(work, backup)
     work.remove(backups, backup_id)
     if not work.where(backups, archive_id=backup["archive_id"]):
         host = max(backends.known(work).values(), key=lambda one: one.heard_ms)

@@ -18,7 +18,6 @@ def owners(work: Work) -> dict[str, str | None]:
     """Return the disks that are spoken for, with the volume or snapshot of each, if it has one."""
     busy = (id_ for row in orders.waiting(work) for id_ in row["order"].writes)
     found = dict.fromkeys((*busy, *(base["id"] for base in work.where(model.bases))))
-    found |= dict.fromkeys(one["baseline_id"] for one in work.where(model.backups))
     for table in (model.volumes, model.snapshots):
         found |= {row["disk_id"]: row["id"] for row in work.where(table)}
     return found

@@ -16,7 +16,6 @@ from volume.scheduler import Request, mismatch
 from volume.service import (
     attachments,
     backends,
-    baselines,
     bases,
     orders,
     qos,
@@ -144,7 +143,6 @@ def finish(work: Work, volume: Ref, disk_id: str, host: str, changes: Ref) -> No
     for one in served:
         volumes.close(work, volume, one)
     orders.give(work, volume["host"], End(disk_id=volume["disk_id"]))
-    baselines.end(work, *baselines.of_volume(work, volume["id"]))
     changes = {**changes, "disk_id": disk_id, "host": host}
     work.change(model.volumes, volume["id"], **changes)
     for one in served:

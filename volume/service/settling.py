@@ -14,7 +14,6 @@ from volume.service import (
     attachments,
     backends,
     backups,
-    baselines,
     groups,
     messages,
     metered,
@@ -149,9 +148,6 @@ def _replaced(work: Work, volume: Ref, row: Ref, outcome: Outcome) -> None:
 
 
 def _backed_up(work: Work, backup: Ref, _row: Ref, outcome: Outcome) -> None:
-    kept = baselines.of_volume(work, backup["volume_id"])
-    older = [one for one in kept if one["status"] != "creating"]
-    baselines.end(work, *([backup] if outcome.problem else older))
     told = {"problem": outcome.problem, "object_count": outcome.count}
     work.change(model.backups, backup["id"], **_state(outcome), **told)
 

@@ -17,7 +17,7 @@ from volume.errors import MissingError, StateError, UnfitTypeError
 from volume.images import Image
 from volume.model import attachments, backups, groups, snapshots, transfers, volumes
 from volume.scheduler import Backend, Request
-from volume.service import backends, baselines, bases, messages, metered, orders, types, usage
+from volume.service import backends, bases, messages, metered, orders, types, usage
 from volume.service.orders import Purpose
 from volume.service.work import ITSELF, Ref, Work
 from volume.wanted import GIB, Archive, Clone, Close, Create, Grow, Order, Restore
@@ -272,7 +272,8 @@ def delete(
     """
     volume = get(work, volume_id)
     held = work.where(attachments, volume_id=volume_id)
-    is_free = volume["status"] in ("available", *FAILED) and not held and not volume["group_id"]
+    is_held = any(one["is_guarded"] or not 0 < one["deadline_ms"] <= work.now_ms for one in held)
+    is_free = volume["status"] in ("available", *FAILED) and not is_held and not volume["group_id"]
     if has_snapshots(work, volume_id) or not (is_free or is_forced):
         raise StateError(
             "volume",
@@ -285,7 +286,6 @@ def delete(
         backends.check_thawed(work, volume["host"])
     for one in held:
         close(work, volume, one)
-    baselines.end(work, *baselines.of_volume(work, volume_id))
     if not keeps_disk:
         orders.end_disk(work, volume)
     work.remove(transfers, *(one["id"] for one in work.where(transfers, volume_id=volume_id)))

@@ -51,9 +51,10 @@ class Operations:
         self._doors = doors
         self._pool = pool
 
-    def _key(self, name: str) -> str:
+    def _key(self, name: str, pool: str = "") -> str:
         check_name(name)
-        return f"{self._pool}/{name}"
+        check_name(pool := pool or self._pool)
+        return f"{pool}/{name}"
 
     async def _do_volumes(self) -> list[Json]:
         found = await self._volumes.catalog.of_pool(self._pool)
@@ -75,19 +76,21 @@ class Operations:
     async def _do_snapshot(self, name: str, snapshot: str) -> Json:
         return self._shown(await self._volumes.snapshot(self._key(name), snapshot))
 
-    async def _do_clone(self, name: str, new: str, snapshot: str | None, size_bytes: int) -> Json:
-        made = await self._volumes.clone(self._key(name), snapshot, self._key(new), size_bytes)
-        return self._shown(made)
+    async def _do_clone(
+        self, name: str, new: str, snapshot: str | None, size_bytes: int, into: str = ""
+    ) -> Json:
+        key, new_key = self._key(name), self._key(new, into)
+        return self._shown(await self._volumes.clone(key, snapshot, new_key, size_bytes))
 
     async def _do_clone_together(self, sources: Mapping[str, str]) -> None:
         keys = {self._key(new): self._key(name) for new, name in sources.items()}
         await self._volumes.clone_together(keys)
 
-    async def _do_changes(
-        self, name: str, since: str, snapshots: tuple[str | None, str | None], grain_bytes: int
-    ) -> list[tuple[int, int]]:
-        keys = self._key(name), self._key(since)
-        return await self._volumes.changes(keys, snapshots, grain_bytes)
+    async def _do_stamps(
+        self, name: str, chunk_bytes: int, first: int, stop: int
+    ) -> list[tuple[int, str]]:
+        found = await self._volumes.stamps(self._key(name), chunk_bytes, range(first, stop))
+        return list(found.items())
 
     async def _do_revert(self, name: str, snapshot: str | None, source: str | None) -> Json:
         key, source_key = self._key(name), self._key(source or name)

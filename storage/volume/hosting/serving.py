@@ -27,6 +27,7 @@ from storage.volume.hosting.doors import Doors
 from storage.volume.hosting.links import Links
 from storage.volume.hosting.node_cluster import NodeCluster
 from storage.volume.hosting.rehearsals import rehearse_backups
+from storage.volume.hosting.scratch import drop_scratch
 from storage.volume.hosting.tcp import listen
 from storage.volume.nbd.exports import Exports
 from storage.volume.segments.layout import Layout
@@ -79,6 +80,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
             await _adopt(volumes, node.folder)
             is_ready.set()
             nursery.start_soon(upkeep.run)
+            nursery.start_soon(drop_scratch, volumes, exports)
             if interval_s := settings.volume_rehearsal_interval_s:
                 nursery.start_soon(rehearse_backups, world, node, cluster, interval_s)
             await context.stopping.wait()

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from typing import Final
 from urllib.parse import parse_qs, unquote, urlsplit
 
+import trio
 from typing_extensions import Buffer
 
 from atoll.world import Network, Stream
@@ -27,6 +28,8 @@ from storage.volume.nbd.wire import (
     Option,
 )
 
+SILENCE_S_MAX: Final = 660.0
+"""Longer than the server waits for its devices, so that it can tell its reason first."""
 _OPTION_REPLY: Final = struct.Struct(">QIII")
 _CHUNK: Final = struct.Struct(">IHHQI")
 _SIMPLE_REPLY: Final = struct.Struct(">IIQ")
@@ -36,6 +39,18 @@ class ExportError(Exception):
     """The server refuses something, or is gone; the message says why."""
 
 
+@contextmanager
+def _waiting() -> Iterator[None]:
+    """Raise ExportError if the server is silent or gone."""
+    try:
+        with trio.fail_after(SILENCE_S_MAX):
+            yield
+    except trio.TooSlowError as error:
+        raise ExportError(f"the server was silent for {SILENCE_S_MAX:g} s") from error
+    except ConnectionError as error:
+        raise ExportError(f"nobody serves volumes: {error}") from error
+
+
 class ExportClient:
     """An open export."""
 
@@ -43,9 +58,17 @@ class ExportClient:
         self._stream = stream
         self._data = bytearray()
 
+    async def _send(self, data: Buffer) -> None:
+        with _waiting():
+            await self._stream.send(data)
+
+    async def _receive(self) -> bytes | memoryview:
+        with _waiting():
+            return await self._stream.receive()
+
     async def _take(self, size_bytes: int) -> bytearray:
         while len(self._data) < size_bytes:
-            received = await self._stream.receive()
+            received = await self._receive()
             if not received:
                 raise ExportError("the server closed the connection")
             self._data += received
@@ -57,7 +80,7 @@ class ExportClient:
         """Negotiate structured replies, status and the export."""
         await self._take(len(GREETING) + 2)
         flags = Handshake.FIXED_NEWSTYLE | Handshake.NO_ZEROES
-        await self._stream.send(struct.pack(">I", flags))
+        await self._send(struct.pack(">I", flags))
         name = struct.pack(">I", len(export)) + export.encode()
         status = struct.pack(">II", 1, len(ALLOCATION)) + ALLOCATION
         await self._ask(Option.STRUCTURED_REPLY, b"")
@@ -65,7 +88,7 @@ class ExportClient:
         await self._ask(Option.GO, name + bytes(2))
 
     async def _ask(self, option: Option, data: bytes) -> None:
-        await self._stream.send(OPTION.pack(OPTION_MAGIC, option, len(data)) + data)
+        await self._send(OPTION.pack(OPTION_MAGIC, option, len(data)) + data)
         kind = 0
         while kind != Answer.ACK:
             _, _, kind, length = _OPTION_REPLY.unpack(await self._take(_OPTION_REPLY.size))
@@ -74,7 +97,7 @@ class ExportClient:
                 raise ExportError(told.decode(errors="replace"))
 
     async def _do(self, command: Command, offset: int = 0, length: int = 0) -> None:
-        await self._stream.send(REQUEST.pack(REQUEST_MAGIC, 0, command, 0, offset, length))
+        await self._send(REQUEST.pack(REQUEST_MAGIC, 0, command, 0, offset, length))
 
     async def _chunk(self) -> bytearray:
         _, _, kind, _, length = _CHUNK.unpack(await self._take(_CHUNK.size))
@@ -101,7 +124,7 @@ class ExportClient:
     async def write(self, offset: int, data: Buffer) -> None:
         """Write bytes; raises as `read`."""
         await self._do(Command.WRITE, offset, len(memoryview(data)))
-        await self._stream.send(data)
+        await self._send(data)
         await self._finish()
 
     async def flush(self) -> None:
@@ -112,7 +135,7 @@ class ExportClient:
     async def leave(self) -> None:
         """Say goodbye; when this returns, the export is not in use any more."""
         await self._do(Command.DISC)
-        while await self._stream.receive():
+        while await self._receive():
             pass
 
     async def _finish(self) -> None:
@@ -121,6 +144,8 @@ class ExportClient:
         if int.from_bytes(head[:4], "big") == CHUNK_MAGIC:  # it failed, and the server says why
             self._data[:0] = head
             await self._chunk()
+        elif code := _SIMPLE_REPLY.unpack(head)[1]:
+            raise ExportError(f"the server answers with error {code}")
 
 
 @asynccontextmanager
@@ -131,10 +156,8 @@ async def open_export(network: Network, uri: str) -> AsyncIterator[ExportClient]
         ExportError: there is none.
     """
     parts = urlsplit(uri)
-    try:
+    with _waiting():
         stream = await network.connect(parse_qs(parts.query)["socket"][0])
-    except ConnectionError as error:
-        raise ExportError(f"nobody serves volumes: {error}") from error
     try:
         client = ExportClient(stream)
         await client.choose(unquote(parts.path[1:]))

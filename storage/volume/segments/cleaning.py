@@ -10,8 +10,8 @@ segment ever fewer blocks are needed, so any nodes may do this at once, and with
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -48,7 +48,6 @@ class Cleaner:
     Attributes:
         wanted: the families that may have room to give back.
         borrowing: those that still read an image. Its segments stay whole until all are stored.
-        families: held by who walks maps, or closing might drop their pages meanwhile.
     """
 
     def __init__(self, readers: Readers) -> None:
@@ -58,7 +57,8 @@ class Cleaner:
         self._copies = readers.copies
         self._catalog = readers.catalog
         self._objects = readers.copies.cluster.segments
-        self.families = Locks()
+        self._closing, self._walking = Locks(), Locks()
+        self._walked: dict[str, set[int]] = {}
         self._memory = trio.Semaphore(AT_ONCE)
 
     async def close(
@@ -72,7 +72,7 @@ class Cleaner:
         2. The register forgets the segment.
         3. Its copies are removed.
         """
-        async with self.families[register.family]:
+        async with self._closing[register.family]:
             now = await self._catalog.find(register.ref)
             if now is None or not now.sealed:
                 return
@@ -91,12 +91,30 @@ class Cleaner:
 
     async def _needed(self, register: Register) -> Places:
         """Return what is in use of the open segments. No page of an older one leads there."""
-        reader, found = self._readers.of(register.family), list[Places]()
+        reader, found = self._readers.of(register.family), [np.zeros(0, np.uint64)]
         for listing in register.log:
             reader.expect(listing)
         roots, numbers = {register.root, *register.shared}, [one.number for one in register.log]
         await walk(reader, roots, found.append, found.append, numbers)
+        walked = self._walked.get(register.family, set()) - roots
+        with suppress(DamagedError):  # another node has dropped them; the walker will learn it
+            await walk(reader, walked, lambda _: None, found.append, numbers)
         return np.unique(np.concatenate(found))
+
+    @asynccontextmanager
+    async def walking(self, family: str) -> AsyncIterator[dict[Ref, Register | None]]:
+        """Yield the registers of a family. Meanwhile this node keeps the pages of their maps.
+
+        Segments go on being closed, so no writer waits for a walk through many clones.
+        """
+        async with self._walking[family]:
+            async with self._closing[family]:
+                members = await self._catalog.members(family)
+                self._walked[family] = _roots([one for one in members.values() if one])
+            try:
+                yield members
+            finally:
+                del self._walked[family]
 
     async def store(self, family: str, needed: Places, listing: Listing) -> None:
         """Make an object of those among some sorted places that lie in a segment."""
@@ -174,10 +192,9 @@ class Cleaner:
         if is_borrowing := bool(base and base.origin):
             self.borrowing.add(family)
         reader = self._readers.of(family)
-        async with self.families[family]:
-            # Before the registers: a segment that is closed later has blocks that they do not know.
-            stored = {number_of(one.name): one for one in await self._objects.listing(f"{family}/")}
-            members = await self._catalog.members(family)
+        # Before the registers: a segment that is closed later has blocks that they do not know.
+        stored = {number_of(one.name): one for one in await self._objects.listing(f"{family}/")}
+        async with self.walking(family) as members:
             if not members:
                 return  # a family ends after its last segment, so this is no reason to delete any
             registers = [one for one in members.values() if one]

@@ -15,6 +15,8 @@ from storage.volume.segments.base import leaf_place
 from storage.volume.segments.reading import Reader
 
 PAGES_AT_ONCE: Final = 64
+PAUSE_S: Final = 0.001
+"""Between them. One turn of the event loop would not do: a request of a user needs dozens."""
 
 Places = NDArray[np.uint64]
 Visit = Callable[[Places], object]
@@ -50,11 +52,12 @@ async def walk(
         if not below:
             return
         pages, below = np.unique(np.concatenate(below)), []
-        on_pages(np.array([leaf_place(one) or one for one in pages.tolist()], np.uint64))
         for at in range(0, len(pages), PAGES_AT_ONCE):
-            data = await reader.pages(pages[at : at + PAGES_AT_ONCE].tolist())
+            some = pages[at : at + PAGES_AT_ONCE].tolist()
+            on_pages(np.array([leaf_place(one) or one for one in some], np.uint64))
+            data = await reader.pages(some)
             (below.append if height else on_data)(wanted(np.frombuffer(data, np.uint64)))
-            await trio.lowlevel.checkpoint()
+            await trio.sleep(PAUSE_S if at else 0)
 
 
 async def measure(
@@ -84,31 +87,18 @@ async def measure(
     return {name: await count(root) for name, root in roots.items()}
 
 
-async def differences(
-    reader: Reader, roots: tuple[int, int], grain_bytes: int
-) -> list[tuple[int, int]]:
-    """Return offset and size of the ranges in which two maps differ, rounded out to a grain.
+async def find_leaves(reader: Reader, root: int, wanted: range) -> dict[int, int]:
+    """Return the words of some of the lowest pages by their number, but for zeroes.
 
-    Pages that both share are not read.
+    Those pages are not read: it takes one page for each GiB.
     """
-    found: list[tuple[int, int]] = []
-
-    def add(start: int, stop: int) -> None:
-        start, stop = start - start % grain_bytes, stop + -stop % grain_bytes
-        if found and sum(found[-1]) >= start:
-            start = found.pop()[0]
-        found.append((start, stop - start))
-
-    async def compare(words: list[int], height: int, offset: int) -> None:
-        await trio.lowlevel.checkpoint()
-        pages = np.frombuffer(await reader.pages(words), np.uint64).reshape(2, -1)
-        step_bytes = BLOCK_BYTES * PAGE_WORDS**height
-        for index in np.flatnonzero(pages[0] != pages[1]).tolist():
-            start = offset + index * step_bytes
-            if height and step_bytes > grain_bytes:
-                await compare(pages[:, index].tolist(), height - 1, start)
-            else:
-                add(start, start + step_bytes)
-
-    await compare(list(roots), HEIGHT - 1, 0)
+    found = {0: root}
+    for height in range(HEIGHT - 1, 0, -1):
+        pages, found, step = found, {}, PAGE_WORDS ** (height - 1)
+        for first, word in pages.items():
+            words = np.frombuffer(await reader.pages([word]), np.uint64)
+            for index in np.flatnonzero(words).tolist():
+                if wanted.start - step < (start := first + index * step) < wanted.stop:
+                    found[start] = int(words[index])
+            await trio.lowlevel.checkpoint()
     return found

@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
+from dataclasses import replace
 
 import pytest
 import trio
 from memory_store import memory_store
-from volume_rig import SIZE_BYTES, A, B, Node, nodes
+from trio.testing import MockClock
+from volume_rig import SIZE_BYTES, A, B, C, Node, nodes
 
 import storage.volume.backups
 from atoll.errors import OperatorError
+from atoll.world.simulated import simulated_world
 from storage.proxy.engine import Engine
 from storage.services.account import StoredAccount
+from storage.simulation.volumes.machine import LAYOUT
 from storage.volume.backups import CONTAINER, Backups
+from storage.volume.hosting.scratch import drop_scratch
 from storage.volume.nbd.client import ExportClient, ExportError, open_export
 from storage.volume.nbd.server import serve
+from storage.volume.volumes import LEAF_BYTES
 
 CHUNK_BYTES = 8 * 4096
 
@@ -65,25 +71,66 @@ async def test_a_backup_takes_what_is_new_and_gives_it_back(
 
 
 async def test_only_what_changed_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with backing_up(monkeypatch) as (node, backups):
-        for number in range(8):
-            await node.write(A, number * 8, number + 1)
-        await node.volumes.clone(A, None, B)
-        await node.write(A, 9, 20, 8)
-        await node.write(A, 40, 0)
-        changed = await node.volumes.changes((A, B), (None, None), 4096)
-        assert changed == [(9 * 4096, 8 * 4096), (40 * 4096, 4096)]
-        async with client(node, await node.attach(B)) as export:
-            await backups.make("old", export, SIZE_BYTES)
-        lost = (await backups.get("old")).chunks[7]
-        await backups._account.delete(CONTAINER, f"chunks/{lost.hex()}")
+    async def chunks_read(name: str, **how: bool) -> list[int]:
+        stamps = await node.volumes.stamps(A, LEAF_BYTES, range(9))
         async with client(node, await node.attach(A)) as export:
             read, offsets = export.read, []
             monkeypatch.setattr(export, "read", lambda *at: offsets.append(at[0]) or read(*at))
-            await backups.make("new", export, SIZE_BYTES, parent="old", changed=changed)
-            assert offsets == [one * CHUNK_BYTES for one in (1, 2, 7)]
-            await backups.make("all", export, SIZE_BYTES, parent="gone")
+            await backups.make(name, export, 4 * LEAF_BYTES, volume="a", stamps=stamps, **how)
+        return [one // LEAF_BYTES for one in offsets]
+
+    async with backing_up(monkeypatch) as (node, backups):
+        monkeypatch.setattr(storage.volume.backups, "CHUNK_BYTES", LEAF_BYTES)
+        await node.volumes.resize(A, 4 * LEAF_BYTES)
+        for number in range(4):
+            await node.write(A, number * 512, number + 1)
+        assert await chunks_read("old") == [0, 1, 2, 3]
+        await node.write(A, 512, 20)
+        await node.write(A, 1024, 0)
+        await node.close_all()
+        lost = (await backups.get("old")).chunks[3]
+        await backups._account.delete(CONTAINER, f"chunks/{lost.hex()}")
+        assert await chunks_read("new") == [1, 3]
+        assert await chunks_read("all", is_full=True) == [0, 1, 3]
         assert (await backups.get("new")).chunks == (await backups.get("all")).chunks
+        await backups._put("stamps/b/golden", b"\x92\x01\x81\xa1s\xc4\x01\x07")
+        assert await backups._hashes("b", {"chunks/07"}) == {"s": b"\7"}
+        await backups.remove("old")
+        assert [one.name for one in await backups._all("s")] == ["stamps/a/all", "stamps/a/new"]
+
+
+async def test_stamps_are_equal_only_for_equal_bytes(autojump_clock: MockClock) -> None:
+    async with nodes(layout=replace(LAYOUT, numbers=20)) as (node,):
+        far, volumes = 2**18 + 7, node.volumes  # behind the first page of each height
+
+        async def stamps(key: str) -> set[str]:
+            return {*(await volumes.stamps(key, 2 * LEAF_BYTES, range(far, far + 1))).values()}
+
+        await volumes.create(B, (2 * far + 1) * LEAF_BYTES)
+        await node.write(B, far * 1024, 1)
+        await volumes.clone(B, None, C)
+        seen = await stamps(B)
+        assert seen == await stamps(C)
+        await volumes.resize(B, 2**41)
+        seen |= await stamps(B)
+        for block in (0, 1023):
+            await node.write(B, far * 1024 + block, 2)
+            seen |= await stamps(B)
+        assert len(seen) == 4
+        await node.write(C, 0, 1)
+        assert not await stamps(B), "numbers of segments come round again"
+
+
+async def test_scratch_volumes_last_while_somebody_is_connected(autojump_clock: MockClock) -> None:
+    async with nodes(2) as (node, other):
+        for one in (node, other):
+            node.fleet.nursery.start_soon(drop_scratch, one.volumes, one.process.exports)
+        for name in ("used", "left", "bare"):
+            await node.volumes.clone(A, None, f"scratch/{name}")
+        await node.write("scratch/left", 0, 1)
+        async with node.process.exports.open(await node.attach("scratch/used")):
+            await trio.sleep(120)
+        assert await node.volumes.catalog.registers.names() == [A, "scratch/used"]
 
 
 async def test_what_cannot_be_backed_up_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -112,3 +159,40 @@ async def test_what_cannot_be_backed_up_says_why(monkeypatch: pytest.MonkeyPatch
         with pytest.raises(ExportError, match="no such volume"):
             async with client(node, "none"):
                 pass
+
+
+async def test_a_command_that_died_holds_up_others_for_minutes_only(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with backing_up(monkeypatch) as (_, backups):
+        await backups._put("making/killed", b"-")
+        await trio.sleep(125)
+        await backups.remove("b")
+        assert await backups._all("") == []
+
+
+@pytest.mark.parametrize(("pause_s", "kept"), [(40, ["b"]), (100, [])])
+async def test_a_backup_may_be_slow_but_not_be_taken_for_dead(
+    pause_s: int, kept: list[str], autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def put_slowly(name: str, data: bytes) -> None:
+        if not name.startswith(("making/", "removing/")):
+            await trio.sleep(pause_s if name == "volumes/b" else 40)
+        await put(name, data)
+
+    async with backing_up(monkeypatch) as (node, backups):
+        await node.write(A, 0, 1, 9)
+        put = backups._put
+        monkeypatch.setattr(backups, "_put", put_slowly)
+        async with client(node, await node.attach()) as export:
+            with nullcontext() if kept else pytest.raises(OperatorError, match="stood still"):
+                await backups.make("b", export, SIZE_BYTES)
+        assert list(await backups.proofs()) == kept
+
+
+async def test_a_silent_server_is_given_up(autojump_clock: MockClock) -> None:
+    network = simulated_world(0).network
+    await network.listen("/nbd")
+    with trio.fail_after(3600), pytest.raises(ExportError, match="silent"):
+        async with open_export(network, "nbd+unix:///a?socket=/nbd"):
+            pass

@@ -24,7 +24,7 @@ from storage.volume.errors import (
     UnreachableError,
 )
 from storage.volume.front.recovery import Recovery
-from storage.volume.model import Mode
+from storage.volume.model import Mode, Usage
 from storage.volume.segments.audit import Audit
 from storage.volume.upkeep import ABANDONED_S, AUDIT_S
 
@@ -255,3 +255,13 @@ async def test_what_only_a_hanging_disk_has_is_saved_from_its_cache(
         assert await owner.read(export) == [1]
         owner.machine.is_paused = True
         assert await other.read(await other.attach(A, Mode.TAKE_OVER)) == [1]
+
+
+async def test_usage_is_told_while_the_node_of_a_clone_is_silent(autojump_clock: MockClock) -> None:
+    async with nodes(3) as (node, other, _):
+        await node.write(A, 0, 1, 3)
+        await node.volumes.clone(A, None, B)
+        await node.write(A, 0, 2)
+        await other.write(B, 9, 3)
+        other.machine.is_paused = True
+        assert await node.volumes.usage(A) == {"": Usage(3 * BLOCK_BYTES, BLOCK_BYTES)}

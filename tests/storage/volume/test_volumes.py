@@ -28,6 +28,7 @@ from storage.volume.errors import (
 from storage.volume.model import Limits, Rate, Usage
 from storage.volume.nbd.exports import Trust
 from storage.volume.segments.copies import capacity_bytes
+from storage.volume.segments.reading import Reader
 from storage.volume.volumes import SIZE_BYTES_MAX
 
 
@@ -363,3 +364,29 @@ async def test_a_source_at_rest_may_change_while_it_is_cloned(
         monkeypatch.setattr(node.volumes.catalog, "join", join_late)
         await node.volumes.clone(A, None, B)
         assert await node.read(B) == [2]
+
+
+@pytest.mark.parametrize("walker", ["clean", "usage"])
+async def test_a_long_walk_holds_up_no_writer_and_finds_its_pages(
+    walker: str, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def read_late(reader: Reader, words: list[int]) -> bytearray:
+        monkeypatch.undo()
+        with trio.fail_after(60):
+            for number in (3, 4, 5):
+                await node.write(A, 0, number, BLOCKS)
+        return await reader.pages(words)
+
+    async with nodes() as (node,):
+        await node.write(A, 0, 1)
+        await node.close_all()
+        await node.write(A, 1, 2)
+        register = await node.register()
+        await node.volumes.route(register.ref).call("checkpoint", False)
+        await trio.sleep(0.5)
+        monkeypatch.setattr(Reader, "pages", read_late)
+        if walker == "clean":
+            await node.volumes.cleaner.clean(register.family)
+        else:
+            assert (await node.volumes.usage(A))[""].used_bytes == 2 * BLOCK_BYTES
+        assert await node.read() == [5] * BLOCKS

@@ -11,7 +11,7 @@ Where the file system shares blocks (XFS, Btrfs), a clone takes no time and no r
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -122,12 +122,10 @@ class FilesDriver:
         """Refuse: each disk is served by a process of its own."""
         raise DriverError("Files cannot be cloned at one moment.")
 
-    async def changes(
-        self, disk_id: str, since_id: str, grain_bytes: int
-    ) -> Sequence[tuple[int, int]] | None:
-        """Return None: files keep no record of that."""
+    async def stamps(self, disk_id: str, chunk_bytes: int) -> Mapping[int, str]:
+        """Return none: files keep no record of changes."""
         await trio.lowlevel.checkpoint()
-        return None
+        return {}
 
     @asynccontextmanager
     async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:

@@ -1,4 +1,4 @@
-"""The baselines of backups, and the size and last use of the bases of images."""
+"""The size and last use of the bases of images."""
 
 from typing import Any
 
@@ -11,8 +11,6 @@ down_revision = "0003"
 
 def _added() -> list[tuple[str, sa.Column[Any]]]:
     return [
-        ("backup", sa.Column("baseline_id", sa.String(36), nullable=False, server_default="")),
-        ("backup", sa.Column("baseline_host", sa.String(255), nullable=False, server_default="")),
         ("image_base", sa.Column("size_bytes", sa.BigInteger, nullable=False, server_default="0")),
         ("image_base", sa.Column("used_ms", sa.BigInteger, nullable=False, server_default="0")),
     ]
