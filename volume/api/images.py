@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any, Literal
 
 from starlette.responses import Response
@@ -135,7 +136,10 @@ async def get_bases(state: Volumes, call: Call[None]) -> Json:
 
 ROUTES = (
     action(ONE, "os-volume_upload_image", upload, "upload_volume", Upload),
-    action(ONE, "os-show_image_metadata", show_metadata, "get_volume", Nothing, 200),
+    replace(
+        action(ONE, "os-show_image_metadata", show_metadata, "get_volume", Nothing, 200),
+        is_change=False,
+    ),
     action(ONE, "os-set_image_metadata", set_metadata, "update_volume", MetadataBody, 200),
     action(ONE, "os-unset_image_metadata", unset_metadata, "update_volume", ImageKey, 200),
     operation(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Literal
 
 from pydantic import Field
@@ -238,7 +239,7 @@ ROUTES = (
     operation("PUT os-services/thaw", freeze, _MAY, Target),
     operation("PUT os-services/failover_host", fail_over, _MAY, Target, 202),
     operation("PUT os-services/failover", fail_over, _MAY, Target, 202, since=26),
-    operation("PUT os-services/get-log", get_log, _MAY, Logs, since=32),
+    replace(operation("PUT os-services/get-log", get_log, _MAY, Logs, since=32), is_change=False),
     operation("PUT os-services/set-log", set_log, _MAY, Logs, 202, since=32),
     operation("GET clusters", list_clusters, "list_services", since=7),
     operation("GET clusters/detail", list_clusters, "list_services", since=7),
