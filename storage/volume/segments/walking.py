@@ -57,7 +57,7 @@ async def walk(
             on_pages(np.array([leaf_place(one) or one for one in some], np.uint64))
             data = await reader.pages(some)
             (below.append if height else on_data)(wanted(np.frombuffer(data, np.uint64)))
-            await trio.sleep(PAUSE_S if at else 0)
+            await trio.sleep(PAUSE_S if at and within is None else 0)  # writers wait for closing
 
 
 async def measure(
