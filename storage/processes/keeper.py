@@ -204,7 +204,7 @@ class Keeper:
 
         clock = self._world.clock
         while True:
-            begin_s = clock.monotonic_s()
+            begin_s, epoch = clock.monotonic_s(), self._node.epochs.current
             stock = await ledger.read()
             self._durability = stock.summary()
             if self._reconstruction is not None:
@@ -216,7 +216,10 @@ class Keeper:
             self._objects_lost[()] = stock.lost
             spent_s = clock.monotonic_s() - begin_s
             pauses = LEDGER_PAUSES_SHORT if stock.short else LEDGER_PAUSES
-            await trio.sleep(max(LEDGER_INTERVAL_S_MIN, pauses * spent_s))
+            with trio.move_on_after(max(LEDGER_INTERVAL_S_MIN, pauses * spent_s)):
+                await trio.sleep(LEDGER_INTERVAL_S_MIN)
+                while self._node.epochs.current == epoch:  # other rings have other copies
+                    await trio.sleep(LEDGER_INTERVAL_S_MIN)
 
     def works(self) -> Iterator[tuple[str, Work]]:
         """Yield each piece of background work with the name of its duty."""
