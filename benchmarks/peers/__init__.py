@@ -3,6 +3,18 @@
 Each runs on one node with one copy and uses all cores; `benchmarks/peers/stores.py` has the flags.
 Reads are judged against the fastest peer, writes against the fastest that syncs before it answers,
 as Atoll does. MinIO syncs a PUT but no DELETE, SeaweedFS neither, Swift both.
+
+Below each missed target stands a profile of the same load (`perf` on all cores; what is not named
+is idle or the kernel's own threads), and one of these reasons:
+
+- **The interpreter.** Most of a small read is Python's runtime, compiled or not. The profile is
+  flat, so only a second read path in C would change it.
+- **Two processes.** A small write passes through Python in a worker and again in the disk process,
+  which logs it and updates the listing before the answer.
+- **Verified copies.** Each block is copied from the page cache, checked, and copied to the socket.
+- **Hashes and syncs.** A large write gets MD5, SHA-256, BLAKE3 and block checksums. Then its file,
+  the file's name and its record become durable, one after the other.
+- **The client.** awscli hashes each part too, on the same cores.
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ class Work(NamedTuple):
             return "the client"
         if self.size.size_bytes < MIB:
             return "the interpreter" if self.method in ("GET", "HEAD") else "two processes"
-        return "verified copies" if self.method == "GET" else "hashes and page cache"
+        return "verified copies" if self.method == "GET" else "hashes and syncs"
 
     def measure(self, client: Client, turn: int) -> float:
         """Return the requests a second that a store answers."""
