@@ -192,7 +192,7 @@ class RealDisk:
             raise _disk_error("make", path, error) from error
         for folder in missing:
             self.sync_folder(folder.parent)
-        if inner:
+        if inner or missing:  # ext4 without a journal does not write a folder with its parent
             self.sync_folder(path)
 
     def entries(self, folder: Path) -> list[str]:

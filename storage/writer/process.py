@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from mmap import PAGESIZE
 
 import trio
@@ -54,6 +55,8 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
     description = folder.check(cluster.cluster_id, context.index)
     try:
         index = folder.open_index(description, writable=True)
+        with suppress(DiskError):  # a full disk still serves what it has
+            folder.payloads.format()  # a power cut may take folders that were never used
         if await world.threads.run(upgrade_sums, index):
             log.info("sums of an older version were counted again", device=context.index)
         await _serve(context, folder, index, description.device_id)
