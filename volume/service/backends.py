@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import replace
 from typing import Any
 
-from sqlalchemy import func, select, update
+from sqlalchemy import bindparam, func, select, update
 
 from atoll.failures import InvalidError
 from volume.errors import MissingError
@@ -17,6 +17,13 @@ from volume.wanted import GIB, Report
 
 SILENCE_MS_MAX = 20_000
 """A back end that was not heard of for so long is down."""
+_ALL = select(hosts).order_by(hosts.c.name)
+_CHANGE = update(hosts).where(hosts.c.name == bindparam("backend"))
+_PROVISIONED = (
+    select(volumes.c.host, func.sum(volumes.c.size_gib))
+    .where(volumes.c.host != "")
+    .group_by(volumes.c.host)
+)
 
 
 def facts(report: Report) -> dict[str, Any]:
@@ -33,14 +40,13 @@ def hear(work: Work, report: Report) -> None:
 
 def change(work: Work, name: str, **values: Any) -> bool:
     """Change a back end; return whether there is one."""
-    changing = update(hosts).where(hosts.c.name == name).values(values)
-    return bool(work.connection.execute(changing).rowcount)
+    return bool(work.connection.execute(_CHANGE, {**values, "backend": name}).rowcount)
 
 
 def known(work: Work) -> dict[str, Backend]:
     """Return all back ends by name, without what is provisioned."""
     found = {}
-    for row in work.rows(select(hosts).order_by(hosts.c.name)):
+    for row in work.rows(_ALL):
         del row["number"]
         found[row["name"]] = Backend(**row, is_up=work.now_ms - row["heard_ms"] <= SILENCE_MS_MAX)
     return found
@@ -49,9 +55,8 @@ def known(work: Work) -> dict[str, Backend]:
 def measured(work: Work) -> list[Backend]:
     """Return all back ends, with what is provisioned."""
     found = known(work)
-    sums = select(volumes.c.host, func.sum(volumes.c.size_gib)).where(volumes.c.host != "")
     provisioned: Counter[str] = Counter()
-    for name, size_gib in work.connection.execute(sums.group_by(volumes.c.host)):
+    for name, size_gib in work.connection.execute(_PROVISIONED):
         provisioned[found[name].pool] += int(size_gib) * GIB
     return [replace(one, provisioned_bytes=provisioned[one.pool]) for one in found.values()]
 

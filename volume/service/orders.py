@@ -13,6 +13,7 @@ from volume.wanted import GIB, ORDER, Clone, End, Making, Order, due
 
 DEADLINE_MS = 12 * 3600 * 1000
 """An order that a living back end has not finished by then fails."""
+_ALL = select(orders).order_by(orders.c.number)
 
 
 class Purpose(Enum):
@@ -70,7 +71,7 @@ def give(
 
 def waiting(work: Work, *conditions: ColumnElement[bool]) -> list[Ref]:
     """Return orders, the oldest first; `order` is the parsed body."""
-    rows = work.rows(select(orders).where(*conditions).order_by(orders.c.number))
+    rows = work.rows(_ALL.where(*conditions) if conditions else _ALL)
     return [{**row, "order": ORDER.validate_python(row["body"])} for row in rows]
 
 

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping
 from types import MappingProxyType
 
-from sqlalchemy import func, select
+from sqlalchemy import bindparam, func, select
 
 from volume.errors import NoSpaceLeftError, TooLargeVolumeError, TooManyThingsError
 from volume.model import backups, groups, snapshots, types, volumes
@@ -26,19 +26,23 @@ QUOTAS: Mapping[str, int] = MappingProxyType(
 """What a project may have until an operator says else: what Cinder gives."""
 BY_TYPE = ("volumes", "snapshots", "gigabytes")
 """Also counted for each volume type, as "volumes_NAME"."""
+_COUNTS = {
+    name: select(types.c.name, func.count(), func.sum(table.c.size_gib))
+    .select_from(rows)
+    .where(table.c.project_id == bindparam("project_id"), volumes.c.is_hidden.is_(False))
+    .group_by(types.c.name)
+    for name, table, rows in (
+        ("volumes", volumes, volumes.join(types)),
+        ("snapshots", snapshots, volumes.join(types).join(snapshots)),
+    )
+}
 
 
 def used(work: Work, project_id: str) -> Counter[str]:
     """Return what a project has of what counts; the disks of its servers are the servers'."""
     found: Counter[str] = Counter()
-    typed = volumes.join(types)
-    for name, table, rows in (
-        ("volumes", volumes, typed),
-        ("snapshots", snapshots, typed.join(snapshots)),
-    ):
-        counted = select(types.c.name, func.count(), func.sum(table.c.size_gib)).select_from(rows)
-        mine = counted.where(table.c.project_id == project_id, volumes.c.is_hidden.is_(False))
-        for kind, number, size_gib in work.connection.execute(mine.group_by(types.c.name)):
+    for name, query in _COUNTS.items():
+        for kind, number, size_gib in work.connection.execute(query, {"project_id": project_id}):
             for suffix in ("", f"_{kind}"):
                 found.update({f"{name}{suffix}": number, f"gigabytes{suffix}": int(size_gib)})
     sizes = select(backups.c.size_gib).where(backups.c.project_id == project_id)

@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any, TypeAlias
 from uuid import UUID
 
-from sqlalchemy import Connection, Select, Table, bindparam, delete, insert, select, update
+from sqlalchemy import Connection, Select, Table, Update, bindparam, delete, insert, select, update
 
 from atoll.sql import notify
 from atoll.world import Random
@@ -131,7 +131,7 @@ class Work:
         """Change the row of an id."""
         if "updated_at" in table.c:
             values.setdefault("updated_at", self.now())
-        self.connection.execute(update(table).where(table.c.id == id_).values(values))
+        self.connection.execute(_changing(table), {**values, "row_id": id_})
 
     def remove(self, table: Table, *ids: str) -> None:
         """Delete the rows of some ids."""
@@ -148,3 +148,8 @@ class Work:
 def _having(table: Table, *names: str) -> Select[Any]:
     """Return a query by some columns. To build one takes longer than to run it."""
     return select(table).where(*(table.c[name] == bindparam(name) for name in names))
+
+
+@cache
+def _changing(table: Table) -> Update:
+    return update(table).where(table.c.id == bindparam("row_id"))
