@@ -32,6 +32,7 @@ from storage.placement.rollback import CommitHistory
 from storage.proxy.agreement.quorum import Tally
 from storage.proxy.registers.recorder import Recorder
 from storage.simulation.cluster import Shape
+from storage.simulation.faults import FaultInjector
 from storage.simulation.machine import Machine
 from storage.simulation.workload import PAUSES_S_MAX, RACE, Mixture
 from storage.writer.writer import Writer
@@ -209,7 +210,7 @@ def _overlook_parity(
     real(stock, copies, shape.fragments if has_data else fragments, objects, shape)
 
 
-# Workloads that reveal a bug
+# Workloads and faults that reveal a bug
 
 
 def _drawn(is_wanted: Callable[[Mixture, Shape], bool]) -> Patch:
@@ -222,6 +223,22 @@ def _drawn(is_wanted: Callable[[Mixture, Shape], bool]) -> Patch:
     return Patch(storage.simulation.run, "draw_mixture", draw)
 
 
+def _suffering(*kinds: str) -> Patch:
+    """Return a patch with which some faults happen whenever they can, and no others."""
+
+    def happens(real: Real, faults: FaultInjector, kind: str, rate: float) -> Any:
+        faults.kinds = set(kinds)
+        return real(faults, kind, 1.0)
+
+    return Patch(FaultInjector, "happens", happens)
+
+
+def _draw_coded(real: Real, random: Random, nodes: int | None) -> Shape:
+    shape: Shape = real(random, nodes)
+    return shape if shape.coded or shape.nodes < 4 else _draw_coded(real, random, nodes)
+
+
+_EMPTIED = _suffering("a device is emptied")
 _RACES = _drawn(lambda mixture, _: mixture.operations == RACE)
 _LISTED_RACES = _drawn(
     lambda mixture, _: (
@@ -292,15 +309,15 @@ BUGS = {
         (
             Patch(storage.object.server, "_promised_to_another", _forget_promises),
             _RACES,
+            _suffering(),
         ),
         nodes=3,
-        seed=4,
+        seed=5,
     ),
     "early-vote": Bug(
         "an emptied device votes before it is filled",
-        (Patch(DeviceFolder, "format", _fill_at_once),),
+        (Patch(DeviceFolder, "format", _fill_at_once), _EMPTIED),
         nodes=3,
-        seed=4,
     ),
     "believed-copy": Bug(
         "a device that was set back to an older copy votes",
@@ -316,9 +333,13 @@ BUGS = {
     ),
     "overlooked-parity": Bug(
         "the ledger does not miss parity",
-        (Patch(RangeStock, "take_coded", _overlook_parity), _CODED),
+        (
+            Patch(RangeStock, "take_coded", _overlook_parity),
+            Patch(storage.simulation.run, "draw_shape", _draw_coded),
+            _CODED,
+            _EMPTIED,
+        ),
         nodes=4,
-        seed=1,
     ),
 }
 """All bugs, by name."""
