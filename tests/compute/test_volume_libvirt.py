@@ -24,9 +24,10 @@ BOOT_SECTOR = bytes.fromhex("b80103 bb007c b90200 ba8100 cd13 f4 ebfd").ljust(51
 """Has the BIOS copy it to the second sector of the second disk, and halts."""
 
 
-def printed(attachment: AttachmentInfo, device: str) -> str:
+def printed(attachment: AttachmentInfo, device: str, order: int) -> str:
     text = "".join(attach_lines("disk", attachment))
-    return text[text.index("<disk") : text.index("Linux")].replace("'vdb'", f"'{device}'")
+    disk = text[text.index("<disk") : text.index("</disk>")].replace("'vdb'", f"'{device}'")
+    return f"{disk}<boot order='{order}'/></disk>"  # the BIOS skips other disks
 
 
 def test_a_guest_boots_from_a_socket_and_writes_through_tls(tmp_path: Path) -> None:
@@ -46,7 +47,7 @@ def test_a_guest_boots_from_a_socket_and_writes_through_tls(tmp_path: Path) -> N
         stack.callback(run, "umount", "--lazy", "/etc")
         stack.enter_context(closing(LibvirtRig(tmp_path, boot)))
         host = stack.enter_context(closing(libvirt.open("qemu:///system")))
-        guest = host.createXML(DOMAIN.format(printed(near, "vda") + printed(far, "vdb")))
+        guest = host.createXML(DOMAIN.format(printed(near, "vda", 1) + printed(far, "vdb", 2)))
         stack.callback(guest.destroy)
         wait_for(lambda: guest.blockStats("vdb")[3], PATIENCE_S)
         run("qemu-io", "-r", "-f", "raw", "-c", "read -P 0xaa 1023 1", near.uri or "")
