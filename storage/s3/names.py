@@ -117,12 +117,20 @@ class BucketNames:
             found = await look(claim.account, name)
             if found is not None:
                 if not is_marked(found):
-                    await self.take(name, claim.account, claim.owner)
+                    await self._adopt(name, claim.account, claim.owner)
                 return found
         if own is None or identity is None:
             return None
-        await self.take(name, identity.account, identity.user)
+        await self._adopt(name, identity.account, identity.user)
         return await self._engine.container(identity.account, name)
+
+    async def _adopt(self, name: str, account: str, owner: str) -> None:
+        """Take a name, unless another request takes it for the same account just now."""
+        try:
+            await self.take(name, account, owner)
+        except S3Error:
+            if await self.claim_of(name, account) is None:
+                raise
 
     async def take(self, name: str, account: str, owner: str) -> None:
         """Claim a name for an existing container, and mark the container.

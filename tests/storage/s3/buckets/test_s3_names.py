@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import pytest
+import trio
 from memory_store import BytesBody, MemoryStore, memory_store
 from s3_harness import S3, USERS, ApiError, Client
 
@@ -298,3 +299,18 @@ async def test_what_lies_hidden_beside_a_bucket_goes_with_it(s3: S3, tester: Cli
             await tester.call("DeleteBucket", Bucket="photos")
         assert await store.container("AUTH_test", uploads_of("photos")) is None
         assert await store.container("AUTH_test", parts_of("photos")) is None
+
+
+async def test_many_first_requests_find_a_container_that_swift_made() -> None:
+    async with memory_store() as memory:
+        await memory.store.create_container(TESTER.account, "photos", {})
+        names, found = BucketNames(memory.store), []
+
+        async def find() -> None:
+            found.append(await names.find("photos", TESTER, for_object=True))
+
+        async with trio.open_nursery() as nursery:
+            for _ in range(8):
+                nursery.start_soon(find)
+        assert [one.account for one in found] == 8 * [TESTER.account]
+        assert is_marked(await memory.store.container(TESTER.account, "photos"))
