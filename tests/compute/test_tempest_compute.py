@@ -3,6 +3,7 @@
 TEMPEST='test_server_rescue' pytest tests/compute/test_tempest_compute.py    runs some of them
 """
 
+import subprocess
 import sys
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
@@ -27,6 +28,8 @@ LEFT_OUT = {
 """Tests that are not run → why."""
 NEED_GUESTS = "test_novnc|test_get_console_output|test_live_migration_with_trunk"
 """Tests that do not skip themselves where no guest boots and no packet moves."""
+NEED_VLANS = "test_live_migration_with_trunk"
+"""Tests that are not run on a kernel without `8021q`, where no subport becomes active."""
 SKIPPED = {
     "Skipped until bug": "tempest has switched it off",
     "range[1.29": "there is no Placement API",
@@ -90,6 +93,11 @@ def upload(user: User, image: Path, name: str) -> str:
     return image_id
 
 
+def has_vlans() -> bool:
+    probe = "ip link add name trunk type bridge && ip link add link trunk name sub type vlan id 1"
+    return subprocess.run(["unshare", "--net", "sh", "-c", probe]).returncode == 0
+
+
 def check_in_order(cloud: RunningCloud) -> None:
     assert cloud.surprises() == []
     user = User(cloud.folder.root)
@@ -111,5 +119,6 @@ def test_with_real_guests(tmp_path: Path, tiny_image: Path) -> None:
     with two_hosts(tmp_path, *QUICK_LOGINS, *CROWDED) as hosts:
         told = furnish(hosts.one, tmp_path, tiny_image)
         packages = "tempest.api.compute", "tempest.scenario"
-        judge(run(tmp_path, told, *packages, left_out=LEFT_OUT, workers=3), SKIPPED)
+        left_out = LEFT_OUT if has_vlans() else [*LEFT_OUT, NEED_VLANS]
+        judge(run(tmp_path, told, *packages, left_out=left_out, workers=3), SKIPPED)
         check_in_order(hosts.one)
