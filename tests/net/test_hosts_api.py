@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 import trio
-from neutron import Listener, Neutron
+from neutron import Listener, Neutron, address
 
 from net import model
 from net.service import guests
@@ -135,3 +135,31 @@ async def test_operators_move_routers_within_what_hosts_can_reach(cloud: Neutron
     assert await having(hosts, network) == ["h3"]
     await admin.delete(f"{h3}/dhcp-networks/{network}")
     assert await admin.get(f"networks/{network}/dhcp-agents") == []
+
+
+async def test_a_floating_ips_move_is_answered_once_its_router_follows(
+    cloud: Neutron, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    alice, host, outside = cloud.alice, Listener(cloud, "h"), await cloud.outside()
+    subnet = await alice.subnet("10.0.0.0/24")
+    router = await alice.router(subnet, outside=outside)
+    old, new = await alice.port(subnet), await alice.port(subnet)
+    made = await alice.make(
+        "floatingip", floating_network_id=outside["network_id"], port_id=old["id"]
+    )
+    path = f"floatingips/{made['id']}"
+    await host.follow()
+
+    async def follow_late() -> None:
+        while (await alice.get(path))["port_id"] != new["id"]:
+            await trio.sleep(0.05)
+        await host.follow()
+
+    monkeypatch.setattr("net.service.net.PATIENCE_S", 600)
+    with trio.fail_after(60):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(follow_late)
+            await alice.put(path, floatingip={"port_id": new["id"]})
+            assert str(host.things[router["id"]].floating[0].inside) == address(new)
+        monkeypatch.setattr("net.service.net.PATIENCE_S", 0.1)
+        await alice.put(path, floatingip={"port_id": None})  # a silent host holds nobody up
