@@ -19,6 +19,10 @@ TOKEN = r"^[A-Za-z0-9_.-]{1,255}$"  # noqa: S105 - the name of a header or cooki
 Text = Annotated[str, Field(pattern=TEXT)]
 Token = Annotated[str, Field(pattern=TOKEN)]
 Pem = Annotated[str, Field(max_length=65_536)]
+CONNECTIONS_MAX = 20_000
+"""Of a load balancer without a flavor."""
+Connections = Annotated[int, Field(ge=1, le=1_000_000)]
+Threads = Annotated[int, Field(ge=1, le=64)]
 Seconds = Annotated[int, Field(ge=1, le=2_000_000)]
 Ciphers = Annotated[str, Field(pattern=r"^[A-Za-z0-9_:+!.-]{1,2048}$")]
 TlsVersion = Literal["TLSv1.2", "TLSv1.3"]
@@ -210,6 +214,8 @@ class Balancer(Strict):
     address: Address
     listeners: Annotated[tuple[Listener, ...], Field(max_length=200)] = ()
     pools: Annotated[tuple[Pool, ...], Field(max_length=1000)] = ()
+    threads: Threads = 1
+    connections_max: Connections = CONNECTIONS_MAX
 
     @property
     def udp_listeners(self) -> list[Listener]:

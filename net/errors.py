@@ -77,6 +77,17 @@ ForwardingNotFound = _kind(_M, "PortForwardingNotFound", "Port Forwarding {} cou
 BindingNotFound = _kind(
     _M, "PortBindingNotFound", "Binding for port {} for host {} could not be found."
 )
+ProfileNotFound = _kind(_M, "ServiceProfileNotFound", "Service Profile {} could not be found.")
+LocalIpNotFound = _kind(_M, "LocalIPNotFound", "Local IP {} could not be found.")
+AssociationNotFound = _kind(
+    _M, "LocalIPAssociationNotFound", "Port {} is not associated with the local IP."
+)
+NdpProxyNotFound = _kind(_M, "NDPProxyNotFound", "NDP proxy {} could not be found.")
+FirewallGroupNotFound = _kind(_M, "FirewallGroupNotFound", "Firewall group {} could not be found.")
+FirewallPolicyNotFound = _kind(
+    _M, "FirewallPolicyNotFound", "Firewall policy {} could not be found."
+)
+FirewallRuleNotFound = _kind(_M, "FirewallRuleNotFound", "Firewall rule {} could not be found.")
 ZoneNotFound = _kind(_M, "AvailabilityZoneNotFound", "AvailabilityZone {} could not be found.")
 
 _I: Final = InvalidError
@@ -145,6 +156,9 @@ RuleConflict = _kind(
 )
 AddressesExist = _kind(
     _I, "AddressesAlreadyExist", "Addresses {} already exist in the address group {}."
+)
+FirewallRuleElsewhere = _kind(
+    _I, "FirewallRuleNotAssociatedWithPolicy", "Firewall rule {} is not in firewall policy {}."
 )
 PoolAffinity = _kind(
     _I,
@@ -319,6 +333,21 @@ BindingActive = _kind(
 )
 NotSchedulable = _kind(_C, "AgentSchedulingConflict", "The {} {} {} agent {}.")
 NetworkHeld = _kind(_C, "NetworkInUse", "Network {} cannot be deleted with what hangs on it: {}.")
+FlavorInUse = _kind(_C, "FlavorInUse", "Flavor {} is used by a router.")
+ProfileInUse = _kind(_C, "ServiceProfileInUse", "Service Profile {} is used by a flavor.")
+LocalIpInUse = _kind(_C, "LocalIPInUse", "Local IP {} is still associated with ports.")
+NdpProxyUnfit = _kind(_C, "Conflict", "Router {} cannot have this NDP proxy: {}.")
+FirewallGroupInUse = _kind(_C, "FirewallGroupInUse", "Firewall group {} still has ports.")
+FirewallPolicyInUse = _kind(_C, "FirewallPolicyInUse", "Firewall policy {} is being used.")
+FirewallRuleInUse = _kind(_C, "FirewallRuleInUse", "Firewall rule {} is being used.")
+FirewallRuleTwice = _kind(
+    _C, "FirewallRuleAlreadyAssociated", "Firewall rule {} is in firewall policy {} already."
+)
+FirewallPortInUse = _kind(_C, "FirewallGroupPortInUse", "Port {} is in another firewall group.")
+FirewallPortInvalid = _kind(_C, "FirewallGroupPortInvalid", "Port {} {}.")
+FirewallSharing = _kind(
+    _C, "FirewallPolicySharingConflict", "The {} {} must be shared for {} to use it."
+)
 TooMany = _kind(_C, "OverQuota", "A {} has at most {} {}.")
 OverQuota = _kind(_C, "OverQuota", "Quota exceeded for resources: {}.")
 
@@ -327,6 +356,7 @@ NotYours = _kind(ForbiddenError, "PolicyNotAuthorized", "{} is disallowed by pol
 
 # Octavia has sentences only.
 BalancerNotFound = _kind(_M, "NotFound", "{} {} not found.")
+FlavorProfileNotFound = _kind(_M, "NotFound", "Flavor profile {} not found.")
 BalancerInvalid = _kind(_I, "ValidationException", "Validation failure: {}.")
 BalancerConflict = _kind(_C, "Conflict", "{}.")
 BalancerQuota = _kind(ForbiddenError, "QuotaException", "Quota has been met for resources: {}")

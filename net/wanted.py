@@ -38,6 +38,11 @@ from net.values import (
 
 PORTS_MAX = 10_000
 HELPERS_MAX = 50
+LOCAL_IPS_MAX = 10
+"""Of one port."""
+GATEWAYS_MAX = 10
+FIREWALLS_MAX, FIREWALL_RULES_MAX = 20, 250
+"""Groups on a router, and rules of a policy; each rule costs every packet."""
 METERS_MAX = 100
 """Labels of a project, shared labels, and rules of a label."""
 ICMP, TCP, UDP, ICMP6 = 1, 6, 17, 58
@@ -48,6 +53,7 @@ PHYSICAL_NAME = r"^[A-Za-z0-9_.-]{1,64}$"
 OPTION_NAME = r"^[A-Za-z0-9-]{1,64}$"
 OPTION_VALUE = r"^[A-Za-z0-9_.:/,@=+?&%~\[\] -]{0,255}$"
 
+FirewallAction: TypeAlias = Literal["allow", "deny", "reject"]
 HelperKind: TypeAlias = Literal["ftp", "tftp", "sip"]
 Mode: TypeAlias = Literal["slaac", "dhcpv6-stateless", "dhcpv6-stateful"]
 """How guests come by their addresses of IPv6."""
@@ -238,6 +244,15 @@ class Segment(Strict):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class LocalIp(Strict):
+    """An address whose packets from this host's guests go to a port here, as those for `target`."""
+
+    address: IPv4Address
+    port: Id
+    target: IPv4Address
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Network(Strict):
     """A network of guests, or an external one.
 
@@ -258,6 +273,7 @@ class Network(Strict):
     uplinks: Annotated[tuple[Interface, ...], Field(max_length=100)] = ()
     segment: Segment | None = None
     domain: Domain | None = None
+    local_ips: Annotated[tuple[LocalIp, ...], Field(max_length=LOCAL_IPS_MAX * PORTS_MAX)] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -285,6 +301,10 @@ class Leg(Strict):
     mtu: Mtu
     addresses: Annotated[tuple[Interface, ...], Field(min_length=1, max_length=50)]
     advertised: Annotated[tuple[Prefix, ...], Field(max_length=50)] = ()
+
+    def is_near(self, address: Address) -> bool:
+        """Return whether an address is in one of its subnets."""
+        return any(address in one.network for one in self.addresses)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -341,6 +361,40 @@ class Meter(Strict):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class FirewallRule(Strict):
+    """What becomes of some connections; a condition that is none always holds."""
+
+    id: Id
+    action: FirewallAction
+    version: Literal[4, 6] = 4
+    protocol: Annotated[int, Field(ge=0, le=255)] | None = None
+    source: Range | None = None
+    target: Range | None = None
+    source_ports: tuple[PortNumber, PortNumber] | None = None
+    target_ports: tuple[PortNumber, PortNumber] | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Firewall(Strict):
+    """A firewall group. The first rule that matches decides; without one, nothing passes.
+
+    Attributes:
+        legs: ids of the interfaces that it guards.
+        ingress: for connections into their networks.
+        egress: for connections out of them.
+    """
+
+    id: Id
+    legs: Annotated[tuple[Id, ...], Field(max_length=1000)]
+    ingress: Annotated[tuple[FirewallRule, ...], Field(max_length=FIREWALL_RULES_MAX)] = ()
+    egress: Annotated[tuple[FirewallRule, ...], Field(max_length=FIREWALL_RULES_MAX)] = ()
+
+    def rules(self, direction: str) -> tuple[FirewallRule, ...]:
+        """Return the rules for "ingress" or "egress"."""
+        return self.ingress if direction == "ingress" else self.egress
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Router(Strict):
     """A router. It is on one host; all others get a tombstone.
 
@@ -353,6 +407,9 @@ class Router(Strict):
         routes: to networks behind others.
         is_up: whether packets pass at all.
         qos: of what passes the gateway without a floating address.
+        extra_gateways: in other external networks, without default route or floating addresses.
+        published: addresses that the gateway is NDP proxy for, and the only ones of IPv6 that the
+            outside may call. None leaves all open.
     """
 
     kind: Literal["router"] = "router"
@@ -369,6 +426,18 @@ class Router(Strict):
     meters: Annotated[tuple[Meter, ...], Field(max_length=2 * METERS_MAX)] = ()
     helpers: Annotated[tuple[Helper, ...], Field(max_length=HELPERS_MAX)] = ()
     balancers: Annotated[tuple[Balancer, ...], Field(max_length=1000)] = ()
+    firewalls: Annotated[tuple[Firewall, ...], Field(max_length=FIREWALLS_MAX)] = ()
+    extra_gateways: Annotated[tuple[Leg, ...], Field(max_length=GATEWAYS_MAX)] = ()
+    published: Annotated[tuple[Address6, ...], Field(max_length=PORTS_MAX)] | None = None
+
+    @property
+    def gateways(self) -> tuple[Leg, ...]:
+        """All its interfaces in external networks."""
+        return (self.gateway, *self.extra_gateways) if self.gateway else self.extra_gateways
+
+    def firewall_at(self, leg_id: str) -> Firewall | None:
+        """Return the firewall group that guards an interface."""
+        return next((one for one in self.firewalls if leg_id in one.legs), None)
 
 
 Thing: TypeAlias = Annotated[Network | Router, Field(discriminator="kind")]

@@ -29,6 +29,7 @@ _DIFFERENCES = {
     plan.Unplug: "{0.name} should not be there",
     plan.Give: "{0.name} lacks {0.address}",
     plan.Take: "{0.name} should not have {0.address}",
+    plan.Proxy: "the NDP proxy of {0.name} for {0.address} differs",
     plan.Flood: "{0.name} has other peers",
     plan.Queue: "{0.name} has other queues",
     plan.Open: "the route to {0.way.to} via {0.way.via} is to be set",
@@ -59,7 +60,7 @@ def _routers(host: Host, report: Report) -> Rows:
         if isinstance(router := document.thing, Router):
             yield {
                 "id": id_,
-                "gateway": " ".join(map(str, router.gateway.addresses if router.gateway else ())),
+                "gateway": " ".join(str(at) for one in router.gateways for at in one.addresses),
                 "interfaces": " ".join(str(at) for leg in router.legs for at in leg.addresses),
                 "floating": len(router.floating),
                 "balancers": len(router.balancers),

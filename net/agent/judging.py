@@ -114,7 +114,7 @@ def _translates(router: Router, flow: Flow) -> bool:
     """Return whether a router still has the translation that a connection began with."""
     after = flow.translated or flow
     floating = [(one.outside, one.inside) for one in router.floating]
-    own = [one.ip for one in router.gateway.addresses] if router.gateway and router.hides else []
+    own = [one.ip for leg in router.gateways for one in leg.addresses if router.hides]
     if after.target != flow.target:
         is_expected = bool(router.helpers) and flow.target in own
         return (

@@ -85,6 +85,15 @@ class Flood:
 
 
 @dataclass(frozen=True, slots=True)
+class Proxy:
+    """Have an interface answer neighbour solicitations for an address, or no longer."""
+
+    name: str
+    address: Address
+    is_on: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Queue:
     """Give an interface the queues that keep its rates."""
 
@@ -127,7 +136,7 @@ class Dismiss:
     server: Server
 
 
-LinkStep: TypeAlias = Plug | Tune | Unplug | Give | Take | Flood | Queue
+LinkStep: TypeAlias = Plug | Tune | Unplug | Give | Take | Flood | Proxy | Queue
 ServerStep: TypeAlias = Serve | Remind | Dismiss
 Step: TypeAlias = Make | Set | Load | LinkStep | Open | Close | ServerStep
 
@@ -189,6 +198,8 @@ def _links(
             yield Tune(name, link)
         yield from (Take(name, one) for one in sorted(old.addresses - link.addresses, key=str))
         yield from (Give(name, one) for one in sorted(link.addresses - old.addresses, key=str))
+        for address in sorted(old.proxied ^ link.proxied, key=str):
+            yield Proxy(name, address, address in link.proxied)
         if old.peers != link.peers:
             yield Flood(name, link.peers - old.peers, old.peers - link.peers)
         if old.queueing != link.queueing:

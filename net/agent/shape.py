@@ -53,6 +53,7 @@ class Link:
         lower: the interface that it sends by; of a tunnel, only the namespace.
         options: of its type, as `ip link add` takes them.
         peers: that a tunnel floods to.
+        proxied: addresses of others that it answers neighbour solicitations for.
         rates_kbps: what it can carry, then what each class of its traffic is sure of.
         offloads: whether it may leave checksums and segmentation to the receiver.
         is_up: whether it is switched on.
@@ -69,6 +70,7 @@ class Link:
     lower: End | None = None
     options: tuple[str, ...] = ()
     peers: frozenset[Address] = frozenset()
+    proxied: frozenset[Address] = frozenset()
     rates_kbps: tuple[int, ...] = ()
     offloads: bool = True
     is_up: bool = True

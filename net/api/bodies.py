@@ -214,6 +214,7 @@ class RouterChanges(Changes):
     external_gateway_info: Gateway | None = None
     routes: list[HostRoute] | None = None
     ha: bool = True
+    enable_ndp_proxy: bool = False
     distributed: Unsupported = None
 
 
@@ -221,7 +222,7 @@ class NewRouter(New, RouterChanges):
     """A new router."""
 
     availability_zone_hints: Names = []
-    flavor_id: Unsupported = None
+    flavor_id: OptionalId = None
 
 
 class Routes(Body):

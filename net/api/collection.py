@@ -66,6 +66,7 @@ class Collection:
         filters: more columns to filter and sort by.
         narrow: filters that are no column's.
         path: of the collection, unless it follows from `plural`.
+        key: the column that paths name one by, within a parent.
         fixed: values that tell its rows from others of the table.
         readers: the rule for looking.
         writers: the rule for changing.
@@ -89,6 +90,7 @@ class Collection:
     service: str = "network"
     path: str = ""
     parent: Parent | None = None
+    key: str = "id"
     fixed: Mapping[str, str] = field(default_factory=dict)
     readers: str = READER
     writers: str = MEMBER
@@ -265,8 +267,11 @@ class Collection:
     def _row(self, work: Work, call: Call[Any]) -> Ref:
         """Return the resource that a request is about, if it is as the caller believes."""
         id_, place = call.path[f"{self.name}_id"], self._place(work, call)
-        row = self.kind.get(work, id_) if self.parent else accessed(work, call, self.kind, id_)
-        if row | place != row:
+        if self.parent is None:
+            row = accessed(work, call, self.kind, id_)
+        elif found := work.where(self.kind.table, **place, **{self.key: id_}):
+            row = found[0]
+        else:
             raise self.kind.missing(id_)
         if condition := call.request.headers.get("if-match"):
             match = _REVISION.fullmatch(condition)

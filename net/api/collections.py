@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from net import model
-from net.api import bodies, extension_bodies, filters
+from net.api import bodies, extension_bodies, filters, firewalls, flavors
 from net.api.collection import ADMIN, ANY_READER, Action, Collection, Parent
-from net.errors import FlavorNotFound
 from net.service import cascade, floating, groups, networks, pools, ports, routers, subnets
 from net.service.extensions import (
     address_groups,
     availability,
     conntrack,
     forwardings,
+    local_ips,
     metering,
+    multihoming,
+    ndp,
     qos,
     rbac,
     segment_ranges,
@@ -20,7 +22,6 @@ from net.service.extensions import (
     statefulness,
     trunks,
 )
-from net.service.kinds import Kind
 from net.service.net import Caller, Net
 from net.service.work import Ref
 
@@ -74,7 +75,10 @@ PORTS = Collection(
     change=ports.change,
     remove=subnets.remove_port,
     filters=("status",),
-    narrow={"fixed_ips": filters.by_addresses, "security_groups": filters.by_groups},
+    narrow={
+        "fixed_ips": filters.by_addresses,
+        "security_groups": filters.by_link(*model.port_groups.c["port_id", "security_group_id"]),
+    },
 )
 ROUTERS = Collection(
     name="router",
@@ -92,6 +96,9 @@ ROUTERS = Collection(
         Action("remove_router_interface", routers.remove_interface, bodies.Interface),
         Action("add_extraroutes", routers.add_routes, bodies.ExtraRoutes),
         Action("remove_extraroutes", routers.remove_routes, bodies.ExtraRoutes),
+        Action("add_external_gateways", multihoming.add, extension_bodies.ExternalGateways),
+        Action("update_external_gateways", multihoming.update, extension_bodies.ExternalGateways),
+        Action("remove_external_gateways", multihoming.remove, extension_bodies.ExternalGateways),
     ],
 )
 FLOATING_IPS = Collection(
@@ -319,19 +326,42 @@ AVAILABILITIES = Collection(
     },
     readers=ADMIN,
 )
-_FLAVORS = Kind("flavor", model.flavors, lost=FlavorNotFound)
-FLAVORS = Collection(
-    name="flavor",
-    plural="flavors",
-    kind=_FLAVORS,
-    show=_FLAVORS.show,
-    new=extension_bodies.NewFlavor,
-    changes=extension_bodies.FlavorChanges,
-    create=_FLAVORS.create,
-    change=_FLAVORS.change,
-    remove=_FLAVORS.remove,
-    readers=ANY_READER,
-    writers=ADMIN,
+NDP_PROXIES = Collection(
+    name="ndp_proxy",
+    plural="ndp_proxies",
+    path="/v2.0/ndp_proxies",
+    kind=ndp.PROXIES,
+    show=ndp.PROXIES.show,
+    new=extension_bodies.NewNdpProxy,
+    changes=bodies.Changes,
+    create=ndp.create,
+    change=ndp.PROXIES.change,
+    remove=ndp.remove,
+)
+LOCAL_IPS = Collection(
+    name="local_ip",
+    plural="local_ips",
+    path="/v2.0/local_ips",
+    kind=local_ips.LOCAL_IPS,
+    show=local_ips.LOCAL_IPS.show,
+    new=extension_bodies.NewLocalIp,
+    changes=bodies.Changes,
+    create=local_ips.create,
+    change=local_ips.LOCAL_IPS.change,
+    remove=local_ips.remove,
+)
+ASSOCIATIONS = Collection(
+    name="port_association",
+    plural="port_associations",
+    path="/v2.0/local_ips/{local_ip_id}/port_associations",
+    parent=Parent(local_ips.LOCAL_IPS, "local_ip_id", "local_ip_id"),
+    key="fixed_port_id",
+    kind=local_ips.ASSOCIATIONS,
+    show=local_ips.show_associations,
+    new=extension_bodies.NewAssociation,
+    create=local_ips.associate,
+    remove=local_ips.dissociate,
+    narrow={"host": None},
 )
 QOS_POLICIES = Collection(
     name="policy",
@@ -393,5 +423,9 @@ ALL = (
     CONNTRACK_HELPERS,
     STATEFULNESS,
     AVAILABILITIES,
-    FLAVORS,
+    NDP_PROXIES,
+    LOCAL_IPS,
+    ASSOCIATIONS,
+    *flavors.COLLECTIONS,
+    *firewalls.COLLECTIONS,
 )

@@ -9,6 +9,7 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, create_m
 from net.api.bodies import (
     Body,
     Changes,
+    Gateway,
     Id,
     IpVersion,
     NetworkType,
@@ -198,16 +199,48 @@ class NewStatefulness(Statefulness):
     of_project: ProjectId | None = Field(default=None, alias="project_id")
 
 
-class FlavorChanges(Changes):
-    """What can be changed of a flavor."""
+class NewNdpProxy(Changes, Owned):
+    """A new NDP proxy."""
 
-    enabled: bool = True
+    router_id: Id
+    port_id: Id
+    ip_address: str | None = None
 
 
-class NewFlavor(FlavorChanges, Owned):
-    """A new flavor."""
+class NewLocalIp(Changes, Owned):
+    """A new local IP."""
 
-    service_type: Literal["L3_ROUTER_NAT"]
+    local_port_id: Id | None = None
+    network_id: Id | None = None
+    local_ip_address: str | None = None
+    ip_mode: Literal["translate", "passthrough"] = "translate"
+
+
+class NewAssociation(Owned):
+    """A port that a local IP is to lead to."""
+
+    fixed_port_id: Id
+    fixed_ip: str | None = None
+
+
+class NamedGateway(Gateway):
+    """One of a router's ways out."""
+
+    network_id: Id
+
+
+class Gateways(Body):
+    """Some gateways. Every `openstack router unset` removes `{}`, which must stand for none."""
+
+    external_gateways: Annotated[
+        list[NamedGateway], BeforeValidator(lambda value: [] if value == {} else value)
+    ]
+
+
+class ExternalGateways(Body):
+    """Gateways that a router gets or loses."""
+
+    router: Gateways
 
 
 class QosPolicyChanges(Changes):

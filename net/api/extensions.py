@@ -26,20 +26,27 @@ EXTENSIONS = {
     "empty-string-filtering": "Empty String Filtering Extension",
     "expose-port-forwarding-in-fip": "Port forwardings in floating IPs",
     "ext-gw-mode": "Neutron L3 Configurable external gateway mode",
+    "external-gateway-multihoming": "Several external gateways of a router",
     "external-net": "Neutron external network",
     "extra_dhcp_opt": "Neutron Extra DHCP options",
     "extraroute": "Neutron Extra Route",
     "extraroute-atomic": "Atomically add/remove extra routes",
     "filter-validation": "Filter parameters validation",
     "fip-port-details": "Floating IP Port Details Extension",
+    "flavors": "Neutron Service Flavors",
     "floating-ip-port-forwarding": "Floating IP Port Forwarding",
     "floating-ip-port-forwarding-description": "Descriptions of port forwardings",
     "floating-ip-port-forwarding-port-ranges": "Port ranges in port forwardings",
     "floatingip-pools": "Floating IP Pools",
+    "fwaas_v2": "Firewall service v2",
     "ip-substring-filtering": "IP address substring filtering",
     "l3-conntrack-helper": "Conntrack helpers of routers",
+    "l3-ext-ndp-proxy": "enable_ndp_proxy of routers",
+    "l3-flavors": "Flavors of routers",
     "l3-ha": "HA Router extension",
+    "l3-ndp-proxy": "NDP proxies of routers",
     "l3_agent_scheduler": "L3 Agent Scheduler",
+    "local_ip": "Local IP",
     "metering": "Neutron Metering",
     "metering_source_and_destination_fields": "Source and destination in metering rules",
     "multi-provider": "Multi Provider Network",
@@ -100,6 +107,23 @@ EXTENSIONS = {
     "trunk-details": "Trunk port details",
 }
 """Alias → name."""
+ABSENT = {
+    "/v2.0/vpn/": "vpnaas",
+    "/v2.0/bgp-": "bgp",
+    "/v2.0/bgpvpn/": "bgpvpn",
+    "/v2.0/sfc/": "sfc",
+    "/v2.0/taas/": "taas",
+    "/v2.0/log/": "logging",
+}
+"""How paths begin → the alias of their extension, which is not there."""
+
+
+def checked_path(path: str) -> str:
+    """Return a path, unless it is one of an extension that is not there."""
+    for beginning, alias in ABSENT.items():
+        if path.startswith(beginning):
+            raise ExtensionNotFound(alias)
+    return path
 
 
 async def list_extensions(_net: Net, call: Call[None]) -> Json:

@@ -68,7 +68,7 @@ def by_addresses(_work: Work, texts: Sequence[str]) -> ColumnElement[bool]:
     return model.ports.c.id.in_(select(held.c.port_id).where(*(or_(*one) for one in ways.values())))
 
 
-def by_groups(_work: Work, ids: Sequence[str]) -> ColumnElement[bool]:
-    """Return the condition that a port is in one of some security groups."""
-    joined = model.port_groups
-    return model.ports.c.id.in_(select(joined.c.port_id).where(joined.c.security_group_id.in_(ids)))
+def by_link(own: ColumnElement[str], other: ColumnElement[str]) -> Narrow:
+    """Return a filter by a table of pairs, given its columns for the resource and for the value."""
+    (key,) = own.foreign_keys
+    return lambda _work, ids: key.column.in_(select(own).where(other.in_(ids)))

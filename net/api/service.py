@@ -11,7 +11,17 @@ from atoll.cluster import read_cluster
 from atoll.errors import RefusedError
 from atoll.web import Call, CatalogEntry, Json, Problem, Route, Service, ServiceContext
 from identity.service.identity import Identity
-from net.api import agents, bindings, collections, extensions, quotas, reachability, tags, topology
+from net.api import (
+    agents,
+    bindings,
+    collections,
+    extensions,
+    flavors,
+    quotas,
+    reachability,
+    tags,
+    topology,
+)
 from net.api.collection import ADMIN, ANY_READER, MEMBER, READER
 from net.lack import lack_of_networks
 from net.model import SCHEMA
@@ -67,6 +77,7 @@ ROUTES: tuple[Route[Net, Any], ...] = (
     *extensions.ROUTES,
     *quotas.Quotas("network", DEFAULTS, TABLES).routes("/v2.0/quotas"),
     *agents.ROUTES,
+    *flavors.ROUTES,
     *bindings.ROUTES,
     *topology.ROUTES,
     *tags.ROUTES,
@@ -109,6 +120,7 @@ SERVICE = Service(
     permissions=PERMISSIONS,
     error_body=error_body,
     schema=SCHEMA,
+    canonical_path=extensions.checked_path,
     catalog=(CatalogEntry("network", "neutron"),),
     purge=purge,
     quotas=DEFAULTS,

@@ -1,8 +1,25 @@
 """The tables of networks. Columns are called as the APIs call the attributes, but for `ALIASES`."""
 
 from atoll.sql import Schema
-from net.model.balancing import balancers, l7policies, l7rules, listeners, members, monitors, pools
+from net.model.balancing import (
+    balancer_flavors,
+    balancers,
+    flavor_profiles,
+    l7policies,
+    l7rules,
+    listeners,
+    members,
+    monitors,
+    pools,
+)
 from net.model.columns import METADATA
+from net.model.firewalls import (
+    firewall_entries,
+    firewall_groups,
+    firewall_policies,
+    firewall_ports,
+    firewall_rules,
+)
 from net.model.hosting import deliveries, gone_ports, hosts, progress
 from net.model.resources import (
     address_groups,
@@ -14,8 +31,11 @@ from net.model.resources import (
     floating_ips,
     forwardings,
     groups,
+    local_associations,
+    local_ips,
     metering_labels,
     metering_rules,
+    ndp_proxies,
     networks,
     port_groups,
     ports,
@@ -26,6 +46,7 @@ from net.model.resources import (
     rules,
     segment_ranges,
     segments,
+    service_profiles,
     statefulness,
     subnet_pools,
     subnets,
@@ -40,11 +61,18 @@ __all__ = [
     "SCHEMA",
     "address_groups",
     "address_scopes",
+    "balancer_flavors",
     "balancers",
     "conntrack_helpers",
     "default_rules",
     "deliveries",
+    "firewall_entries",
+    "firewall_groups",
+    "firewall_policies",
+    "firewall_ports",
+    "firewall_rules",
     "fixed_ips",
+    "flavor_profiles",
     "flavors",
     "floating_ips",
     "forwardings",
@@ -54,10 +82,13 @@ __all__ = [
     "l7policies",
     "l7rules",
     "listeners",
+    "local_associations",
+    "local_ips",
     "members",
     "metering_labels",
     "metering_rules",
     "monitors",
+    "ndp_proxies",
     "networks",
     "pools",
     "port_groups",
@@ -70,6 +101,7 @@ __all__ = [
     "rules",
     "segment_ranges",
     "segments",
+    "service_profiles",
     "statefulness",
     "subnet_pools",
     "subnets",

@@ -53,6 +53,7 @@ balancers = Table(
     *standard(),
     flag("admin_state_up", default=True),
     text("provider", 64),
+    Column("flavor_id", String(ID_LENGTH)),
     text("vip_address", 64),
     reference("port", name="vip_port_id", dies_with=False),
     link("vip_subnet_id"),
@@ -140,4 +141,14 @@ l7rules = _part(
     Column("key", String(255)),
     text("value"),
     flag("invert", default=False),
+)
+flavor_profiles = Table(
+    "flavor_profile", METADATA, *standard(), text("provider_name", 64), text("flavor_data")
+)
+balancer_flavors = Table(
+    "balancer_flavor",
+    METADATA,
+    *standard(),
+    reference("flavor_profile", dies_with=False),
+    flag("enabled", default=True),
 )

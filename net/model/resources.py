@@ -146,6 +146,9 @@ routers = Table(
     text("host", index=True),
     flag("ha", default=True),
     mapping("metered"),
+    array("gateway_networks"),
+    flag("enable_ndp_proxy", default=False),
+    Column("flavor_id", String(ID_LENGTH)),
     link("qos_policy_id"),
     array("availability_zone_hints"),
 )
@@ -272,7 +275,28 @@ forwardings = Table(
 )
 
 flavors = Table(
-    "flavor", METADATA, *standard(), text("service_type", 36), flag("enabled", default=True)
+    "flavor",
+    METADATA,
+    *standard(),
+    text("service_type", 36),
+    flag("enabled", default=True),
+    array("service_profiles"),
+)
+service_profiles = Table(
+    "service_profile",
+    METADATA,
+    *standard(),
+    text("driver"),
+    text("metainfo"),
+    flag("enabled", default=True),
+)
+ndp_proxies = Table(
+    "ndp_proxy",
+    METADATA,
+    *standard(),
+    reference("router"),
+    reference("port"),
+    text("ip_address", 64, index=True),
 )
 
 topologies = Table(
@@ -316,3 +340,20 @@ conntrack_helpers = Table(
 )
 
 statefulness = Table("statefulness", METADATA, *standard(), flag("stateful", default=True))
+local_ips = Table(
+    "local_ip",
+    METADATA,
+    *standard(),
+    reference("port", name="local_port_id"),
+    text("network_id", ID_LENGTH),
+    text("local_ip_address", 64),
+    text("ip_mode", 16),
+)
+local_associations = Table(
+    "local_association",
+    METADATA,
+    *standard(),
+    reference("local_ip"),
+    reference("port", name="fixed_port_id"),
+    text("fixed_ip", 64),
+)

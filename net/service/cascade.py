@@ -6,7 +6,7 @@ and neither is the port of a server. Either blocks the whole deletion.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import ip_address, ip_network
@@ -16,7 +16,7 @@ from net.errors import NetworkHeld
 from net.service import floating, networks, ports, routers, subnets
 from net.service.balancers import balancers
 from net.service.balancers.parts import BALANCERS
-from net.service.extensions import forwardings, trunks
+from net.service.extensions import forwardings, local_ips, multihoming, ndp, trunks
 from net.service.kinds import Kind
 from net.service.owners import GATEWAY, LEGS, OURS, SUBPORT
 from net.service.work import Ref, Work
@@ -91,6 +91,10 @@ def plan(work: Work, network: Ref) -> Iterator[Step]:
         )
     for row in work.where(model.floating_ips, model.floating_ips.c.floating_port_id.in_(ids)):
         yield Step("floatingip", floating.FLOATING_IPS, row, "delete", floating.remove)
+    for row in _proxies(work, within):
+        yield Step("ndp_proxy", ndp.PROXIES, row, "delete", ndp.remove)
+    for row in work.where(model.local_ips, model.local_ips.c.local_port_id.in_(ids)):
+        yield Step("local_ip", local_ips.LOCAL_IPS, row, "delete", local_ips.remove_all)
     balanced = work.where(model.balancers, vip_network_id=network["id"])
     for row in balanced:
         yield Step("loadbalancer", BALANCERS, row, "delete", balancers.remove_all)
@@ -113,6 +117,18 @@ def plan(work: Work, network: Ref) -> Iterator[Step]:
             yield Step("port", ports.PORTS, port, "delete", ports.remove)
     for row in ranges:
         yield Step("subnet", subnets.SUBNETS, row, "delete", subnets.remove)
+
+
+def _proxies(work: Work, within: Sequence[Ref]) -> list[Ref]:
+    """Return the NDP proxies that are for one of some ports, or that one of them publishes."""
+    table, ids = model.ndp_proxies, [port["id"] for port in within]
+    publishers = [
+        port["device_id"]
+        for port in within
+        if port["device_owner"] == GATEWAY
+        and routers.first_gateway(work, port["device_id"]) == port
+    ]
+    return work.where(table, table.c.port_id.in_(ids) | table.c.router_id.in_(publishers))
 
 
 def _unplugging(work: Work, port: Ref) -> Iterator[Step]:
@@ -139,7 +155,7 @@ def _unplugging(work: Work, port: Ref) -> Iterator[Step]:
             kind,
             router,
             "detach",
-            partial(routers.change, changes={"external_gateway_info": None}),
+            partial(multihoming.remove, ref={"router": {"external_gateways": [port]}}),
         )
     else:
         yield Step(

@@ -20,9 +20,9 @@ from net.service import addresses
 from net.service.extensions import qos
 from net.service.kinds import Kind, grouped, picked, standard
 from net.service.networks import NETWORKS
-from net.service.owners import FLOATING, GATEWAY, INTERFACE
+from net.service.owners import FLOATING, INTERFACE
 from net.service.ports import PORTS, discard, make_service_port, subnets_of
-from net.service.routers import external_network, legs
+from net.service.routers import external_network, first_gateway
 from net.service.work import Ref, Work
 
 _TARGET = ("port_id", "fixed_ip_address")
@@ -216,7 +216,7 @@ def _router_between(work: Work, network_id: str, subnet_id: str) -> str | None:
     found = {
         one["ip_address"]: leg["device_id"]
         for leg in work.where(model.ports, network_id=subnet["network_id"], device_owner=INTERFACE)
-        if any(one["network_id"] == network_id for one in legs(work, leg["device_id"], GATEWAY))
+        if first_gateway(work, leg["device_id"]).get("network_id") == network_id
         for one in addresses.held(work, leg["id"])
         if one["subnet_id"] == subnet_id
     }

@@ -4,10 +4,11 @@ DHCP = "network:dhcp"
 INTERFACE = "network:router_interface"
 GATEWAY = "network:router_gateway"
 FLOATING = "network:floatingip"
+LOCAL = "network:local_ip"
 VIP = "Octavia"
 SUBPORT = "trunk:subport"
 LEGS = (INTERFACE, GATEWAY)
-OURS = frozenset((DHCP, INTERFACE, GATEWAY, FLOATING, VIP))
+OURS = frozenset((DHCP, INTERFACE, GATEWAY, FLOATING, LOCAL, VIP))
 """Ports that come and go with something else."""
 
 AWAITED = "atoll:awaited"

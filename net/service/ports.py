@@ -339,9 +339,10 @@ def _pairs(pairs: Sequence[Ref], mac: str) -> list[Ref]:
 
 
 def _lead_elsewhere(work: Work, port_id: str, held: Sequence[Ref]) -> None:
-    """End floating IPs and port forwardings to addresses that the port no longer has."""
+    """End all that leads to addresses that the port no longer has."""
     floating, forwardings = model.floating_ips, model.forwardings
     kept = [one["ip_address"] for one in held]
+    _withdraw(work, port_id, kept)
     is_ended = (
         forwardings.c.internal_port_id == port_id
     ) & forwardings.c.internal_ip_address.not_in(kept)
@@ -358,3 +359,18 @@ def _lead_elsewhere(work: Work, port_id: str, held: Sequence[Ref]) -> None:
                 fixed_ip_address=None,
                 router_id=None,
             )
+
+
+def _withdraw(work: Work, port_id: str, kept: Sequence[str]) -> None:
+    """Delete the NDP proxies, local IPs and their associations for a port's former addresses."""
+    served = select(model.ports.c.network_id).join(model.local_associations)
+    for table, key, address in (
+        (model.ndp_proxies, "port_id", "ip_address"),
+        (model.local_associations, "fixed_port_id", "fixed_ip"),
+        (model.local_ips, "local_port_id", "local_ip_address"),
+    ):
+        for row in work.where(table, **{key: port_id}):
+            if row[address] not in kept:
+                work.touch("router", row.get("router_id"))
+                work.touch("network", *work.column(served.filter_by(local_ip_id=row["id"])))
+                work.execute(delete(table).filter_by(id=row["id"]))

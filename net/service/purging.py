@@ -10,12 +10,16 @@ from net.service import floating, groups, networks, pools, ports, routers
 from net.service.balancers import balancers
 from net.service.extensions import (
     address_groups,
+    local_ips,
     metering,
+    ndp,
     qos,
     segment_ranges,
     statefulness,
     trunks,
 )
+from net.service.firewalls import groups as firewall_groups
+from net.service.firewalls import policies, rules
 from net.service.owners import INTERFACE
 from net.service.work import Ref, Work
 
@@ -26,7 +30,12 @@ def purge_project(work: Work, project_id: str) -> None:
         (model.floating_ips, floating.remove),
         (model.balancers, balancers.remove_all),
         (model.trunks, trunks.remove),
+        (model.ndp_proxies, ndp.remove),
+        (model.local_ips, local_ips.remove_all),
         (model.routers, _remove_router),
+        (model.firewall_groups, firewall_groups.remove),
+        (model.firewall_policies, policies.remove),
+        (model.firewall_rules, rules.remove),
         (model.ports, ports.remove),
         (model.networks, networks.remove),
         (model.groups, groups.remove),
@@ -44,7 +53,9 @@ def purge_project(work: Work, project_id: str) -> None:
 
 
 def _remove_router(work: Work, row: Ref) -> None:
-    if not work.count(model.floating_ips, router_id=row["id"]):
+    if not any(
+        work.count(one, router_id=row["id"]) for one in (model.floating_ips, model.ndp_proxies)
+    ):
         for port in routers.legs(work, row["id"], INTERFACE):
             ports.discard(work, port)
         routers.remove(work, row)

@@ -23,6 +23,9 @@ DEFAULTS: Mapping[str, int] = MappingProxyType(
         "trunk": -1,
         "address_group": 100,
         "address_scope": 100,
+        "firewall_group": 10,
+        "firewall_policy": 20,
+        "firewall_rule": 100,
     }
 )
 """Neutron's; -1 is no limit."""
@@ -41,5 +44,8 @@ TABLES: Mapping[str, Table] = MappingProxyType(
         "trunk": model.trunks,
         "address_group": model.address_groups,
         "address_scope": model.address_scopes,
+        "firewall_group": model.firewall_groups,
+        "firewall_policy": model.firewall_policies,
+        "firewall_rule": model.firewall_rules,
     }
 )

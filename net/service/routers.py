@@ -23,16 +23,17 @@ from net.errors import (
     TooMany,
 )
 from net.service import addresses, ports
-from net.service.extensions import qos
+from net.service.extensions import flavors, qos
 from net.service.hosts.scheduling import check_zones, zones_of
 from net.service.ip import parse_routes
-from net.service.kinds import Kind, picked, standard
+from net.service.kinds import Kind, grouped, picked, standard
 from net.service.networks import NETWORKS
 from net.service.owners import GATEWAY, INTERFACE, LEGS
 from net.service.ports import PORTS, subnets_of
 from net.service.sharing import EXTERNAL, granted
 from net.service.subnets import SUBNETS
 from net.service.work import Ref, Work
+from net.wanted import GATEWAYS_MAX
 
 ROUTERS = Kind("router", model.routers, lost=RouterNotFound)
 ROUTES_MAX = 1000
@@ -45,6 +46,8 @@ def create(work: Work, ref: Ref) -> Ref:
     work.check_quota("router", model.routers, ref["project_id"])
     work.reserve("create_router", {"ha": True}, ref, "ha")
     check_zones(work, ref)
+    if ref.get("flavor_id"):
+        flavors.check_usable(work, ref["flavor_id"])
     row = ROUTERS.create(work, {**ref, "routes": []})
     work.touch("router", row["id"])
     later = {name: ref[name] for name in ("external_gateway_info", "routes") if ref.get(name)}
@@ -57,12 +60,14 @@ def change(work: Work, row: Ref, changes: Ref) -> Ref:
     ref = row | changes
     if "external_gateway_info" in changes:
         info = changes["external_gateway_info"] or {}
-        _set_gateway(work, row, info)
-        ref["enable_snat"] = info.get("enable_snat", True)
-        if row["enable_snat"] and not ref["enable_snat"]:  # any source address would get outside
-            work.check_admin("update_router:external_gateway_info:enable_snat")
-        ref["qos_policy_id"] = info.get("qos_policy_id")
-        qos.check_usable(work, ref["qos_policy_id"])
+        others = [
+            picked(port, "network_id")
+            for port in gateways(work, row)[1:]
+            if port["network_id"] != info.get("network_id")
+        ]
+        ref["external_gateways"] = [info, *others] if info.get("network_id") else []
+    if "external_gateways" in ref:
+        ref |= _set_gateways(work, row, ref["external_gateways"])
     ref["routes"] = parse_routes(ref["routes"] or ())
     changed = ROUTERS.change(work, row, ref)
     _check_routes(work, changed, row["routes"])
@@ -74,7 +79,7 @@ def remove(work: Work, row: Ref) -> None:
     """Delete a router that is in no network of guests."""
     if legs(work, row["id"], INTERFACE):
         raise RouterInUse(row["id"], "still has ports")
-    _set_gateway(work, row, {})
+    _set_gateways(work, row, [])
     ROUTERS.delete(work, row["id"])
     work.touch("router", row["id"])
 
@@ -142,6 +147,16 @@ def legs(work: Work, router_id: str, owner: str) -> list[Ref]:
     return work.where(model.ports, device_id=router_id, device_owner=owner)
 
 
+def gateways(work: Work, row: Ref) -> list[Ref]:
+    """Return a router's ports outside, in their order."""
+    return _in_order(row, legs(work, row["id"], GATEWAY))
+
+
+def first_gateway(work: Work, router_id: str) -> Ref:
+    """Return the port with a router's default route and floating IPs; empty if it has none."""
+    return next(iter(gateways(work, ROUTERS.get(work, router_id))), {})
+
+
 def connected(work: Work, router_id: str) -> list[Ref]:
     """Return a router's subnets, with `port_id`, `device_owner` and `ip_address` of its legs."""
     held, table = model.fixed_ips, model.ports
@@ -169,47 +184,79 @@ def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
     ids = [row["id"] for row in rows]
     outer = work.where(model.ports, model.ports.c.device_id.in_(ids), device_owner=GATEWAY)
     fixed, zones = addresses.fixed_ips(work, [port["id"] for port in outer]), zones_of(work, rows)
-    gateways = {
-        port["device_id"]: {
-            "network_id": port["network_id"],
-            "external_fixed_ips": fixed[port["id"]],
-        }
-        for port in outer
-    }
-    columns = ("admin_state_up", "routes", "availability_zone_hints")
+    by_router = grouped(outer, "device_id")
+    columns = (
+        "admin_state_up",
+        "routes",
+        "availability_zone_hints",
+        "enable_ndp_proxy",
+        "flavor_id",
+    )
+
+    def outside(row: Ref) -> Ref:
+        infos = [
+            {"network_id": port["network_id"], "external_fixed_ips": fixed[port["id"]]}
+            | picked(row, "enable_snat", "qos_policy_id")
+            for port in _in_order(row, by_router[row["id"]])
+        ]
+        return {"external_gateways": infos, "external_gateway_info": next(iter(infos), None)}
+
     return [
         {
             **shown,
+            **outside(row),
             "status": "ACTIVE",
-            "external_gateway_info": gateways[row["id"]]
-            | picked(row, "enable_snat", "qos_policy_id")
-            if row["id"] in gateways
-            else None,
             "availability_zones": zones[row["id"]],
-            "flavor_id": None,
             **({"ha": row["ha"]} if work.is_admin else {}),
         }
         for row, shown in zip(rows, standard(work, rows, *columns), strict=True)
     ]
 
 
-def _set_gateway(work: Work, row: Ref, info: Ref) -> None:
-    """Lead a router to an external network, or to none."""
-    wanted, fixed = info.get("network_id"), info.get("external_fixed_ips") or []
-    port = next(iter(legs(work, row["id"], GATEWAY)), None)
-    if port and port["network_id"] != wanted:
+def _in_order(row: Ref, outer: Sequence[Ref]) -> list[Ref]:
+    ranks = {id_: rank for rank, id_ in enumerate(row["gateway_networks"])}
+    return sorted(outer, key=lambda port: ranks.get(port["network_id"], 0))
+
+
+def _set_gateways(work: Work, row: Ref, infos: Sequence[Ref]) -> Ref:
+    """Lead a router to some external networks, and to no others; return its new columns."""
+    wanted = [one["network_id"] for one in infos]
+    if len(wanted) > GATEWAYS_MAX:
+        raise TooMany("router", GATEWAYS_MAX, "gateways")
+    if len(set(wanted)) < len(wanted):
+        raise BadRequest("router", "A router has at most one gateway in each network")
+    old = {port["network_id"]: port for port in gateways(work, row)}
+    if old and (first := next(iter(old))) not in wanted[:1]:
         if work.count(model.floating_ips, router_id=row["id"]):
-            raise GatewayNeeded(row["id"], port["network_id"])
-        ports.discard(work, port)
-        port = None
-    if not wanted:
-        return
-    network, subnets = external_network(work, wanted, "router"), subnets_of(work, wanted)
-    port = (
-        ports.store(work, port, {})
-        if port
-        else ports.make_service_port(work, wanted, GATEWAY, row["id"])
-    )
+            raise GatewayNeeded(row["id"], first)
+        if work.count(model.ndp_proxies, router_id=row["id"]):
+            raise RouterInUse(row["id"], "needs its gateway for an NDP proxy")
+    for network_id in old.keys() - wanted:
+        ports.discard(work, old[network_id])
+    for info in infos:
+        _set_gateway(work, row, old.get(info["network_id"]), info)
+    columns: Ref = {"gateway_networks": wanted}
+    for name, default in (("enable_snat", True), ("qos_policy_id", None)):
+        columns[name], *others = {one[name] for one in infos if name in one} or {default}
+        if others:
+            raise BadRequest("router", f"All gateways of a router have the same {name}")
+    is_wider = row["enable_snat"] or set(wanted) - old.keys()
+    if is_wider and not columns["enable_snat"]:  # any source address would get outside
+        work.check_admin("update_router:external_gateway_info:enable_snat")
+    if columns["qos_policy_id"] != row["qos_policy_id"]:
+        qos.check_usable(work, columns["qos_policy_id"])
+    return columns
+
+
+def _set_gateway(work: Work, row: Ref, port: Ref | None, info: Ref) -> None:
+    """Make a router's port in an external network, or change the one that it has."""
+    wanted, fixed = info["network_id"], info.get("external_fixed_ips") or []
+    if port:
+        network, port = NETWORKS.get(work, wanted), ports.store(work, port, {})
+    else:
+        network = external_network(work, wanted, "router")
+        port = ports.make_service_port(work, wanted, GATEWAY, row["id"])
+    subnets = subnets_of(work, wanted)
     held = {one["ip_address"] for one in addresses.held(work, port["id"])}
     if {one.get("ip_address") for one in fixed} - {None, *held} and not work.owns(network):
         work.check_admin("update_router:external_gateway_info:external_fixed_ips")
@@ -279,7 +326,7 @@ def _check_apart(subnets: Sequence[Ref]) -> None:
 
 
 def _check_unneeded(work: Work, row: Ref, subnet: Ref) -> None:
-    """See that no floating IP leads into a subnet by this router, and no route out by it."""
+    """See that no floating IP, route or NDP proxy of a router depends on a subnet."""
     floating, range_ = model.floating_ips, ip_network(subnet["cidr"])
     targets = select(floating.c.fixed_ip_address, model.forwardings.c.internal_ip_address)
     statement = targets.outerjoin(model.forwardings).where(floating.c.router_id == row["id"])
@@ -287,6 +334,9 @@ def _check_unneeded(work: Work, row: Ref, subnet: Ref) -> None:
         raise InterfaceNeeded(subnet["id"], row["id"])
     if any(ip_address(route["nexthop"]) in range_ for route in row["routes"]):
         raise InterfaceNeededByRoute(subnet["id"], row["id"])
+    for proxy in work.where(model.ndp_proxies, router_id=row["id"]):
+        if ip_address(proxy["ip_address"]) in range_:
+            raise RouterInUse(row["id"], f"needs subnet {subnet['id']} for an NDP proxy")
 
 
 def _check_routes(work: Work, row: Ref, old: Sequence[Ref]) -> None:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+import trio
 from asgi_client import Answer, ask
 from documents import CLOUD
 from starlette.requests import Request
@@ -20,10 +21,17 @@ from atoll.policy import Caller
 from atoll.roles import RoleContext
 from atoll.web import ServiceContext
 from atoll.world import real_world
+from net import model
 from net.api.octavia.service import SERVICE as OCTAVIA
 from net.api.service import SERVICE
-from net.service.net import Net
+from net.service.net import ITSELF, Net
 from net.wanted import parse
+
+_PATHS = {
+    "ndp_proxy": "ndp_proxies",
+    "local_ip": "local_ips",
+    "service_profile": "service_profiles",
+}
 
 
 class Limits:
@@ -64,7 +72,7 @@ class Project:
         path = (f"{below}/{kind}s" if below else f"{kind.replace('_', '-')}s").replace(
             "cys", "cies"
         )
-        answer = await self.ask("POST", path, {kind: attributes})
+        answer = await self.ask("POST", _PATHS.get(kind, path), {kind: attributes})
         assert answer.status == 201, answer
         return answer.json[kind]
 
@@ -98,6 +106,16 @@ class Project:
             await self.put(f"routers/{router['id']}/add_router_interface", subnet_id=subnet["id"])
         return router
 
+    async def firewall(self, router: Any, subnet: Any, **policies: list[Any]) -> Any:
+        """Guard a router's interface in a subnet, by rules for `ingress` and `egress`."""
+        named = {}
+        for direction, rules in policies.items():
+            ids = [(await self.make("firewall_rule", "fwaas", **one))["id"] for one in rules]
+            policy = await self.make("firewall_policy", "fwaas", firewall_rules=ids)
+            named[f"{direction}_firewall_policy_id"] = policy["id"]
+        (leg,) = await self.get(f"ports?device_id={router['id']}&network_id={subnet['network_id']}")
+        return await self.make("firewall_group", "fwaas", ports=[leg["id"]], **named)
+
     async def refused(self, status: int, kind: str, method: str, path: str, **body: object) -> str:
         """See that something is refused by Neutron's name for it, and return the sentence."""
         answer = await self.ask(method, path, body or None)
@@ -122,6 +140,13 @@ class Neutron:
     def __post_init__(self) -> None:
         self.alice, self.bob = Project(self.app, "alice"), Project(self.app, "bob")
         self.admin = Project(self.app, "admins", ("admin", "member", "reader"))
+
+    async def settled(self) -> None:
+        """Wait until hosts have carried out everything."""
+        is_behind = model.deliveries.c.done_revision < model.deliveries.c.revision
+        with trio.fail_after(60):
+            while await self.net.read(ITSELF, lambda work: work.exists(is_behind)):
+                await trio.sleep(0.05)
 
     async def outside(self) -> Any:
         """Make the default external network, and return its subnet."""

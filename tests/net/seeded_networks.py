@@ -11,10 +11,8 @@ from documents import CLOUD
 from guest import Guest
 from neutron import Neutron, Project, address
 
-from net import model
 from net.agent.inside import inside
 from net.agent.kernel.programs import batch
-from net.service.net import ITSELF
 from net.taps import take_tap, taps_socket
 
 FAR = "192.0.2.77"
@@ -24,14 +22,15 @@ PATIENCE_S = 60
 _SENDER = ("egress_rule", "source_down", "foreign_address")
 _RECEIVER = ("ingress_rule", "stateless", "target_down", "network_down", "silent")
 _ROUTED = ("router_down", "leg_down")
+_WALLED = ("firewall_ingress", "firewall_egress", "firewall_down")
 FAULTS = {
     "lan": (*_SENDER, *_RECEIVER),
-    "routed": (*_SENDER, *_RECEIVER, *_ROUTED, "source_detached", "target_detached"),
+    "routed": (*_SENDER, *_RECEIVER, *_ROUTED, "source_detached", "target_detached", *_WALLED),
     "chain": ("ingress_rule", *_ROUTED, "no_route", "no_way_back", "dead_hop", "loop"),
-    "outbound": (*_SENDER, *_ROUTED, "no_gateway", "no_snat", "source_detached"),
-    "inbound": (*_RECEIVER, *_ROUTED, "no_floating_ip"),
-    "forwarded": ("ingress_rule", "stateless", "router_down"),
-    "hairpin": ("ingress_rule", "egress_rule", "stateless"),
+    "outbound": (*_SENDER, *_ROUTED, "no_gateway", "no_snat", "source_detached", "firewall_egress"),
+    "inbound": (*_RECEIVER, *_ROUTED, "no_floating_ip", "firewall_ingress"),
+    "forwarded": ("ingress_rule", "stateless", "router_down", "firewall_ingress"),
+    "hairpin": ("ingress_rule", "egress_rule", "stateless", "firewall_ingress", "firewall_egress"),
 }
 CASES = [(shape, fault) for shape, faults in FAULTS.items() for fault in faults]
 KINDS = {
@@ -39,6 +38,7 @@ KINDS = {
     **dict.fromkeys(("source_down", "target_down", "leg_down"), "port_down"),
     **dict.fromkeys(("source_detached", "target_detached", "no_gateway"), "no_route"),
     **dict.fromkeys(("no_way_back", "dead_hop", "loop"), "no_route"),
+    **dict.fromkeys(_WALLED, "firewall"),
     "foreign_address": "address_not_allowed",
     "silent": "no_answer",
 }
@@ -77,6 +77,8 @@ class Site:
         await self._make_way_in()
         for name, port in self._ports.items():
             await self._make_rules(name, port["security_groups"][0])
+        for name in names if self.fault in _WALLED else ():
+            await self._make_firewall(name)
         await self._switch_off()
         for name, port in self._ports.items():
             tap = await take_tap(taps_socket(CLOUD), port["id"], deadline_s=PATIENCE_S)
@@ -98,12 +100,7 @@ class Site:
 
     async def verdict(self) -> Any:
         """Ask, once the host has carried out everything."""
-        sent = model.deliveries
-        with trio.fail_after(PATIENCE_S):
-            while await self._cloud.net.read(
-                ITSELF, lambda work: work.exists(sent.c.done_revision < sent.c.revision)
-            ):
-                await trio.sleep(0.05)
+        await self._cloud.settled()
         ids = {name: {"port_id": port["id"]} for name, port in self._ports.items()}
         by_address = self.shape in ("outbound", "hairpin") or ("a" in ids and self._port % 2)
         question = {
@@ -223,6 +220,33 @@ class Site:
         }
         for rule in rules:
             await self.user.make("security_group_rule", **usual | rule)
+
+    async def _make_firewall(self, name: str) -> None:
+        """Guard a subnet by rules that nearly fit and would do the opposite, and one that fits."""
+        direction = "egress" if name == "a" else "ingress"
+        is_fault = self.fault == f"firewall_{direction}"
+        source, target, protocol = *self._addresses.values(), {"protocol": self._protocol}
+        fits = [{}, protocol, {"source_ip_address": source}, {"destination_ip_address": target}]
+        misses = [
+            {"ip_version": 10 - self._version},
+            {"protocol": "udp" if self._protocol == "tcp" else "tcp"},
+            {"source_ip_address": target},
+            {"destination_ip_address": source},
+            {"enabled": False},
+        ]
+        if self._protocol != "icmp":
+            fits.append(protocol | {"destination_port": f"{self._port}:{self._port + 1}"})
+            misses.append(protocol | {"destination_port": self._port + 5})
+            misses.append(protocol | {"source_port": self._port})
+        right, wrong = ("allow", self._random.choice(("deny", "reject")))[:: -1 if is_fault else 1]
+        rules = [{"action": wrong, **one} for one in misses]
+        if not is_fault or self._random.random() < 0.7:
+            rules += [{"action": right, **self._random.choice(fits)}, {"action": wrong}]
+        policy = {direction: [{"ip_version": self._version, **one} for one in rules]}
+        group = await self.user.firewall(self._router, self._subnets[name], **policy)
+        if (name, self.fault) == ("b", "firewall_down"):
+            path = f"fwaas/firewall_groups/{group['id']}"
+            await self.user.put(path, firewall_group={"admin_state_up": False})
 
     async def _make_routers(self, near: Any, far: Any) -> None:
         if self.shape == "lan":

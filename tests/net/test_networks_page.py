@@ -11,11 +11,26 @@ import pytest
 sys.path += [str(Path(__file__).parents[1] / name) for name in ("cloud", "compute")]
 
 from real_cloud import CLIENTS, FLAGS, end
-from running_cloud import RunningCloud
+from real_user import NEUTRON, User
+from running_cloud import RunningCloud, wait_for
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 
 PAGE = Path(__file__).parents[2] / "docs" / "networks.md"
+
+
+def check_bill(data: Path) -> None:
+    """See that the page's metering label bills a packet that leaves by the gateway."""
+    (outer,) = User(data).named(f"{NEUTRON}/routers", "router")["external_gateway_info"][
+        "external_fixed_ips"
+    ]
+
+    def is_billed() -> bool:
+        subprocess.check_output(["busybox", "ping", "-c1", "-W60", outer["ip_address"]])
+        meter = (Path(sys.executable).with_name("atoll"), "meter", "--project", "demo")
+        return "bandwidth" in subprocess.check_output([*meter, "--data", data], text=True)
+
+    wait_for(is_billed, 180)
 
 
 def test_commands_work_and_print_what_the_page_shows(tmp_path: Path) -> None:
@@ -30,7 +45,7 @@ def test_commands_work_and_print_what_the_page_shows(tmp_path: Path) -> None:
         return done.stdout + done.stderr
 
     cloud, page = RunningCloud(tmp_path / "atoll-data"), PAGE.read_text()
-    cloud.start(*FLAGS)
+    cloud.start(*FLAGS, "--set", "metering.interval_s=10")
     try:
         for script in re.findall(r"```sh\n(.*?)```", page, re.DOTALL):
             if "openstack" in script:
@@ -43,6 +58,7 @@ def test_commands_work_and_print_what_the_page_shows(tmp_path: Path) -> None:
         assert "yes " in paste("atoll reach 10.64.0.4 192.0.2.7 --udp 53")
         assert "no port 'nobody'" in paste("atoll reach nobody db", 2)
         assert "OS_PASSWORD is not set" in paste("OS_PASSWORD= atoll reach shop db", 2)
+        check_bill(cloud.folder.root)
     finally:
         end(cloud)
     assert cloud.surprises() == []

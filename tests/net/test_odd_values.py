@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from neutron import Listener, Neutron
+from neutron import Listener, Neutron, Project
 
 from net.api.collections import ALL
 from net.api.octavia.service import COLLECTIONS
@@ -24,6 +24,8 @@ PLAIN = {
     "conntrack_helper": {"helper": "ftp", "protocol": "tcp", "port": 21},
     "security_group_default_statefulness": {"stateful": True},
     "flavor": {"service_type": "L3_ROUTER_NAT"},
+    "flavorprofile": {"name": "a", "provider_name": "amphora", "flavor_data": "{}"},
+    "firewall_rule": {"protocol": "tcp"},
     "member": {"address": "10.0.0.9", "protocol_port": 1},
     "rule": {"type": "PATH", "compare_type": "REGEX", "value": "/"},
 }
@@ -50,12 +52,13 @@ async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
     label = await admin.ask("POST", "metering/metering-labels", {"metering_label": {"name": "a"}})
     parents = {
         "router_id": router["id"],
+        "local_ip_id": (await admin.make("local_ip", **network))["id"],
         "pool_id": balancer["pools"][0]["id"],
         "l7policy_id": (await admin.make("l7policy", "lbaas", **policy))["id"],
         "policy_id": (await admin.make("policy", "qos"))["id"],
         "floatingip_id": (await admin.make("floatingip", **floating))["id"],
     }
-    return PLAIN | {
+    return PLAIN | await rare_examples(admin, outside, port) | {
         "subnet": {**network, "cidr": "10.1.0.0/24"},
         "port": network,
         "floatingip": floating,
@@ -97,6 +100,19 @@ async def examples(cloud: Neutron) -> tuple[dict[str, Any], dict[str, str]]:
     }, parents
 
 
+async def rare_examples(admin: Project, outside: Any, port: Any) -> dict[str, Any]:
+    await admin.make("subnet", network_id=outside["network_id"], cidr="fd09::/64", ip_version=6)
+    subnet = await admin.subnet("fd01::/64")
+    router = await admin.router(subnet, outside=outside, enable_ndp_proxy=True)
+    profile = await admin.make("flavorprofile", "lbaas", **PLAIN["flavorprofile"])
+    return {
+        "ndp_proxy": {"router_id": router["id"], "port_id": (await admin.port(subnet))["id"]},
+        "local_ip": {"network_id": port["network_id"]},
+        "port_association": {"fixed_port_id": port["id"]},
+        "/v2/lbaas/flavors": {"name": "a", "flavor_profile_id": profile["id"]},
+    }
+
+
 async def test_each_is_taken_or_refused(cloud: Neutron) -> None:
     (bodies, parents), host, failed = await examples(cloud), Listener(cloud, "h"), []
 
@@ -109,12 +125,15 @@ async def test_each_is_taken_or_refused(cloud: Neutron) -> None:
         return answer
 
     for one in (one for one in (*ALL, *COLLECTIONS) if one.new):
-        path, good = one.url.split("/", 2)[2].format(**parents), bodies.get(one.name, {})
+        path, good = (
+            one.url.split("/", 2)[2].format(**parents),
+            bodies.get(one.url) or bodies.get(one.name, {}),
+        )
         for odd in oddities(one.new):
             answer = await attempt("POST", path, {one.name: good | odd})
             if answer.status == 201:
-                await cloud.admin.delete(f"{path}/{answer.json[one.name]['id']}")
-        id_ = (await attempt("POST", path, {one.name: good})).json[one.name]["id"]
+                await cloud.admin.delete(f"{path}/{answer.json[one.name][one.key]}")
+        id_ = (await attempt("POST", path, {one.name: good})).json[one.name][one.key]
         for odd in oddities(one.changes):
             await attempt("PUT", f"{path}/{id_}", {one.name: odd})
         listing = next(one.routes()).listing

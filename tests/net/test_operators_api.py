@@ -66,3 +66,35 @@ async def test_routers_get_labels_and_helpers_and_tell_what_they_count(cloud: Ne
     await admin.delete(f"metering/metering-labels/{label}")
     await host.follow()
     assert (host.things[id_].meters, await cloud.net.read(ITSELF, list_usage)) == ((), [])
+
+
+async def test_flavors_of_routers_and_load_balancers(cloud: Neutron) -> None:
+    admin, alice, host = cloud.admin, cloud.alice, Listener(cloud, "h")
+    id_ = (await admin.make("flavor", service_type="L3_ROUTER_NAT"))["id"]
+    await alice.refused(400, "BadRequest", "POST", "routers", router={"flavor_id": id_})
+    profile = {"id": (await admin.make("service_profile", driver="atoll"))["id"]}
+    await admin.ask("POST", f"flavors/{id_}/service_profiles", {"service_profile": profile})
+    subnet = await alice.subnet("10.0.0.0/24")
+    router = await alice.router(subnet, flavor_id=id_)
+    await admin.refused(409, "FlavorInUse", "DELETE", f"flavors/{id_}")
+    await admin.refused(409, "ServiceProfileInUse", "DELETE", f"service_profiles/{profile['id']}")
+    await admin.delete(f"flavors/{id_}/service_profiles/{profile['id']}")
+    await admin.delete(f"service_profiles/{profile['id']}")
+
+    said = {"name": "big", "provider_name": "amphora", "flavor_data": '{"compute_flavor": "1"}'}
+    answer = await admin.ask("POST", "lbaas/flavorprofiles", {"flavorprofile": said})
+    assert "flavor_data.compute_flavor" in answer.json["faultstring"]
+    said["flavor_data"] = '{"threads": 2, "loadbalancer_topology": "ACTIVE_STANDBY"}'
+    profile = await admin.make("flavorprofile", "lbaas", **said)
+    id_ = (await admin.make("flavor", "lbaas", name="big", flavor_profile_id=profile["id"]))["id"]
+    balancer = await alice.make("loadbalancer", "lbaas", vip_subnet_id=subnet["id"], flavor_id=id_)
+    for is_moving, carrier in ((True, router), (False, balancer)):
+        await admin.put(f"routers/{router['id']}", router={"ha": is_moving})
+        await host.follow()
+        assert [one.threads for one in host.things[carrier["id"]].balancers] == [2]
+    for path in (f"flavors/{id_}", f"flavorprofiles/{profile['id']}"):
+        assert (await admin.ask("DELETE", f"lbaas/{path}")).status == 409
+
+
+async def test_a_missing_extension_is_named(cloud: Neutron) -> None:
+    assert "vpnaas" in await cloud.alice.refused(404, "HTTPNotFound", "GET", "vpn/vpnservices")

@@ -37,7 +37,7 @@ from net.agent.removal import remove_networks
 from net.agent.servers.processes import dismiss
 from net.plugins.interface import GROUP, load_plugin
 from net.settings import NetSettings
-from net.wanted import Network, Parent, Port, Qos, Segment
+from net.wanted import LocalIp, Network, Parent, Port, Qos, Segment
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
@@ -105,6 +105,21 @@ def test_guests_reach_whom_their_groups_allow_on_any_host(hosts: Hosts) -> None:
         assert carries(*kept)
         assert not carries(*ended, SILENCE_S)
     assert inside(hosts[0].name, hosts[0].host.drift) == {}
+
+
+@pytest.mark.long
+def test_a_local_ip_leads_to_a_port_whose_groups_allow_it(hosts: Hosts) -> None:
+    host, ports = hosts[0], [guest_port(11, OPEN), guest_port(12, OPEN), guest_port(13, DEFAULT)]
+    local = tuple(
+        LocalIp(address=one.addresses[0] + 40, port=one.id, target=one.addresses[0])
+        for one in ports[1:]
+    )
+    host.settle(document(1, lan(*ports, local_ips=local)))
+    client, cache, closed = (host.leased(port).name for port in ports)
+    for address in ("10.0.0.52", "10.0.0.12"):
+        assert caller(client, cache, address) == "10.0.0.11"
+    assert is_stopped(client, closed, "10.0.0.53")
+    assert inside(host.name, host.host.drift) == {}
 
 
 def test_a_guest_moves_and_a_host_leaves_no_trace(hosts: Hosts) -> None:

@@ -78,6 +78,8 @@ def _ip(step: plan.Step, place: Place) -> str:
             return f"address add {address} dev {name}{' nodad' if address.version == 6 else ''}"
         case plan.Take(name, address):
             return f"address delete {address} dev {name}"
+        case plan.Proxy(name, address, is_on):
+            return f"neighbour {'replace' if is_on else 'delete'} proxy {address} dev {name}"
         case plan.Open(way):
             return f"route replace {way.to} via {way.via}"
         case plan.Close(way):

@@ -35,12 +35,16 @@ def read(place: Place, settings: Mapping[str, str]) -> Shape:
     is_host = place.namespace == HOST
 
     def there() -> Shape:
-        asked = ["address show", *(() if is_host else ["route show table all"])]
+        asked = [
+            "address show",
+            "neighbour show proxy",
+            *(() if is_host else ["route show table all"]),
+        ]
         told = run("ip", "-json", "-details", "-batch", "-", lines=asked)
-        links, *routes = map(json.loads, told.splitlines())
+        links, proxies, *routes = map(json.loads, told.splitlines())
         return Shape(
             links={
-                one["ifname"]: _link(one, is_host)
+                one["ifname"]: _link(one, proxies, is_host)
                 for one in links
                 if is_host or (one["link_type"] == "ether" and one["ifname"] not in _FALLBACKS)
             },
@@ -92,7 +96,7 @@ def attached(namespace: str) -> set[str]:
     return {one["ifname"] for one in links if "LOWER_UP" in one["flags"]}
 
 
-def _link(told: Mapping[str, Any], is_host: bool) -> Link:
+def _link(told: Mapping[str, Any], proxies: Iterable[Mapping[str, Any]], is_host: bool) -> Link:
     kind = told.get("linkinfo", {}).get("info_kind", "")
     return Link(
         kind="tap" if kind == "tun" else kind,
@@ -105,6 +109,9 @@ def _link(told: Mapping[str, Any], is_host: bool) -> Link:
             if not (is_host and one["scope"] == "link")  # there the kernel makes these
         ),
         peers=_peers(told["ifname"]) if kind == "vxlan" and not is_host else frozenset(),
+        proxied=frozenset(
+            ip_address(one["dst"]) for one in proxies if one.get("dev") == told["ifname"]
+        ),
         is_up="UP" in told["flags"],
         group=int(told["group"]) if told["group"].isdigit() else 0,
         alias=told.get("ifalias", ""),

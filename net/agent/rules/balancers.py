@@ -47,8 +47,8 @@ def balancing_rules(router: Router, failing: Collection[str]) -> str:
         for listener in balancer.udp_listeners:
             name, mark = f"udp_{listener.id}", int(digest(listener.id)[:8], 16) | 1
             flows, inward, outward = (f"{one}_{listener.id}" for one in COUNTERS)
-            if router.gateway and is_hidden:
-                outside = f'iifname "{leg(router.gateway.id)}"'
+            for gateway in router.gateways if is_hidden else ():
+                outside = f'iifname "{leg(gateway.id)}"'
                 arriving.append(f"{outside} ip daddr {balancer.address} return")
             for address, ports in entrances(router, balancer.address, listener.port):
                 span = f"{ports[0]}-{ports[-1]}" if ports[1:] else ports[0]

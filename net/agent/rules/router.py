@@ -44,7 +44,7 @@ def router_rules(router: Router, hosts: Iterable[Address]) -> str:
         "inet",
         "passing",
         name_set("legs", (leg(one.id) for one in router.legs)),
-        name_set("gateway", [leg(router.gateway.id)] if router.gateway else ()),
+        name_set("gateway", (leg(one.id) for one in router.gateways)),
         address_sets("hosts", hosts),
         address_sets("not_routed", map(ip_network, NOT_ROUTED)),
         *(
@@ -57,6 +57,7 @@ def router_rules(router: Router, hosts: Iterable[Address]) -> str:
             "to_the_router", *(_input(router) if router.is_up else ()), hook=hook("input", "drop")
         ),
         chain("from_the_router", "ct state new jump opening", hook=hook("output", "accept")),
+        *_publishing(router),
         *_quality(router),
         *_metering(router),
         *_helping(router),
@@ -110,6 +111,15 @@ def _input(router: Router) -> Iterator[str]:
         for listener in balancer.tcp_listeners:
             yield from admission(balancer, listener, f"{target} tcp dport {listener.port} accept")
     yield "counter drop"
+
+
+def _publishing(router: Router) -> Iterator[str]:
+    """Yield what keeps the outside from IPv6 addresses that have no NDP proxy."""
+    if router.published is not None:
+        own = (at.ip for one in router.gateways for at in one.addresses)
+        yield address_sets("published", (*router.published, *own, ip_network("fe80::/10")))
+        rule = "iifname @gateway ct direction original ip6 daddr != @published6 counter drop"
+        yield chain("publishing", rule, hook=hook("prerouting", "accept", "dstnat - 2"))
 
 
 def _quality(router: Router) -> Iterator[str]:
@@ -191,6 +201,8 @@ def _forwarding(one: Forwarding) -> str:
 
 
 def _leaving(router: Router) -> Iterator[str]:
+    for one in router.extra_gateways:
+        yield f'oifname "{leg(one.id)}" {"masquerade" if router.hides else "accept"}'
     if router.gateway is None:
         return
     name = f'"{leg(router.gateway.id)}"'

@@ -8,10 +8,18 @@ from dataclasses import replace
 from pathlib import Path
 
 from net.agent.shape import Server
-from net.balancing import Balancer, Condition, Listener, Member, Monitor, Policy, Pool
+from net.balancing import (
+    CONNECTIONS_MAX,
+    Balancer,
+    Condition,
+    Listener,
+    Member,
+    Monitor,
+    Policy,
+    Pool,
+)
 from net.naming import of
 
-CONNECTIONS_MAX = 20_000
 DRAIN_S = 3600
 """How long connections may go on under a configuration that was replaced."""
 
@@ -76,19 +84,26 @@ def balancer_server(balancer: Balancer, router: Path, failing: Collection[str] =
         for id_ in sorted(filter(None, used)):  # a pool that is switched off has no members
             lines += _backend(pools.get(id_, Pool(id=id_)), listener, folder)
     parts: tuple[Listener | Pool, ...] = (*balancer.listeners, *balancer.pools)
-    return haproxy(folder, lines, {name: pem for one in parts for _, name, pem in _files(one)})
+    files = {name: pem for one in parts for _, name, pem in _files(one)}
+    return haproxy(folder, lines, files, balancer.threads, balancer.connections_max)
 
 
-def haproxy(folder: Path, sections: list[str], files: dict[str, str]) -> Server:
+def haproxy(
+    folder: Path,
+    sections: list[str],
+    files: dict[str, str],
+    threads: int = 1,
+    connections_max: int = CONNECTIONS_MAX,
+) -> Server:
     """Return an HAProxy that runs as nobody, and can read no file once it has started."""
     lines = (
         "global",
         "uid 65534",
         "gid 65534",
         f"chroot {folder}",
-        f"maxconn {CONNECTIONS_MAX}",
+        f"maxconn {connections_max}",
         "no strict-limits",
-        "nbthread 1",
+        f"nbthread {threads}",
         "localpeer local",
         f"hard-stop-after {DRAIN_S}s",
         "max-spread-checks 500ms",

@@ -8,6 +8,7 @@ from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 from types import MappingProxyType
 
 from net import naming
+from net.agent.rules.local_ips import answered, local_ip_rules
 from net.agent.rules.network import METADATA, network_rules
 from net.agent.rules.qos import guarantees
 from net.agent.shape import End, Link, Shape, place
@@ -62,7 +63,8 @@ def network_shape(site: Site, id_: str, network: Network, wiring: Mapping[str, L
     return Shape(
         links=links,
         settings=SETTINGS,
-        rules=network_rules(network, wiring, site.settings.connections_max),
+        rules=network_rules(network, wiring, site.settings.connections_max)
+        + local_ip_rules(network),
         servers=dhcp_servers(network, place(site.cloud, id_).folder),
     )
 
@@ -100,5 +102,6 @@ def _bridge(id_: str, network: Network) -> Link:
     }
     if addresses:
         addresses.add(IPv4Interface(METADATA))
+    addresses.update(answered(network))
     mac = service[0].mac if service else naming.own_mac(id_)
     return replace(bridge(network.mtu, mac), addresses=with_link_local(addresses, mac))

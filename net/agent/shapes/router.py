@@ -8,6 +8,7 @@ from types import MappingProxyType
 
 from net import naming
 from net.agent.rules.balancers import balancing_rules
+from net.agent.rules.firewalls import firewall_rules
 from net.agent.rules.router import router_rules
 from net.agent.shape import End, Link, Shape, Way, place
 from net.agent.shapes.dnsmasq import advertisers
@@ -25,6 +26,7 @@ SETTINGS: Mapping[str, str] = MappingProxyType(
         "ipv4/conf/all/send_redirects": "0",
         "ipv4/conf/default/send_redirects": "0",
         "ipv6/conf/all/forwarding": "1",
+        "ipv6/conf/all/proxy_ndp": "1",
     }
 )
 
@@ -41,20 +43,22 @@ def router_shape(
         hosts: addresses of the cloud's hosts.
         failing: ids of members of load balancers that are down.
     """
-    legs = (*router.legs, *([router.gateway] if router.gateway else []))
+    legs = (*router.legs, *router.gateways)
     folder = place(cloud, id_).folder
     balancers = (balancer_server(one, folder, failing) for one in router.balancers)
     return Shape(
         links={naming.leg(leg.id): _link(cloud, router, leg) for leg in legs},
         ways=_ways(router, legs),
         settings=SETTINGS,
-        rules=router_rules(router, hosts) + balancing_rules(router, failing),
+        rules=router_rules(router, hosts)
+        + balancing_rules(router, failing)
+        + firewall_rules(router),
         servers=(*advertisers(router, folder), *balancers),
     )
 
 
 def _link(cloud: str, router: Router, leg: Leg) -> Link:
-    others = {one.address for one in router.balancers if _is_near(one.address, leg)}
+    others = {one.address for one in router.balancers if leg.is_near(one.address)}
     if leg is router.gateway:
         others.update(one.outside for one in router.floating)
         others.update(one.outside for one in router.forwardings)
@@ -64,12 +68,9 @@ def _link(cloud: str, router: Router, leg: Leg) -> Link:
         mtu=leg.mtu,
         mac=leg.mac,
         addresses=with_link_local({*leg.addresses, *map(ip_interface, others)}, leg.mac),
+        proxied=frozenset(router.published or () if leg is router.gateway else ()),
         far=End(naming.namespace(cloud, leg.network), naming.router_port(leg.id)),
     )
-
-
-def _is_near(address: Address, leg: Leg) -> bool:
-    return any(address in one.network for one in leg.addresses)
 
 
 def _is_own(address: Address, own: Interface) -> bool:
@@ -88,7 +89,7 @@ def _ways(router: Router, legs: Sequence[Leg]) -> frozenset[Way]:
     usable = {
         way.to: way
         for way in ways
-        if any(_is_near(way.via, leg) for leg in legs)
+        if any(leg.is_near(way.via) for leg in legs)
         and not any(way.to == one.network or _is_own(way.via, one) for one in own)
     }
     return frozenset(usable.values())

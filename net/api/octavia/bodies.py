@@ -9,6 +9,7 @@ from pydantic import BeforeValidator, Field
 from net.api.bodies import (
     Body,
     DomainName,
+    Id,
     ListOfIds,
     OptionalId,
     Owned,
@@ -240,6 +241,37 @@ class NewBalancer(BalancerChanges, Owned):
     provider: Provider | None = None
     listeners: list[NewListener] | None = None
     pools: list[NewPool] | None = None
-    flavor_id: Unsupported = None
+    flavor_id: OptionalId = None
     availability_zone: Unsupported = None
     additional_vips: Unsupported = None
+
+
+class FlavorProfileChanges(Body):
+    """What can be changed of a flavor profile."""
+
+    name: Text = ""
+    provider_name: Provider = "amphora"
+    flavor_data: Text = "{}"
+
+
+class NewFlavorProfile(Body):
+    """A new flavor profile."""
+
+    name: Text
+    provider_name: Provider
+    flavor_data: Text
+
+
+class FlavorChanges(Body):
+    """What can be changed of a flavor."""
+
+    name: Text = ""
+    description: Text | None = ""
+    enabled: bool = True
+
+
+class NewFlavor(FlavorChanges):
+    """A new flavor."""
+
+    name: Text
+    flavor_profile_id: Id

@@ -9,12 +9,13 @@ from functools import partial
 from itertools import chain
 from typing import Any, get_args
 
+from atoll.failures import NotFoundError
 from atoll.web import Call, CatalogEntry, Json, Problem, Route, Service, ServiceContext
 from net.api import filters, queries
-from net.api.collection import ADMIN, READER, Action, Collection, Parent, caller_of
+from net.api.collection import ADMIN, ANY_READER, READER, Action, Collection, Parent, caller_of
 from net.api.octavia import bodies
 from net.api.quotas import Quotas
-from net.service.balancers import balancers, certificates, listeners, parts, pools, views
+from net.service.balancers import balancers, certificates, flavors, listeners, parts, pools, views
 from net.service.balancers.views import Tree
 from net.service.net import Caller, Net
 from net.service.work import Ref
@@ -60,7 +61,7 @@ def _collection(
     )
 
 
-COLLECTIONS = (
+_PARTS = (
     _collection(
         "loadbalancer",
         "loadbalancers",
@@ -147,6 +148,39 @@ COLLECTIONS = (
         change=listeners.change_rule,
     ),
 )
+COLLECTIONS = (
+    *_PARTS,
+    Collection(
+        service=KIND,
+        name="flavorprofile",
+        plural="flavorprofiles",
+        path=f"{_ROOT}/flavorprofiles",
+        kind=flavors.PROFILES,
+        show=flavors.PROFILES.show,
+        new=bodies.NewFlavorProfile,
+        changes=bodies.FlavorProfileChanges,
+        create=flavors.create_profile,
+        change=flavors.change_profile,
+        remove=flavors.remove_profile,
+        readers=ADMIN,
+        writers=ADMIN,
+    ),
+    Collection(
+        service=KIND,
+        name="flavor",
+        plural="flavors",
+        path=f"{_ROOT}/flavors",
+        kind=flavors.FLAVORS,
+        show=flavors.FLAVORS.show,
+        new=bodies.NewFlavor,
+        changes=bodies.FlavorChanges,
+        create=flavors.create,
+        change=flavors.change,
+        remove=flavors.remove,
+        readers=ANY_READER,
+        writers=ADMIN,
+    ),
+)
 
 
 async def list_versions(_net: Net, call: Call[None]) -> Json:
@@ -166,6 +200,19 @@ async def list_providers(_net: Net, call: Call[None]) -> Json:
     about = "HAProxy in the namespace of the router"
     return {
         "providers": [{"name": name, "description": about} for name in get_args(bodies.Provider)]
+    }
+
+
+async def list_capabilities(_net: Net, call: Call[None]) -> Json:
+    """List what a flavor profile can say."""
+    caller_of(call)
+    if call.path["provider"] not in get_args(bodies.Provider):
+        raise NotFoundError("provider", call.path["provider"][:50])
+    fields = flavors.Capabilities.model_fields.items()
+    return {
+        "flavor_capabilities": [
+            {"name": name, "description": one.description} for name, one in fields
+        ]
     }
 
 
@@ -196,7 +243,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Net]:
     yield context.service(Net)
 
 
-_QUOTAS = Quotas(KIND, parts.QUOTAS, {one.kind.table.name: one.kind.table for one in COLLECTIONS})
+_QUOTAS = Quotas(KIND, parts.QUOTAS, {one.kind.table.name: one.kind.table for one in _PARTS})
 _ROUTES: tuple[Route[Net, Any], ...] = (
     *(route for one in COLLECTIONS for route in one.routes()),
     Route(
@@ -208,6 +255,12 @@ _ROUTES: tuple[Route[Net, Any], ...] = (
         status=202,
     ),
     Route("GET", f"{_ROOT}/providers", list_providers, f"{KIND}:list_providers"),
+    Route(
+        "GET",
+        f"{_ROOT}/providers/{{provider}}/flavor_capabilities",
+        list_capabilities,
+        f"{KIND}:list_flavorprofiles",
+    ),
     *_QUOTAS.routes(f"{_ROOT}/quotas", set_status=202, reset_status=202),
 )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from net import model
 from net.errors import BalancerInvalid, PortInUse
 from net.service import addresses, ports
-from net.service.balancers import listeners, pools
+from net.service.balancers import flavors, listeners, pools
 from net.service.balancers.parts import BALANCERS
 from net.service.ip import parse_address
 from net.service.kinds import drop_parts
@@ -33,7 +33,7 @@ def create(work: Work, ref: Ref) -> Ref:
         {
             **ref,
             "id": id_,
-            "provider": ref.get("provider") or "amphora",
+            "provider": flavors.provider_for(work, ref),
             "owns_port": not ref.get("vip_port_id"),
             "vip_port_id": port["id"],
             "vip_network_id": port["network_id"],

@@ -9,6 +9,7 @@ from typing import Any
 from net import model
 from net.balancing import Balancer, Condition, Listener, Member, Monitor, Policy, Pool
 from net.service.balancers.certificates import bundles, unseal
+from net.service.balancers.flavors import capabilities_of
 from net.service.balancers.tls import tls_of
 from net.service.hosts.security import security_groups
 from net.service.ports import groups_of
@@ -25,11 +26,14 @@ def balancer_of(work: Work, row: Ref) -> Balancer:
     listeners = work.where(model.listeners, loadbalancer_id=row["id"], admin_state_up=True)
     pools = work.where(model.pools, loadbalancer_id=row["id"])
     gate = _Gate(work, row["vip_port_id"], address.version)
+    flavor = capabilities_of(work, row)
     return Balancer(
         id=row["id"],
         address=address,
         listeners=tuple(_listener(work, one, gate.clients(one)) for one in listeners),
         pools=tuple(_pool(work, one) for one in pools),
+        threads=flavor.threads,
+        connections_max=flavor.max_connections,
     )
 
 

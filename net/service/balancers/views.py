@@ -44,7 +44,7 @@ class Tree:
     def balancer(self, row: Ref) -> Ref:
         """Show the load balancer; `fault` says why it is in ERROR."""
         health = "ERROR" if self._fault else _overall(map(self.listener, self._listeners))
-        unset = dict.fromkeys(("flavor_id", "availability_zone", "vip_qos_policy_id"))
+        unset = dict.fromkeys(("availability_zone", "vip_qos_policy_id"))
         parts = {"listeners": _ids(self._listeners), "pools": _ids(self._pools)}
         return {
             **self._base(row, health),

@@ -12,14 +12,16 @@ from net import model
 from net.service import addresses
 from net.service.balancers.document import balancer_of
 from net.service.extensions import dhcp, metering, segments
+from net.service.extensions.local_ips import local_ips_on
+from net.service.firewalls.groups import firewalls_of
 from net.service.groups import PROTOCOLS
 from net.service.hosts import scheduling
 from net.service.hosts.security import security_groups
 from net.service.kinds import grouped
 from net.service.networks import NETWORKS
-from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS, VIP
+from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS, LOCAL, VIP
 from net.service.ports import PORTS, groups_of, subnets_of
-from net.service.routers import ROUTERS, connected
+from net.service.routers import ROUTERS, connected, gateways
 from net.service.subnets import SUBNETS
 from net.service.work import Ref, Work
 from net.values import Interface
@@ -58,8 +60,8 @@ def router_of(work: Work, row: Ref) -> Router:
     """Return what should be of a router; an interface without any address is none yet."""
     subnets = connected(work, row["id"])
     legs = {id_: _leg(work, id_, own) for id_, own in grouped(subnets, "port_id").items()}
-    outer = [one for one in subnets if one["device_owner"] == GATEWAY]
-    gateway = legs.pop(outer[0]["port_id"]) if outer else None
+    gateway, *extra = [legs.pop(port["id"], None) for port in gateways(work, row)] or [None]
+    outer = [one for one in subnets if gateway and one["port_id"] == gateway.id]
     hops = {
         one["ip_version"]: ip_address(one["gateway_ip"])
         for one in reversed(outer)
@@ -74,6 +76,9 @@ def router_of(work: Work, row: Ref) -> Router:
     return Router(
         legs=tuple(legs.values()),
         gateway=gateway,
+        extra_gateways=tuple(filter(None, extra)),
+        firewalls=tuple(firewalls_of(work, legs.keys())),
+        published=_published(work, row) if row["enable_ndp_proxy"] else None,
         next_hop=hops.get(4),
         next_hop_v6=hops.get(6),
         hides=row["enable_snat"],
@@ -99,6 +104,11 @@ def router_of(work: Work, row: Ref) -> Router:
             balancer_of(work, one) for one in work.where(model.balancers, router_id=row["id"])
         ),
     )
+
+
+def _published(work: Work, router: Ref) -> tuple[IPv6Address, ...]:
+    proxies = work.where(model.ndp_proxies, router_id=router["id"])
+    return tuple(IPv6Address(one["ip_address"]) for one in proxies)
 
 
 def _network(work: Work, row: Ref, host: Ref) -> Network:
@@ -130,6 +140,7 @@ def _network(work: Work, row: Ref, host: Ref) -> Network:
         ),
         segment=_segment(work, host, carriers),
         domain=dhcp.domain_of(row),
+        local_ips=local_ips_on(work, row["id"], scheduling.bindings_on(host["name"], first)),
     )
 
 
@@ -171,7 +182,9 @@ def _subnet(row: Ref) -> Subnet:
 
 
 def _ports(work: Work, network: Ref, host: str, first: str) -> Iterator[Port]:
-    rows = work.where(model.ports, model.ports.c.device_owner != FLOATING, network_id=network["id"])
+    rows = work.where(
+        model.ports, model.ports.c.device_owner.not_in((FLOATING, LOCAL)), network_id=network["id"]
+    )
     ids, qos_of = [row["id"] for row in rows], cache(partial(_qos, work))
     fixed, groups, parents = (
         addresses.fixed_ips(work, ids),

@@ -13,6 +13,7 @@ from sqlalchemy import Table, select, update
 from net import model
 from net.errors import ZoneNotFound
 from net.service import addresses
+from net.service.balancers.flavors import capabilities_of
 from net.service.extensions import segments
 from net.service.kinds import grouped
 from net.service.owners import INTERFACE, LEGS, OURS, ZONE
@@ -35,6 +36,11 @@ def first_host(work: Work) -> str:
     table = model.hosts
     order = (table.c.is_failed, table.c.admin_state_up.desc(), *_JOINED)
     return work.connection.scalar(select(table.c.name).order_by(*order).limit(1)) or ""
+
+
+def bindings_on(host: str, first: str) -> tuple[str, ...]:
+    """Return what the ports on a host are bound to: the first has the unbound ones too."""
+    return (first, "") if host in (first, "") else (host,)
 
 
 def is_alive(work: Work, host: Ref) -> bool:
@@ -160,7 +166,10 @@ def _move(work: Work, table: Table, row: Ref, ports: Sequence[Ref], host: str) -
 
 
 def _router_of(work: Work, balancer: Ref) -> Ref | None:
-    """Return the gateway of a load balancer's subnet, if that is a router of the same project."""
+    """Return the gateway of a load balancer's subnet, if that is a router that may carry it."""
     (subnet,) = work.where(model.subnets, id=balancer["vip_subnet_id"])
     router = addresses.router_at_gateway(work, subnet)
-    return router if router and router["project_id"] == balancer["project_id"] else None
+    if not router or router["project_id"] != balancer["project_id"]:
+        return None
+    is_single = capabilities_of(work, balancer).loadbalancer_topology == "SINGLE"
+    return router if router["ha"] or is_single else None

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from net.service.work import Ref
 from net.values import Address
+from net.wanted import ICMP, ICMP6, TCP, UDP
 
 CLIENT_PORTS = (32_768, 60_999)
 """The lowest and highest port that Linux gives a client."""
@@ -25,6 +26,12 @@ class Packet:
     protocol: str
     port: int | None
     is_reply: bool = False
+
+    @property
+    def protocol_number(self) -> int:
+        """Its protocol, as IP has it."""
+        ping = ICMP if self.target.version == 4 else ICMP6
+        return {"tcp": TCP, "udp": UDP}.get(self.protocol, ping)
 
     def reply(self) -> Packet:
         """Return the answer to this one."""

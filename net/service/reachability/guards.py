@@ -8,7 +8,6 @@ from net import model
 from net.agent.judging import Flow, Judge
 from net.service import addresses
 from net.service.balancers.listeners import transport
-from net.service.groups import protocol_number
 from net.service.hosts.security import security_groups
 from net.service.networks import NETWORKS
 from net.service.owners import VIP
@@ -71,9 +70,7 @@ def check_groups(work: Work, port: Ref, direction: str, packet: Packet) -> None:
         groups=tuple(groups),
     )
     judge = Judge(Network(mtu=0, ports=(guest,), groups=tuple(security_groups(work, list(groups)))))
-    protocol = (
-        protocol_number({"protocol": packet.protocol, "ethertype": f"IPv{address.version}"}) or 0
-    )
+    protocol = packet.protocol_number
     if not all(
         judge.lets(Flow(packet.source, packet.target, protocol, one, 0)) for one in packet.numbers()
     ):

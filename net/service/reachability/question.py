@@ -93,6 +93,13 @@ def trace(work: Work, question: Ref) -> Trace:
         return replace(
             direct, obstacle=Obstacle("no_floating_ip", "port", goal, "has no floating IP", remedy)
         )
+    router = subnet and addresses.router_at_gateway(work, subnet)
+    is_unpublished = not work.count(model.ndp_proxies, ip_address=str(packet.target))
+    if source is OUTSIDE and router and router["enable_ndp_proxy"] and is_unpublished:
+        remedy = remedies.publish(router, goal, packet.target)
+        return replace(
+            direct, obstacle=Obstacle("no_ndp_proxy", "port", goal, "has no NDP proxy", remedy)
+        )
     return direct
 
 
@@ -185,13 +192,13 @@ async def _probe(net: Net, caller: Caller, port: Ref, version: int) -> Obstacle 
 
 
 def _show(caller: Caller, place: Hop | Obstacle) -> Ref:
-    row = place.row
+    row, noun = place.row, place.type.replace("_", " ")
     if row is OUTSIDE:
         subject = "The outside"
     elif caller.is_admin or row["project_id"] == caller.project_id:
-        subject = f"{place.type.capitalize()} {row['name'] or row['id']}"
+        subject = f"{noun.capitalize()} {row['name'] or row['id']}"
     else:
-        row, subject = OUTSIDE, f"A {place.type} of another project"
+        row, subject = OUTSIDE, f"A {noun} of another project"
     return {
         "type": place.type,
         "id": row["id"],

@@ -72,9 +72,52 @@ def admit(
     )
 
 
+def enable_firewall(group: Ref) -> Remedy:
+    """Switch on a firewall group."""
+    return Remedy(
+        "Enable the firewall group.",
+        f"openstack firewall group set --enable {group['id']}",
+        _request(
+            "PUT", f"fwaas/firewall_groups/{group['id']}", firewall_group={"admin_state_up": True}
+        ),
+    )
+
+
+def allow_first(policy: Ref, packet: Packet) -> Remedy:
+    """Put a rule for this packet alone at the top of a firewall policy."""
+    rule: Ref = {
+        "action": "allow",
+        "protocol": packet.protocol,
+        "ip_version": packet.target.version,
+        "source_ip_address": str(packet.source),
+        "destination_ip_address": str(packet.target),
+    }
+    if packet.port:
+        rule["source_port" if packet.is_reply else "destination_port"] = packet.port
+    flags = " ".join(f"--{name.replace('_', '-')} {value}" for name, value in rule.items())
+    place = {"project_id": policy["project_id"], "firewall_policy_id": policy["id"]}
+    return Remedy(
+        f"Allow {packet} at the top of firewall policy {policy['name'] or policy['id']}.",
+        f"openstack firewall group policy add rule {policy['id']} "
+        f'"$(openstack firewall group rule create {flags} -f value -c ID)"',
+        _request("POST", "fwaas/firewall_rules", firewall_rule=rule | place),
+    )
+
+
+def publish(router: Ref, port: Ref, address: Address) -> Remedy:
+    """Give an address an NDP proxy."""
+    body = {"router_id": router["id"], "port_id": port["id"], "ip_address": str(address)}
+    return Remedy(
+        f"Publish {address} by an NDP proxy.",
+        f"openstack router ndp proxy create --port {port['id']} --ip-address {address} "
+        + router["id"],
+        _request("POST", "ndp_proxies", ndp_proxy=body | {"project_id": port["project_id"]}),
+    )
+
+
 def way_out(work: Work, router: Ref) -> Remedy | None:
     """Give a router a gateway with SNAT."""
-    outer = [port["network_id"] for port in routers.legs(work, router["id"], GATEWAY)]
+    outer = [port["network_id"] for port in routers.gateways(work, router)]
     external = sorted(
         NETWORKS.list(work, ALL, model.networks.c.is_external),
         key=lambda one: not one["is_default"],
@@ -96,7 +139,7 @@ def way_in(work: Work, port: Ref, subnet: Ref, address: Address) -> Remedy | Non
     router = addresses.router_at_gateway(work, subnet)
     if router is None:
         return attach(work, subnet, None)
-    for outer in routers.legs(work, router["id"], GATEWAY):
+    for outer in routers.gateways(work, router):
         body = {
             "floating_network_id": outer["network_id"],
             "port_id": port["id"],

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from net.service.groups import PROTOCOLS
 from net.service.reachability.findings import Packet
 from net.values import Address, Range
 from net.wanted import Leg, Router
@@ -24,7 +23,7 @@ def next_hop(
 
 def legs(router: Router) -> tuple[Leg, ...]:
     """Return all interfaces of a router."""
-    return (*router.legs, router.gateway) if router.gateway else router.legs
+    return (*router.legs, *router.gateways)
 
 
 def route(router: Router, target: Address) -> tuple[Leg, Address] | None:
@@ -48,14 +47,17 @@ def dnat(router: Router, packet: Packet) -> Packet:
             return replace(packet, target=floating.inside)
     for one in router.forwardings:
         (first, last), (low, high) = one.outside_ports, one.inside_ports
-        is_meant = (one.outside, one.protocol) == (packet.target, PROTOCOLS[packet.protocol])
+        is_meant = (one.outside, one.protocol) == (packet.target, packet.protocol_number)
         if is_meant and packet.port and first <= packet.port <= last:
             return replace(packet, target=one.inside, port=min(low + packet.port - first, high))
     return packet
 
 
-def snat(router: Router, packet: Packet, *, is_hairpin: bool) -> Packet:
+def snat(router: Router, out: Leg, packet: Packet, *, is_hairpin: bool) -> Packet:
     """Return a packet with the source that it has outside, or after a turn at a floating IP."""
+    if out in router.extra_gateways:
+        own = [one.ip for one in out.addresses if one.version == packet.source.version == 4]
+        return replace(packet, source=own[0]) if own and router.hides else packet
     sources: list[Address] = [one.outside for one in router.floating if one.inside == packet.source]
     if router.gateway and packet.source.version == 4 and (router.hides or is_hairpin):
         sources += [one.ip for one in router.gateway.addresses if one.version == 4]

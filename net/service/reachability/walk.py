@@ -6,21 +6,24 @@ the walk ends at its guests, and at the outside of its routers.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_address, ip_network
 
 from atoll.listing import ALL
 from net import model
 from net.service import addresses, routers
+from net.service.extensions.local_ips import local_ips_on
 from net.service.hosts.documents import router_of
+from net.service.hosts.scheduling import bindings_on, first_host
 from net.service.networks import NETWORKS
-from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS, VIP
+from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS, LOCAL, VIP
 from net.service.ports import PORTS, subnets_of
-from net.service.reachability import guards, remedies, routing
+from net.service.reachability import firewalls, guards, remedies, routing
 from net.service.reachability.findings import Obstacle, Packet
 from net.service.routers import ROUTERS
 from net.service.work import Ref, Work
 from net.values import Address
+from net.wanted import LocalIp
 
 OUTSIDE: Ref = {"id": None, "name": "", "project_id": "", "device_owner": ""}
 """Stands for a port where a packet is beyond the cloud."""
@@ -61,7 +64,11 @@ class Walk:
         Raises:
             Obstacle: it does not arrive, or the reply does not.
         """
-        receiver, arrived = self._travel(source, goal, packet)
+        if local := self._local_ip(source, packet):
+            receiver, arrived = self._cut_short(source, local, packet)
+            packet = arrived  # its replies are translated back at the sender's own port
+        else:
+            receiver, arrived = self._travel(source, goal, packet)
         if receiver["device_owner"] != DHCP:
             _, reply = self._travel(receiver, source, arrived.reply())
             if reply != packet.reply():
@@ -72,6 +79,25 @@ class Walk:
                     f"answers by another router than it is asked by: {reply}",
                 )
         return receiver
+
+    def _local_ip(self, source: Ref, packet: Packet) -> LocalIp | None:
+        """Return the local IP that takes a packet on its sender's host."""
+        if source is not OUTSIDE:
+            hosts = bindings_on(source["host"], first_host(self._work))
+            for one in local_ips_on(self._work, source["network_id"], hosts):
+                if one.address == packet.target and one.port != source["id"]:
+                    return one
+        return None
+
+    def _cut_short(self, sender: Ref, local: LocalIp, packet: Packet) -> tuple[Ref, Packet]:
+        work, led = self._work, replace(packet, target=local.target)
+        self._note("port", sender, packet, f"sends {packet}, which is a local IP on its host")
+        guards.check_up(work, sender)
+        guards.check_source(work, sender, packet.source)
+        guards.check_groups(work, sender, "egress", led)
+        receiver = PORTS.get(work, local.port)
+        self._receive(receiver, led)
+        return receiver, led
 
     def _travel(self, sender: Ref, goal: Ref, packet: Packet) -> tuple[Ref, Packet]:
         self._goal, self._path = goal, []
@@ -99,6 +125,9 @@ class Walk:
         for network in NETWORKS.list(self._work, ALL):
             if self._is_open(network) and self._subnet(network["id"], packet.target):
                 return self._neighbour(OUTSIDE, network["id"], packet.target, packet)
+        for proxy in self._work.where(model.ndp_proxies, ip_address=str(packet.target)):
+            if ROUTERS.get(self._work, proxy["router_id"])["enable_ndp_proxy"]:
+                return routers.first_gateway(self._work, proxy["router_id"])
         passed = [hop.row for hop in self.hops if hop.type == "router"]
         if passed and packet.target.version == 4:
             raise Obstacle(
@@ -164,15 +193,20 @@ class Walk:
             and sent.target.version == 4
         ):
             raise Obstacle("no_floating_ip", "router", row, "admits packets to floating IPs only")
+        is_call = is_inbound and not tracked and sent.target.version == 6
+        if is_call and router.published is not None and sent.target not in router.published:
+            raise Obstacle("no_ndp_proxy", "router", row, f"does not publish {sent.target}")
         way = routing.route(router, sent.target)
         self._path.append((row, way[1] if way else None))
         if way is None:
             raise self._lost(leg, sent, f"has no route for {sent}")
         out, via = way
+        if not tracked:
+            firewalls.check(work, router, leg["id"], sent)
         is_hairpin = sent != packet and not is_inbound
         if not packet.is_reply:
-            if out == router.gateway or is_hairpin:
-                sent = routing.snat(router, sent, is_hairpin=is_hairpin)
+            if out in router.gateways or is_hairpin:
+                sent = routing.snat(router, out, sent, is_hairpin=is_hairpin)
             self._tracked[row["id"], sent.reply()] = packet.reply()
         self._note(
             "router",
@@ -191,7 +225,7 @@ class Walk:
             if not floating["router_id"]:
                 self._check_visible("floatingip", floating)
                 raise Obstacle("no_floating_ip", "floatingip", floating, "leads to no port")
-            return routers.legs(work, floating["router_id"], GATEWAY)[0]
+            return routers.first_gateway(work, floating["router_id"])
         if port and (port["device_id"] or port["id"] == self._goal["id"]):
             return port
         subnet = self._subnet(network_id, address)
@@ -245,6 +279,10 @@ class Walk:
             self._check_visible("port", port)
         elif self._path or packet.port not in (None, 53):
             raise Obstacle("no_listener", "port", port, "serves DHCP and DNS to its network only")
+        if port["device_owner"] == LOCAL:
+            raise Obstacle(
+                "no_listener", "port", port, "is a local IP with no port on the sender's host"
+            )
         guards.check_up(self._work, port)
         guards.check_groups(self._work, port, "ingress", packet)
         if port["device_owner"] == VIP:

@@ -1,0 +1,55 @@
+"""What leads guests' packets for a local IP to a port on the same host.
+
+The NAT of br_netfilter needs routes, which a bridge may lack. So the target is rewritten before
+connection tracking sees it, and a mark on the connection has the source of replies put back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from ipaddress import IPv4Interface
+
+from net.agent.rules.table import chain, hook, name_set, table, without_table
+from net.naming import tap
+from net.wanted import Network
+
+
+def answered(network: Network) -> Iterator[IPv4Interface]:
+    """Yield the local IPs that the bridge answers ARP for, as their own port may be silent."""
+    ours = {at for port in network.ports if port.role != "guest" for at in port.addresses}
+    return (IPv4Interface(one.address) for one in network.local_ips if one.address not in ours)
+
+
+def local_ip_rules(network: Network) -> str:
+    """Return the tables of local IPs; a network without any does not pay for them."""
+    guests = {port.id: port for port in network.ports if port.is_here and port.role == "guest"}
+    leading, hiding, noting, restoring = [], [], [], []
+    for one in (one for one in network.local_ips if one.port in guests):
+        mark = int(one.address)
+        leading.append(
+            f'ip daddr {one.address} iifname @guests iifname != "{tap(one.port)}" '
+            f"ether daddr set {guests[one.port].mac} ip daddr set {one.target} "
+            f"meta mark set {mark} accept"
+        )
+        # The port itself is to find the real holder of the address, and that one no duplicate.
+        hiding += [
+            f"arp daddr ip {one.address} ether saddr {port.mac} drop"
+            for port in guests.values()
+            if port.id == one.port or one.address in port.addresses
+        ]
+        noting.append(f"meta mark {mark} ct mark set {mark}")
+        restoring.append(f"ct mark {mark} ct direction reply ip saddr set {one.address}")
+    if not leading:
+        return without_table("bridge", "local_ips") + without_table("ip", "local_ips")
+    return table(
+        "bridge",
+        "local_ips",
+        name_set("guests", map(tap, guests)),
+        chain("leading", *leading, hook=hook("prerouting", "accept", "-330")),
+        chain("hiding", *hiding, hook=hook("input", "accept")),
+    ) + table(
+        "ip",
+        "local_ips",
+        chain("noting", *noting, hook=hook("prerouting", "accept", "mangle")),
+        chain("restoring", *restoring, hook=hook("postrouting", "accept")),
+    )

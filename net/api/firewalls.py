@@ -1,0 +1,149 @@
+"""The collections of firewalls (FWaaS v2), and what their requests may contain."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import BeforeValidator, Field
+
+from net import model
+from net.api import filters
+from net.api.bodies import (
+    Body,
+    Changes,
+    Id,
+    IpVersion,
+    ListOfIds,
+    OptionalId,
+    Owned,
+    Unsupported,
+    blank_as_null,
+    lowered,
+)
+from net.api.collection import Action, Collection
+from net.api.extension_bodies import PortRange
+from net.service.firewalls import groups, parts, policies, rules
+from net.wanted import FirewallAction
+
+
+def _any_as_null(value: object) -> str | None:
+    """Return text in lower case, or null for what clients write to lift a condition."""
+    return None if value in (None, "", "any", 0, "0") else str(value).lower()
+
+
+_ANY = BeforeValidator(_any_as_null)
+Ports = Annotated[PortRange | None, _ANY]
+Prefix = Annotated[Annotated[str, Field(max_length=64)] | None, BeforeValidator(blank_as_null)]
+
+
+class FirewallRuleChanges(Changes):
+    """What can be changed of a firewall rule."""
+
+    shared: bool = False
+    enabled: bool = True
+    action: Annotated[FirewallAction, BeforeValidator(lowered)] = "deny"
+    ip_version: IpVersion = 4
+    protocol: Annotated[Annotated[str, Field(max_length=40)] | None, _ANY] = None
+    source_ip_address: Prefix = None
+    destination_ip_address: Prefix = None
+    source_port: Ports = None
+    destination_port: Ports = None
+    source_firewall_group_id: Unsupported = None
+    destination_firewall_group_id: Unsupported = None
+
+
+class NewFirewallRule(FirewallRuleChanges, Owned):
+    """A new firewall rule."""
+
+    firewall_policy_id: OptionalId = None
+
+
+class FirewallPolicyChanges(Changes):
+    """What can be changed of a firewall policy."""
+
+    shared: bool = False
+    audited: bool = False
+    firewall_rules: list[Id] | None = None
+
+
+class NewFirewallPolicy(FirewallPolicyChanges, Owned):
+    """A new firewall policy."""
+
+
+class FirewallEntry(Body):
+    """A rule of a policy."""
+
+    firewall_rule_id: Id
+
+
+class NewFirewallEntry(FirewallEntry):
+    """A rule, and its place in a policy."""
+
+    insert_before: OptionalId = None
+    insert_after: OptionalId = None
+
+
+class FirewallGroupChanges(Changes):
+    """What can be changed of a firewall group."""
+
+    shared: bool = False
+    admin_state_up: bool = True
+    ingress_firewall_policy_id: OptionalId = None
+    egress_firewall_policy_id: OptionalId = None
+    ports: ListOfIds | None = None
+
+
+class NewFirewallGroup(FirewallGroupChanges, Owned):
+    """A new firewall group."""
+
+
+_ENTRIES, _GUARDED = model.firewall_entries.c, model.firewall_ports.c
+COLLECTIONS = (
+    Collection(
+        name="firewall_rule",
+        plural="firewall_rules",
+        path="/v2.0/fwaas/firewall_rules",
+        kind=parts.RULES,
+        show=rules.show,
+        new=NewFirewallRule,
+        changes=FirewallRuleChanges,
+        create=rules.create,
+        change=rules.change,
+        remove=rules.remove,
+        narrow={
+            "protocol": None,
+            "action": None,
+            "firewall_policy_id": filters.by_link(_ENTRIES.rule_id, _ENTRIES.policy_id),
+        },
+    ),
+    Collection(
+        name="firewall_policy",
+        plural="firewall_policies",
+        path="/v2.0/fwaas/firewall_policies",
+        kind=parts.POLICIES,
+        show=policies.show,
+        new=NewFirewallPolicy,
+        changes=FirewallPolicyChanges,
+        create=policies.create,
+        change=policies.change,
+        remove=policies.remove,
+        narrow={"firewall_rules": filters.by_link(_ENTRIES.policy_id, _ENTRIES.rule_id)},
+        actions=[
+            Action("insert_rule", policies.insert_rule, NewFirewallEntry),
+            Action("remove_rule", policies.remove_rule, FirewallEntry),
+        ],
+    ),
+    Collection(
+        name="firewall_group",
+        plural="firewall_groups",
+        path="/v2.0/fwaas/firewall_groups",
+        kind=parts.GROUPS,
+        show=groups.show,
+        new=NewFirewallGroup,
+        changes=FirewallGroupChanges,
+        create=groups.create,
+        change=groups.change,
+        remove=groups.remove,
+        narrow={"status": None, "ports": filters.by_link(_GUARDED.group_id, _GUARDED.port_id)},
+    ),
+)

@@ -1,0 +1,96 @@
+"""Flavors of routers, their service profiles, and what binds the two."""
+
+from __future__ import annotations
+
+from typing import Any, Literal
+
+from atoll.web import Call, Json, Route
+from net.api.bodies import Body, Changes, Id, Owned, Text
+from net.api.collection import ADMIN, ANY_READER, Collection, caller_of
+from net.service.extensions import flavors
+from net.service.extensions.flavors import FLAVORS, PROFILES
+from net.service.net import Net
+
+
+class FlavorChanges(Changes):
+    """What can be changed of a flavor."""
+
+    enabled: bool = True
+
+
+class NewFlavor(FlavorChanges, Owned):
+    """A new flavor."""
+
+    service_type: Literal["L3_ROUTER_NAT"]
+
+
+class ServiceProfileChanges(FlavorChanges):
+    """What can be changed of a service profile."""
+
+    driver: Literal["atoll", ""] = ""
+    metainfo: Text = ""
+
+
+class NewServiceProfile(ServiceProfileChanges, Owned):
+    """A new service profile."""
+
+
+class ServiceProfile(Body):
+    """A service profile that there is."""
+
+    id: Id
+
+
+class ProfileBinding(Body):
+    """The service profile that a flavor gets."""
+
+    service_profile: ServiceProfile
+
+
+async def bind_profile(net: Net, call: Call[ProfileBinding]) -> Json:
+    """Give a flavor a service profile."""
+    id_ = call.body.service_profile.id
+    await net.write(caller_of(call), flavors.bind, call.path["flavor_id"], id_)
+    return {"service_profile": {"id": id_}}
+
+
+async def unbind_profile(net: Net, call: Call[None]) -> Json:
+    """Take a service profile from a flavor."""
+    await net.write(caller_of(call), flavors.unbind, call.path["flavor_id"], call.path["id"])
+    return None
+
+
+COLLECTIONS = (
+    Collection(
+        name="flavor",
+        plural="flavors",
+        kind=FLAVORS,
+        show=FLAVORS.show,
+        new=NewFlavor,
+        changes=FlavorChanges,
+        create=FLAVORS.create,
+        change=FLAVORS.change,
+        remove=flavors.remove,
+        readers=ANY_READER,
+        writers=ADMIN,
+    ),
+    Collection(
+        name="service_profile",
+        plural="service_profiles",
+        path="/v2.0/service_profiles",
+        kind=PROFILES,
+        show=PROFILES.show,
+        new=NewServiceProfile,
+        changes=ServiceProfileChanges,
+        create=PROFILES.create,
+        change=PROFILES.change,
+        remove=flavors.remove_profile,
+        readers=ADMIN,
+        writers=ADMIN,
+    ),
+)
+_BOUND = "/v2.0/flavors/{flavor_id}/service_profiles"
+ROUTES: tuple[Route[Net, Any], ...] = (
+    Route("POST", _BOUND, bind_profile, "network:update_flavor", body=ProfileBinding, status=201),
+    Route("DELETE", f"{_BOUND}/{{id}}", unbind_profile, "network:update_flavor", status=204),
+)

@@ -1,0 +1,108 @@
+"""Flavors of load balancers: names that operators give to profiles, which size an HAProxy."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from sqlalchemy import true
+
+from net import model
+from net.balancing import CONNECTIONS_MAX, Connections, Threads
+from net.errors import BalancerConflict, BalancerInvalid, FlavorNotFound, FlavorProfileNotFound
+from net.service.kinds import Kind
+from net.service.work import Ref, Work
+
+FLAVORS = Kind("flavor", model.balancer_flavors, lost=FlavorNotFound, also=lambda _work: true())
+PROFILES = Kind("flavor profile", model.flavor_profiles, lost=FlavorProfileNotFound)
+
+
+class Capabilities(BaseModel):
+    """What `flavor_data` may contain."""
+
+    model_config = ConfigDict(extra="forbid", strict=True, defer_build=True)
+
+    loadbalancer_topology: Literal["SINGLE", "ACTIVE_STANDBY"] = Field(
+        default="SINGLE",
+        description="SINGLE, or ACTIVE_STANDBY to fail over even where the router does not",
+    )
+    threads: Threads = Field(default=1, description="threads of HAProxy")
+    max_connections: Connections = Field(
+        default=CONNECTIONS_MAX, description="TCP connections of all listeners together"
+    )
+
+
+def create_profile(work: Work, ref: Ref) -> Ref:
+    """Make a profile."""
+    _parse(ref)
+    return PROFILES.create(work, ref)
+
+
+def change_profile(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change a profile; of one that a flavor has, only the name."""
+    new = row | changes
+    if _parse(new) != _parse(row) or new["provider_name"] != row["provider_name"]:
+        _check_unused(work, row)
+    return PROFILES.change(work, row, changes)
+
+
+def remove_profile(work: Work, row: Ref) -> None:
+    """Delete a profile that no flavor has."""
+    _check_unused(work, row)
+    PROFILES.remove(work, row)
+
+
+def create(work: Work, ref: Ref) -> Ref:
+    """Offer a profile to all projects."""
+    PROFILES.see(work, ref["flavor_profile_id"])
+    return _unique(work, FLAVORS.create(work, ref))
+
+
+def change(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change a flavor."""
+    return _unique(work, FLAVORS.change(work, row, changes))
+
+
+def remove(work: Work, row: Ref) -> None:
+    """Delete a flavor that no load balancer has."""
+    if work.count(model.balancers, flavor_id=row["id"]):
+        raise BalancerConflict(f"Flavor {row['id']} is in use and cannot be modified")
+    FLAVORS.remove(work, row)
+
+
+def provider_for(work: Work, ref: Ref) -> str:
+    """Return the provider of a new load balancer, if it can have its flavor."""
+    usual = "amphora"
+    if ref.get("flavor_id"):
+        flavor = FLAVORS.find(work, ref["flavor_id"])
+        if not flavor or not flavor["enabled"]:
+            raise BalancerInvalid(f"there is no enabled flavor {ref['flavor_id']}")
+        usual = PROFILES.get(work, flavor["flavor_profile_id"])["provider_name"]
+    return ref.get("provider") or usual
+
+
+def capabilities_of(work: Work, balancer: Ref) -> Capabilities:
+    """Return what the flavor of a load balancer says."""
+    if not balancer["flavor_id"]:
+        return Capabilities()
+    return _parse(PROFILES.get(work, FLAVORS.get(work, balancer["flavor_id"])["flavor_profile_id"]))
+
+
+def _parse(profile: Ref) -> Capabilities:
+    try:
+        return Capabilities.model_validate_json(profile["flavor_data"])
+    except ValidationError as error:
+        first = error.errors()[0]
+        where = ".".join(map(str, ("flavor_data", *first["loc"])))
+        raise BalancerInvalid(f"{where}: {first['msg']}") from None
+
+
+def _unique(work: Work, row: Ref) -> Ref:
+    if work.count(FLAVORS.table, name=row["name"]) > 1:
+        raise BalancerConflict(f"A flavor of the name {row['name']} already exists")
+    return row
+
+
+def _check_unused(work: Work, profile: Ref) -> None:
+    if work.count(FLAVORS.table, flavor_profile_id=profile["id"]):
+        raise BalancerConflict(f"Flavor profile {profile['id']} is in use and cannot be modified")

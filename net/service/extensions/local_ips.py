@@ -1,0 +1,134 @@
+"""Local IPs: one address that leads each guest to a port on its own host, such as a cache."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from ipaddress import IPv4Address
+
+from sqlalchemy import select
+
+from net import model
+from net.errors import (
+    AlreadyThere,
+    AssociationNotFound,
+    BadRequest,
+    LocalIpInUse,
+    LocalIpNotFound,
+    TooMany,
+)
+from net.service import addresses, ports
+from net.service.kinds import Kind, picked
+from net.service.networks import NETWORKS
+from net.service.owners import LOCAL, OURS
+from net.service.ports import PORTS
+from net.service.work import Ref, Work
+from net.wanted import LOCAL_IPS_MAX, LocalIp
+
+LOCAL_IPS = Kind("local IP", model.local_ips, lost=LocalIpNotFound)
+ASSOCIATIONS = Kind("port association", model.local_associations, lost=AssociationNotFound)
+
+
+def create(work: Work, ref: Ref) -> Ref:
+    """Make a local IP of a port's address, or of a new one in a network."""
+    id_, named = work.new_id(), ref.get("local_ip_address")
+    if ref.get("local_port_id"):
+        port = _guest_port(work, ref["local_port_id"])
+        if ref.get("network_id") not in (None, port["network_id"]):
+            raise BadRequest("local_ip", f"Port {port['id']} is in another network")
+    elif ref.get("network_id"):
+        wanted = {"fixed_ips": [{"ip_address": named}] if named else None, "security_groups": []}
+        port = ports.create(work, picked(ref, "project_id", "network_id") | wanted)
+        ports.store(work, port, {"device_owner": LOCAL, "device_id": id_})
+    else:
+        raise BadRequest("local_ip", "Either local_port_id or network_id must be specified")
+    place = {"local_port_id": port["id"], "local_ip_address": _address(work, port, named)}
+    if work.count(LOCAL_IPS.table, **place):
+        raise AlreadyThere("local IP for this address")
+    given = {"id": id_, "network_id": port["network_id"], **place}
+    return LOCAL_IPS.create(work, {"ip_mode": "translate"} | ref | given)
+
+
+def remove(work: Work, row: Ref) -> None:
+    """Delete a local IP that has no associations."""
+    if work.count(ASSOCIATIONS.table, local_ip_id=row["id"]):
+        raise LocalIpInUse(row["id"])
+    remove_all(work, row)
+
+
+def remove_all(work: Work, row: Ref) -> None:
+    """Delete a local IP and its associations. A port that it was given stays."""
+    for one in work.where(ASSOCIATIONS.table, local_ip_id=row["id"]):
+        dissociate(work, one)
+    LOCAL_IPS.remove(work, row)
+    for port in work.where(model.ports, id=row["local_port_id"], device_owner=LOCAL):
+        ports.discard(work, port)
+
+
+def associate(work: Work, ref: Ref) -> Ref:
+    """Have a port get what its neighbours on the same host send to a local IP."""
+    port = _guest_port(work, ref["fixed_port_id"])
+    NETWORKS.own(work, port["network_id"])  # else it would take the packets of other projects
+    others = work.where(ASSOCIATIONS.table, fixed_port_id=port["id"])
+    if any(one["local_ip_id"] == ref["local_ip_id"] for one in others):
+        raise AlreadyThere("local IP association for this port")
+    if len(others) >= LOCAL_IPS_MAX:
+        raise TooMany("port", LOCAL_IPS_MAX, "local IPs")
+    work.touch("network", port["network_id"])
+    return ASSOCIATIONS.create(work, ref | {"fixed_ip": _address(work, port, ref.get("fixed_ip"))})
+
+
+def dissociate(work: Work, row: Ref) -> None:
+    """End an association."""
+    ASSOCIATIONS.remove(work, row)
+    work.touch("network", PORTS.get(work, row["fixed_port_id"])["network_id"])
+
+
+def show_associations(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    """Return associations as Neutron shows them; only administrators learn of hosts."""
+    return [
+        picked(row, "id", "local_ip_id", "fixed_port_id", "fixed_ip")
+        | picked(LOCAL_IPS.get(work, row["local_ip_id"]), "local_ip_address")
+        | {"host": PORTS.get(work, row["fixed_port_id"])["host"] if work.is_admin else ""}
+        for row in rows
+    ]
+
+
+def local_ips_on(work: Work, network_id: str, hosts: Collection[str]) -> tuple[LocalIp, ...]:
+    """Return where local IPs lead in a network, given the names of one host: the oldest wins."""
+    table, port = ASSOCIATIONS.table, model.ports.c
+    statement = (
+        select(table, *LOCAL_IPS.table.c["local_ip_address", "ip_mode"])
+        .select_from(
+            table.join(model.ports).join(
+                LOCAL_IPS.table, table.c.local_ip_id == LOCAL_IPS.table.c.id
+            )
+        )
+        .where(port.network_id == network_id, port.host.in_(hosts), port.admin_state_up)
+        .where(port.device_owner.not_in(OURS))  # a router or load balancer may have taken it since
+        .order_by(table.c.created_at.desc(), table.c.id)
+    )
+    return tuple(
+        LocalIp(
+            address=IPv4Address(address),
+            port=one["fixed_port_id"],
+            target=IPv4Address(one["fixed_ip"] if one["ip_mode"] == "translate" else address),
+        )
+        for address, one in {one["local_ip_address"]: one for one in work.rows(statement)}.items()
+    )
+
+
+def _guest_port(work: Work, port_id: str) -> Ref:
+    port = PORTS.own(work, port_id)
+    if port["device_owner"] in OURS:
+        raise BadRequest("local_ip", f"Port {port_id} is for {port['device_owner']}")
+    return port
+
+
+def _address(work: Work, port: Ref, named: str | None) -> str:
+    """Return the IPv4 address of a port that is meant: the one that is named, or the only one."""
+    held: list[str] = [one["ip_address"] for one in addresses.held(work, port["id"])]
+    found = [one for one in held if ":" not in one and named in (None, one)]
+    if len(found) != 1:
+        lack = "several IPv4 addresses; name one" if found else "no such IPv4 address"
+        raise BadRequest("local_ip", f"The port has {lack}")
+    return found[0]

@@ -1,0 +1,92 @@
+"""Firewall rules: which connections are meant, and what becomes of them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from net import model
+from net.errors import FirewallRuleInUse, InvalidInput
+from net.model.firewalls import ENDS
+from net.service.firewalls.parts import POLICIES, RULES, groups_with, touch
+from net.service.firewalls.policies import insert_rule
+from net.service.groups import protocol_number
+from net.service.ip import parse_range
+from net.service.kinds import grouped
+from net.service.work import Ref, Work
+from net.wanted import WITH_PORTS, FirewallRule
+
+_ENTRIES = model.firewall_entries
+
+
+def create(work: Work, ref: Ref) -> Ref:
+    """Make a rule, maybe as the first of a policy."""
+    row = RULES.create(work, {"action": "deny", **ref})
+    parse(row)
+    if policy_id := ref.get("firewall_policy_id"):
+        insert_rule(work, POLICIES.own(work, policy_id), {"firewall_rule_id": row["id"]})
+    return row
+
+
+def change(work: Work, row: Ref, changes: Ref) -> Ref:
+    """Change a rule; its policies no longer count as audited."""
+    row = RULES.change(work, row, changes)
+    parse(row)
+    ids = [one["policy_id"] for one in work.where(_ENTRIES, rule_id=row["id"])]
+    for policy in work.by_id(POLICIES.table, ids).values():
+        RULES.check_shared(row, policy)
+        POLICIES.change(work, policy, {"audited": False})
+    touch(work, *groups_with(work, ids))
+    return row
+
+
+def remove(work: Work, row: Ref) -> None:
+    """Delete a rule that no policy has."""
+    if work.count(_ENTRIES, rule_id=row["id"]):
+        raise FirewallRuleInUse(row["id"])
+    RULES.remove(work, row)
+
+
+def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+    """Return rules, each with those of its policies that the caller sees."""
+    is_meant = _ENTRIES.c.rule_id.in_([row["id"] for row in rows])
+    statement = _ENTRIES.select().join(POLICIES.table).where(is_meant, POLICIES.seen(work))
+    entries = grouped(work.rows(statement), "rule_id")
+    return [
+        shown | {"firewall_policy_id": sorted(one["policy_id"] for one in entries[shown["id"]])}
+        for shown in RULES.show(work, rows)
+    ]
+
+
+def parse(row: Ref) -> FirewallRule:
+    """Return a rule as hosts are told of it.
+
+    Raises:
+        InvalidInput: its attributes do not go together.
+    """
+    version = row["ip_version"]
+    protocol = protocol_number({"protocol": row["protocol"], "ethertype": f"IPv{version}"})
+    source, target = (
+        parse_range(text, version) if (text := row[f"{end}_ip_address"]) else None for end in ENDS
+    )
+    source_ports, target_ports = (_span(row[f"{end}_port"]) for end in ENDS)
+    if (source_ports or target_ports) and protocol not in WITH_PORTS:
+        raise InvalidInput("ports need a protocol that has some, such as tcp or udp")
+    return FirewallRule(
+        id=row["id"],
+        action=row["action"],
+        version=version,
+        protocol=protocol,
+        source=source,
+        target=target,
+        source_ports=source_ports,
+        target_ports=target_ports,
+    )
+
+
+def _span(text: str | None) -> tuple[int, int] | None:
+    if text is None:
+        return None
+    numbers = [int(one) for one in text.split(":")]
+    if not 0 < numbers[0] <= numbers[-1] < 2**16:
+        raise InvalidInput(f"'{text}' is no port or rising range of ports from 1 to 65535")
+    return numbers[0], numbers[-1]

@@ -1,0 +1,73 @@
+"""What the firewall groups of a router say of a packet."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from net.service.firewalls.parts import GROUPS, POLICIES, POLICY_COLUMNS, RULES
+from net.service.reachability import remedies, routing
+from net.service.reachability.findings import CLIENT_PORTS, Obstacle, Packet, Remedy
+from net.service.work import Ref, Work
+from net.wanted import FirewallRule, Router
+
+
+def check(work: Work, router: Router, entry_id: str, packet: Packet) -> None:
+    """See that a packet, after DNAT, passes a router that it enters by some interface."""
+    for one in [*_to_members(router, packet)] or [packet]:
+        way = routing.route(router, one.target)
+        if way is None or way[0].id == entry_id:
+            continue
+        for direction, leg_id in (("egress", entry_id), ("ingress", way[0].id)):
+            if firewall := router.firewall_at(leg_id):
+                rule = next((it for it in firewall.rules(direction) if _matches(it, one)), None)
+                if rule is None or rule.action != "allow":
+                    raise _obstacle(work, GROUPS.get(work, firewall.id), direction, rule, one)
+
+
+def _to_members(router: Router, packet: Packet) -> Iterator[Packet]:
+    """Yield what a listener of UDP makes of a packet: firewalls see it after that NAT too."""
+    asked = packet.protocol, packet.target, packet.port
+    for balancer in router.balancers:
+        for listener in balancer.udp_listeners:
+            if asked == ("udp", balancer.address, listener.port):
+                for member in balancer.pool_of(listener).members:
+                    yield replace(packet, target=member.address, port=member.port)
+
+
+def _matches(rule: FirewallRule, packet: Packet) -> bool:
+    """Return whether a rule is about a packet, whichever port its client has."""
+    ports = (CLIENT_PORTS, (packet.port or 0, packet.port or 0))[:: -1 if packet.is_reply else 1]
+    return (
+        rule.version == packet.target.version
+        and rule.protocol in (None, packet.protocol_number)
+        and (rule.source is None or packet.source in rule.source)
+        and (rule.target is None or packet.target in rule.target)
+        and all(
+            span is None or span[0] <= first <= last <= span[1]
+            for span, (first, last) in zip(
+                (rule.source_ports, rule.target_ports), ports, strict=True
+            )
+        )
+    )
+
+
+def _obstacle(
+    work: Work, group: Ref, direction: str, rule: FirewallRule | None, packet: Packet
+) -> Obstacle:
+    if not work.owns(group):
+        return Obstacle("firewall", "firewall_group", group, f"stops {packet}")
+    if not group["admin_state_up"]:
+        remedy = remedies.enable_firewall(group)
+        return Obstacle("firewall", "firewall_group", group, "is disabled", remedy)
+    predicate = f"has no {direction} rule for {packet}"
+    if rule:
+        name = RULES.get(work, rule.id)["name"] or rule.id
+        predicate = f"stops {packet} by its {direction} rule {name}"
+    policy = POLICIES.find(work, group[POLICY_COLUMNS[direction]] or "")
+    remedy = (
+        remedies.allow_first(policy, packet)
+        if policy and not policy["shared"]
+        else Remedy(f"Give the group an {direction} policy that allows {packet}.")
+    )
+    return Obstacle("firewall", "firewall_group", group, predicate, remedy)
