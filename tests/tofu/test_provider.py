@@ -17,7 +17,7 @@ import pytest
 
 sys.path += [str(Path(__file__).parents[1] / name) for name in ("cloud", "compute")]
 
-from real_cloud import FLAGS, end
+from real_cloud import CLIENTS, FLAGS, end
 from real_user import GLANCE, NEUTRON, NOVA, User
 from running_cloud import RunningCloud
 from simulated_hosts import simulated_cloud
@@ -32,6 +32,7 @@ TOFU = TOOLS / "opentofu" / "bin" / "tofu"
 SUITE = TOOLS / "bin" / "provider.test"
 SIDE_BY_SIDE = 6
 HOST = "devstack"
+LB_FLAVOR = "lb.acctest"
 pytestmark = [
     pytest.mark.long,
     pytest.mark.sandbox(deadline_s=3 * 3600),
@@ -40,11 +41,9 @@ pytestmark = [
 
 LEFT_OUT = {
     "Images": "they download their images from the internet",
-    "BGP|VPN|TestAccFW|Taas": "there is no such service",
-    "(LB|LoadBalancer)V2Flavor": "a load balancer is no virtual machine, and has no flavor",
+    "BGP|VPN|Taas": "there is no such service",
     "Portforwarding": "under test, the provider panics as it sets an attribute that it lacks",
-    "Segment": "they ask for Geneve; tunnels are VXLAN",
-    "online_resize": "it gives an image's id as its name, so no cloud leaves its plan empty",
+    "Segment": "they ask for Geneve, and one for a subnet on a segment; neither is there",
 }
 """Names of tests that are not run → why."""
 SKIPPED = {
@@ -52,6 +51,8 @@ SKIPPED = {
     "transparent-vlan": "networks do not carry guests' own VLAN tags; trunks do",
 }
 """What tests say that skip themselves → why that is so."""
+BY_ID = "online_resize"
+"""This test gives the id of its image as the name, so the image is renamed for it."""
 FOR_ADMINISTRATORS = "requires the admin user"
 
 
@@ -87,6 +88,15 @@ def furnish(admin: User) -> None:
     admin.ask("POST", "/v3/endpoints", {"endpoint": again})
 
 
+def offer_flavor(admin: User) -> None:
+    """Make the flavor of load balancers that the tests look for."""
+    octavia = "/load-balancer/v2/lbaas"
+    profile = {"name": LB_FLAVOR, "provider_name": "amphora", "flavor_data": "{}"}
+    made = admin.ask("POST", f"{octavia}/flavorprofiles", {"flavorprofile": profile})
+    flavor = {"name": LB_FLAVOR, "flavor_profile_id": made["flavorprofile"]["id"]}
+    admin.ask("POST", f"{octavia}/flavors", {"flavor": flavor})
+
+
 class Acceptance:
     """Runs the tests against a cloud."""
 
@@ -113,8 +123,10 @@ class Acceptance:
             "OS_POOL_NAME": PUBLIC,
             "OS_EXTGW_ID": admin.named(f"{NEUTRON}/networks", PUBLIC)["id"],
             "OS_HYPERVISOR_HOSTNAME": HOST,
+            "OS_FW_ENVIRONMENT": "1",
+            "OS_ONLINE_RESIZE": "1",
             "OS_LB_ENVIRONMENT": "1",
-            "OS_LB_FLAVOR_NAME": "lb.acctest",
+            "OS_LB_FLAVOR_NAME": LB_FLAVOR,
         }
 
     def check(self, names: list[str]) -> None:
@@ -176,17 +188,27 @@ class Acceptance:
         return report.read_text()
 
 
-def test_servers_and_volumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("is_by_id", [False, True])
+def test_servers_and_volumes(
+    tmp_path: Path, is_by_id: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("SIMULATED_HOSTS", HOST)
     with simulated_cloud(tmp_path / "data", *QUICK_LOGINS) as cloud:
-        Acceptance(cloud, tmp_path).check(chosen("Compute|Block[sS]torage"))
+        names = [one for one in chosen("Compute|Block[sS]torage") if (BY_ID in one) == is_by_id]
+        suite, admin = Acceptance(cloud, tmp_path), User(cloud.folder.root)
+        if is_by_id:
+            id_ = admin.named(f"{GLANCE}/images?status=active", FIRST_IMAGE)["id"]
+            renaming = (CLIENTS / "openstack", "image", "set", "--name", id_, id_)
+            subprocess.check_call(renaming, env=os.environ | cloud.credentials())
+        suite.check(names)
 
 
 def test_networks_and_load_balancers(tmp_path: Path) -> None:
     cloud = RunningCloud(tmp_path / "data")
     try:
         cloud.start(*FLAGS, *QUICK_LOGINS)
-        Acceptance(cloud, tmp_path).check(chosen("Networking|LB|LoadBalancer"))
+        offer_flavor(User(cloud.folder.root))
+        Acceptance(cloud, tmp_path).check(chosen("Networking|FW|LB|LoadBalancer"))
     finally:
         end(cloud)
     assert cloud.surprises() == []
