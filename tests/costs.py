@@ -38,13 +38,18 @@ def _cpu_s() -> float:
 
 def _of_living_children() -> Iterator[float]:
     """Walk what the children used that nobody has waited for yet; see proc_pid_stat(5)."""
-    for path in Path("/proc/self/task").glob("*/children"):
-        for pid in path.read_text().split():
-            try:
-                fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-            except (FileNotFoundError, ProcessLookupError):
-                continue
+    for thread in os.listdir("/proc/self/task"):
+        for pid in _read(f"/proc/self/task/{thread}/children").split():
+            fields = _read(f"/proc/{pid}/stat").rpartition(")")[2].split()
             yield sum(map(int, fields[11:15])) / TICKS_PER_S
+
+
+def _read(path: str) -> str:
+    """Return a file of /proc, or nothing if its thread has ended meanwhile."""
+    try:
+        return Path(path).read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return ""
 
 
 class _Costs:
