@@ -14,7 +14,7 @@ from atoll.errors import RefusedError
 from atoll.log import get_logger
 from atoll.roles import RoleContext
 from atoll.ticking import rest
-from atoll.world import DiskError
+from atoll.world import DiskError, World
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder, FolderWatch
 from storage.device.lmdb_index import AHEAD_SIZE_BYTES, LmdbIndex
@@ -55,8 +55,7 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
     description = folder.check(cluster.cluster_id, context.index)
     try:
         index = folder.open_index(description, writable=True)
-        with suppress(DiskError):  # a full disk still serves what it has
-            folder.payloads.format()  # a power cut may take folders that were never used
+        _restore_folders(world, folder)
         if await world.threads.run(upgrade_sums, index):
             log.info("sums of an older version were counted again", device=context.index)
         await _serve(context, folder, index, description.device_id)
@@ -64,6 +63,16 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
         reason = str(_first(errors))
         folder.fail(reason)
         raise RefusedError(f"{folder.root}: the device was failed: {reason}") from errors
+
+
+def _restore_folders(world: World, folder: DeviceFolder) -> None:
+    """Make the payload folders again that a power cut took before their first use.
+
+    If their parent is gone too, data is missing, and the device must not look sound.
+    """
+    with suppress(DiskError):  # a full disk still serves what it has
+        if folder.payloads.root.name in world.disk.entries(folder.root):
+            folder.payloads.format()
 
 
 def _first(errors: BaseExceptionGroup[IndexCorruptedError]) -> BaseException:
