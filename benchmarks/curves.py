@@ -4,12 +4,12 @@ Each row is compared with the first of its curve. Objects have 4 KiB, and those 
 read in random order. Why the curves bend:
 
 - **Connections.** One connection keeps one core busy at most, and pays a sync for each PUT; more
-  share cores and syncs. With hundreds, their state no longer fits the CPU's caches.
-- **Objects.** The index gets deeper, so a PUT copies more pages, and a worker has to map each page
-  that it reads for the first time.
+  share cores and syncs. GETs fall with hundreds. The likely reasons, which no profile has told
+  apart: a turn of one second includes connecting, and their state outgrows the CPU's caches.
+- **Objects.** The index gets deeper, so a PUT copies more pages. GETs stay level.
 - **Names.** A listing costs what it shows, which is 1,000 names at most.
 - **Nodes** share this machine's cores, so the curve shows what they cost and not what they add: a
-  PUT is stored up to three times, and a GET asks a second node.
+  PUT is stored up to three times, and a GET asks a second node, or two if its own has no copy.
 """
 
 from __future__ import annotations
