@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import suppress
 from mmap import PAGESIZE
 
 import trio
@@ -70,9 +69,11 @@ def _restore_folders(world: World, folder: DeviceFolder) -> None:
 
     If their parent is gone too, data is missing, and the device must not look sound.
     """
-    with suppress(DiskError):  # a full disk still serves what it has
+    try:
         if folder.payloads.root.name in world.disk.entries(folder.root):
             folder.payloads.format()
+    except DiskError as error:  # a full disk still serves what it has
+        log.warning("payload folders may be missing", reason=str(error))
 
 
 def _first(errors: BaseExceptionGroup[IndexCorruptedError]) -> BaseException:
