@@ -21,17 +21,21 @@ from typing import NamedTuple
 import trio
 
 from atoll.world import real_world
-from benchmarks import forced_writes
+from benchmarks import nbd_client
 from benchmarks.cloud import Cloud
 from benchmarks.load import NotInstalledError
 from benchmarks.report import Row, compare, ratio_row
 from storage.node.running import find_node
 from storage.volume.client import VolumeClient
+from storage.volume.segments.ordering import QUIET_S
+from storage.volume.upkeep import CLEAN_S
 
 SIZE_BYTES = 256 * 2**20
 SECONDS = 0.5
-FORCED = "fua"
+FORCED, BATCHED = "fua", "batched"
 REST_S = 0.1
+ORDER_S = 5
+"""The time that cleaning gets to put the volume in order."""
 
 
 class Load(NamedTuple):
@@ -39,7 +43,7 @@ class Load(NamedTuple):
 
     Attributes:
         name: in words.
-        kind: as fio calls it, or `FORCED`.
+        kind: as fio calls it, or `FORCED` or `BATCHED` for the small client.
         block: size of a request.
         depth: how many are under way.
         ratios: that are to be reached with one copy, and with three.
@@ -63,9 +67,10 @@ LOADS = (
     Load("4 KiB writes/s with FUA, 32 at once", FORCED, "4k", 32, (4.0, 2.5)),
     Load("4 KiB reads/s", "randread", "4k", 1, (1.1, 1.1)),
     Load("4 KiB reads/s, 32 at once", "randread", "4k", 32, (4.0, 4.0)),
+    Load("the same by the small client", BATCHED, "4k", 32, (4.0, 4.0)),
     Load("1 MiB reads/s, scattered and uncached", "read", "1m", 4, (0.4, 0.4), False),
 )
-FLAT = Load("1 MiB reads/s, flattened and uncached", "read", "1m", 4, (0.8, 0.8), False)
+CLEANED = Load("1 MiB reads/s, after cleaning and uncached", "read", "1m", 4, (0.8, 0.8), False)
 
 
 class Rig(NamedTuple):
@@ -127,9 +132,9 @@ def compare_loads(rig: Rig, column: int, rounds: int) -> list[Row]:
             for uri, loops in zip(uris, (5, 1), strict=True):  # until its files are recycled
                 fio(uri, "--rw=write", "--bs=1m", f"--size={SIZE_BYTES}", f"--loops={loops}")
             rows = []
-            for load in (*LOADS, FLAT):
-                if load is FLAT:
-                    trio.run(rig.client.flatten, "v")
+            for load in (*LOADS, CLEANED):
+                if load is CLEANED:
+                    time.sleep(QUIET_S + CLEAN_S + ORDER_S)
                 compared = compare(rounds, *(partial(_measure, rig, uri, load) for uri in uris))
                 rows.append(ratio_row(load.name, compared, at_least=load.ratios[column]))
             return rows
@@ -147,7 +152,9 @@ def _measure(rig: Rig, uri: str, load: Load) -> float:
             if not load.is_cached:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     if load.kind == FORCED:
-        return forced_writes.write(uri, load.depth, SIZE_BYTES, SECONDS)[0]
+        return nbd_client.write(uri, load.depth, SIZE_BYTES, SECONDS)[0]
+    if load.kind == BATCHED:
+        return nbd_client.read(uri, load.depth, SIZE_BYTES, SECONDS)
     timed = ("--time_based", f"--runtime={SECONDS * 1000:.0f}ms") if load.is_cached else ()
     job = (f"--rw={load.kind}", f"--bs={load.block}", f"--iodepth={load.depth}")
     return fio(uri, *job, f"--size={SIZE_BYTES}", *timed)

@@ -8,7 +8,7 @@ import signal
 import subprocess
 import threading
 
-from benchmarks import forced_writes
+from benchmarks import nbd_client
 from benchmarks.cloud import ATOLL
 from benchmarks.report import Row, value_row
 from benchmarks.volume import SIZE_BYTES, Rig, compare_loads, running
@@ -29,7 +29,7 @@ def run(quick: bool) -> list[Row]:
 
 def _slowest_s(rig: Rig, uri: str, sign: signal.Signals) -> float:
     """Send a signal to all roles of the last node while the first one writes."""
-    forced_writes.write(uri, 1, SIZE_BYTES, 1)
+    nbd_client.write(uri, 1, SIZE_BYTES, 1)
     command = [ATOLL, "status", "--json", "--data", rig.cloud.data / "node-3"]
     roles = json.loads(subprocess.run(command, check=False, capture_output=True).stdout)["roles"]
 
@@ -40,7 +40,7 @@ def _slowest_s(rig: Rig, uri: str, sign: signal.Signals) -> float:
     timer = threading.Timer(0.5, send, [sign])
     timer.start()
     try:
-        return forced_writes.write(uri, 32, SIZE_BYTES, SECONDS)[1]
+        return nbd_client.write(uri, 32, SIZE_BYTES, SECONDS)[1]
     finally:
         timer.join()
         if sign == signal.SIGSTOP:

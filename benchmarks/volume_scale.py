@@ -12,7 +12,7 @@ from functools import partial
 
 import trio
 
-from benchmarks import forced_writes
+from benchmarks import nbd_client
 from benchmarks.report import Row, value_row
 from benchmarks.volume import Rig, fio, running
 
@@ -43,7 +43,7 @@ def _copies(rig: Rig, name: str, uri: str, size: str) -> list[Row]:
     snapshots, clones = [], []
     for number in range(ROUNDS):
         rig.rest()
-        forced_writes.write(uri, 1, GIB, 0.05)
+        nbd_client.write(uri, 1, GIB, 0.05)
         kept = f"{name}-{number}"
         snapshots.append(_ms(partial(rig.client.snapshot, name, kept)))
         clones.append(_ms(partial(rig.client.clone, name, kept, snapshot=kept)))

@@ -293,7 +293,23 @@ class Files:
         invariant(slots is None or slots.nbytes == 2 * SEGMENT_BLOCKS_MAX, "each block has a slot")
         at = segment % lib.VOLUME_FILES
         self._slots[at] = ffi.NULL if slots is None else ffi.from_buffer("uint16_t[]", slots.data)
-        self.table[at] = (segment, descriptor, offset, self._slots[at])
+        self.table[at] = (segment, descriptor, offset, self._slots[at], 0)
+
+    def __contains__(self, segment: int) -> bool:
+        return bool(self.table[segment % lib.VOLUME_FILES].segment == segment)
+
+    def take_hits(self, segment: int) -> int:
+        """Return how many reads of a segment memory has answered since the last call."""
+        file = self.table[segment % lib.VOLUME_FILES]
+        hits, file.hits = int(file.hits), 0
+        return hits
+
+    def gather(self, places: Sequence[int], data: bytearray) -> array[int]:
+        """Read the blocks that memory has, unverified; return the indexes of the others."""
+        invariant(len(data) == len(places) * BLOCK_BYTES, "each block has a place")
+        words, missed = ffi.from_buffer(_WORDS, array("Q", places)), array("Q", places)
+        into, indexes = ffi.from_buffer(_BYTES, data), ffi.from_buffer(_WORDS, missed)
+        return missed[: lib.volume_gather(self.table, words, len(words), into, indexes)]
 
     def forget(self, segment: int) -> None:
         """Remove a segment, before its descriptor is closed."""
@@ -322,6 +338,18 @@ class Outcome(IntEnum):
     """A write or sync failed; the log must take nothing any more. Else as `OTHER`."""
 
 
+@dataclass(slots=True)
+class LineState:
+    """See `struct volume_line` in native/src/volume.h. `Front.serve` changes it."""
+
+    socket: int
+    sent: int
+    synced: int
+    patience_us: int
+    check: int = 0
+    is_broken: bool = False
+
+
 @dataclass(frozen=True, slots=True)
 class Tail:
     """Where a log can be written to: what `write_blocks` needs, and the segment's descriptor."""
@@ -334,6 +362,7 @@ class Tail:
     blocks: int
     lag: int
     may_sync: bool
+    line: LineState | None = None
 
 
 class Syncs(NamedTuple):
@@ -389,7 +418,15 @@ class Front:
             front.segment, front.block = tail.at
             front.index, front.blocks = tail.index, tail.blocks
             front.lag = min(tail.lag, LAG_MAX)
+        line = tail.line if tail else None
+        front.line = (
+            (line.socket, 0, line.sent, line.synced, 0, line.patience_us) if line else (-1,)
+        )
         outcome = lib.volume_serve(LEVEL, front, budget_us)
+        if line:
+            now = front.line
+            line.sent, line.synced, line.check = now.sent, now.synced, now.check
+            line.is_broken = bool(now.is_broken)
         return Outcome(outcome), front.index - tail.index if tail else 0
 
     def put_received(self, data: bytearray) -> None:

@@ -348,6 +348,11 @@ class SocketStream:
         """Wait until there are bytes, or the stream's end."""
         await trio.lowlevel.wait_readable(self._sock)
 
+    async def peek(self) -> bytes:
+        """Return the next byte, and leave it to be received."""
+        await self.readable()
+        return self._sock.recv(1, socket.MSG_PEEK)
+
     def peer_uid(self) -> int | None:
         """Return the user id at the other end; None if it may be another machine."""
         if self._sock.family != socket.AF_UNIX:

@@ -128,7 +128,7 @@ void volume_map_shrink(struct volume_map *map);
 
 /*
  * The fast way to serve NBD: volume_serve answers what is quick and needs no decision, for a
- * moment, and leaves the rest to its caller. It is the only function here that does I/O.
+ * moment, and leaves the rest to its caller. Only it and volume_gather do I/O.
  */
 enum {
     VOLUME_FLUSHES = 256,          /* of one call */
@@ -150,12 +150,38 @@ struct volume_file {
     int descriptor;
     uint64_t offset;       /* of slot 0 */
     const uint16_t *slots; /* of each block, 0 if it is gone; NULL if each is in its own */
+    uint64_t hits;         /* reads that the system's cache has answered */
+};
+
+/*
+ * Reads the blocks that the system has in memory, unverified, and has the disk begin with the rest.
+ * Returns how many are left, and their indexes in `missed`. Without that, it stops at the first.
+ */
+size_t volume_gather(struct volume_file *files, const uint64_t *places, size_t count, uint8_t *data,
+                     uint64_t *missed);
+
+/*
+ * A connection to the one mirror that a flush needs beside the home copy. It carries appends: this
+ * head, entries, and their blocks. The mirror syncs each, and answers with the head's `check`.
+ */
+struct volume_append {
+    uint32_t check;         /* CRC-32C of the rest of the append */
+    uint32_t index, count;  /* of the entries */
+    uint32_t block, blocks;
+};
+
+struct volume_line {
+    int socket;            /* -1 if a flush needs no mirror */
+    int is_broken;         /* a part of an append was sent: nothing may follow */
+    uint32_t sent, synced; /* entries; while they differ, an answer is owed */
+    uint32_t check;        /* of the last append */
+    int patience_us;       /* for the mirror; then the caller does the rest */
 };
 
 /* What volume_serve may use. The caller sets all of it before each call, but for the buffers. */
 struct volume_front {
     struct volume_map *map;
-    const struct volume_file *files;
+    struct volume_file *files;
     uint64_t size_bytes;   /* of the volume */
     uint64_t data_offset;  /* of the first block in the segment that takes writes */
     int socket;
@@ -168,7 +194,8 @@ struct volume_front {
     size_t received_length, out_length;
     uint64_t flushes[VOLUME_FLUSHES]; /* cookies, as they came, that the caller answers after a flush */
     size_t flush_count;
-    int may_sync;                /* whether a sync of `log` is a flush, and may be waited for here */
+    int may_sync;                /* whether a flush may be done here, by syncing `log` and `line` */
+    struct volume_line line;
     uint32_t synced, sync_count; /* `index` at the last of these syncs, and how many there were */
     int64_t sync_us_max;
     int is_brisk; /* whether the last request came so soon that it pays to stay awake for the next */

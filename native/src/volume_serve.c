@@ -9,11 +9,13 @@
 #include <errno.h>
 #include <poll.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "kernels.h"
 #include "volume.h"
 
 enum {
@@ -28,6 +30,7 @@ enum {
     FUA = 1,
     WRITES_MAX = 64, /* of a group */
     BLOCKS_MAX = VOLUME_SERVE_BYTES / VOLUME_BLOCK_BYTES,
+    LOOK_RUNS = 16, /* between two looks at whether a read comes from the disk */
     WAIT_US = 100,
     SPIN_US = 60,
     SYNC_BUDGETS = 4 /* a client whose flushes are answered here has the disk to itself */
@@ -88,15 +91,32 @@ static void put_data_head(struct volume_front *front, const struct request *requ
     put(front, &head, sizeof head);
 }
 
-/* Reads blocks if the system has them in memory; 0 if not, or if they are not what they should be. */
-static int fetch(int level, const struct volume_front *front, uint64_t address, size_t count,
-                 uint8_t *data)
+static int read_run(struct volume_file *files, uint64_t place, size_t count, uint8_t *data)
 {
-    static _Thread_local uint64_t places[BLOCKS_MAX];
-    struct volume_gap gap;
-    if (volume_map_gap(front->map, address, count, 0, &gap) ||
-        volume_map_read(front->map, address, count, places))
+    uint32_t segment = (uint32_t)(place >> 40);
+    struct volume_file *file = &files[segment % VOLUME_FILES];
+    uint64_t block = place >> 27 & (VOLUME_SEGMENT_BLOCKS - 1);
+    if (!segment || file->segment != segment || (file->slots && !(block = file->slots[block])))
         return 0;
+    struct iovec part = {data, count * VOLUME_BLOCK_BYTES};
+    off_t offset = (off_t)(file->offset + block * VOLUME_BLOCK_BYTES);
+    return preadv2(file->descriptor, &part, 1, offset, RWF_NOWAIT) == (ssize_t)part.iov_len;
+}
+
+/* Whether this thread has used a disk since the last call. A quick one answers without a wait. */
+static int has_used_disk(long *sectors)
+{
+    struct rusage usage;
+    long before = *sectors;
+    *sectors = getrusage(RUSAGE_THREAD, &usage) ? -1 : usage.ru_inblock;
+    return before >= 0 && before != *sectors;
+}
+
+size_t volume_gather(struct volume_file *files, const uint64_t *places, size_t count, uint8_t *data,
+                     uint64_t *missed)
+{
+    size_t left = 0, runs = 0, look_runs = missed ? 1 : LOOK_RUNS;
+    long sectors = -1;
     for (size_t i = 0, run; i < count; i += run) {
         uint8_t *at = data + i * VOLUME_BLOCK_BYTES;
         run = 1;
@@ -106,17 +126,28 @@ static int fetch(int level, const struct volume_front *front, uint64_t address, 
         }
         while (i + run < count && places[i + run] >> 27 == (places[i] >> 27) + run)
             run++;
-        uint32_t segment = (uint32_t)(places[i] >> 40);
-        const struct volume_file *file = &front->files[segment % VOLUME_FILES];
-        uint64_t block = places[i] >> 27 & (VOLUME_SEGMENT_BLOCKS - 1);
-        if (file->segment != segment || (file->slots && !(block = file->slots[block])))
-            return 0;
-        struct iovec part = {at, run * VOLUME_BLOCK_BYTES};
-        off_t offset = (off_t)(file->offset + block * VOLUME_BLOCK_BYTES);
-        if (preadv2(file->descriptor, &part, 1, offset, RWF_NOWAIT) != (ssize_t)part.iov_len)
-            return 0;
+        int is_read = read_run(files, places[i], run, at);
+        int is_cold = ++runs % look_runs == 0 && has_used_disk(&sectors);
+        if (is_read && !is_cold) {
+            files[(places[i] >> 40) % VOLUME_FILES].hits++;
+            continue;
+        }
+        if (!missed)
+            return count - i;
+        for (size_t block = i; block < i + run; block++)
+            missed[left++] = block;
     }
-    return volume_verify(level, data, places, count) == count;
+    return left;
+}
+
+/* Reads blocks if the system has them in memory; 0 if not, or if they are not what they should be. */
+static int fetch(int level, const struct volume_front *front, uint64_t address, size_t count,
+                 uint8_t *data)
+{
+    static _Thread_local uint64_t places[BLOCKS_MAX];
+    return !volume_map_read(front->map, address, count, places) &&
+           !volume_gather(front->files, places, count, data, NULL) &&
+           volume_verify(level, data, places, count) == count;
 }
 
 static int write_all(int file, struct iovec *parts, size_t count, uint64_t offset)
@@ -300,10 +331,90 @@ static int receive(struct volume_front *front, int64_t stop_us)
     }
 }
 
-/* Syncs the log, and answers all who wait for that. */
-static int flush(struct volume_front *front)
+/* Waits until a socket is ready; 0 if the time is over first. */
+static int await(int socket, short events, int64_t stop_us)
+{
+    int64_t left_us = stop_us - now_us();
+    struct pollfd ready = {socket, events, 0};
+    struct timespec wait = {left_us / 1000000, left_us % 1000000 * 1000};
+    return left_us > 0 && ppoll(&ready, 1, &wait, NULL) > 0;
+}
+
+static int read_all(int file, uint8_t *data, size_t length, uint64_t offset)
+{
+    return pread(file, data, length, (off_t)offset) == (ssize_t)length;
+}
+
+/* Puts what the mirror lacks into `out`, verified, as an append. Returns its length; 0 if it cannot. */
+static size_t put_append(int level, struct volume_front *front)
+{
+    struct volume_entry entries[VOLUME_SYNC_ENTRIES];
+    uint64_t places[VOLUME_SYNC_ENTRIES];
+    struct volume_append head = {.index = front->line.sent, .count = front->index - front->line.sent};
+    uint8_t *table = front->out + sizeof head;
+    if (!head.count || head.count > VOLUME_SYNC_ENTRIES ||
+        !read_all(front->log, table, head.count * VOLUME_ENTRY_BYTES,
+                  VOLUME_BLOCK_BYTES + head.index * VOLUME_ENTRY_BYTES))
+        return 0;
+    volume_read_entries(level, table, front->key, front->segment, head.index, head.count, entries);
+    for (size_t i = 0; i < head.count; i++) {
+        if (!entries[i].kind)
+            return 0;
+        if (entries[i].place)
+            places[head.blocks++] = entries[i].place;
+    }
+    head.block = front->block - head.blocks;
+    uint8_t *data = table + head.count * VOLUME_ENTRY_BYTES;
+    if (!read_all(front->log, data, head.blocks * VOLUME_BLOCK_BYTES,
+                  front->data_offset + (uint64_t)head.block * VOLUME_BLOCK_BYTES) ||
+        volume_verify(level, data, places, head.blocks) != head.blocks)
+        return 0;
+    size_t length = (size_t)(data - front->out) + head.blocks * VOLUME_BLOCK_BYTES, skip = sizeof head.check;
+    memcpy(front->out, &head, sizeof head);
+    front->line.check = (uint32_t)crc_update(level, CRC_32C, 0, front->out + skip, length - skip);
+    memcpy(front->out, &front->line.check, skip);
+    return length;
+}
+
+/* Has the mirror sync all entries; 0 if it was not asked. No answer to the client waits in `out`. */
+static int ask_mirror(int level, struct volume_front *front)
+{
+    struct volume_line *line = &front->line;
+    int64_t stop_us = now_us() + line->patience_us;
+    size_t length = put_append(level, front);
+    for (size_t at = 0; at < length;) {
+        ssize_t done = send(line->socket, front->out + at, length - at, MSG_DONTWAIT | MSG_NOSIGNAL);
+        if (done > 0) {
+            at += (size_t)done;
+        } else if (errno != EAGAIN || !await(line->socket, POLLOUT, stop_us)) {
+            line->is_broken = 1;
+            return 0;
+        }
+    }
+    if (length)
+        line->sent = front->index;
+    return length != 0;
+}
+
+/* Whether the mirror has synced in time. Anything but its whole answer stays in the socket. */
+static int hear_mirror(struct volume_line *line)
+{
+    uint32_t check;
+    if (!await(line->socket, POLLIN, now_us() + line->patience_us) ||
+        recv(line->socket, &check, sizeof check, MSG_DONTWAIT | MSG_PEEK) != sizeof check ||
+        check != line->check || recv(line->socket, &check, sizeof check, MSG_DONTWAIT) != sizeof check)
+        return 0;
+    line->synced = line->sent;
+    return 1;
+}
+
+/* Syncs the log and its mirror side by side, and answers all who wait for that, if both did. */
+static int flush(int level, struct volume_front *front)
 {
     if (front->lag) {
+        int has_mirror = front->line.socket >= 0;
+        if (has_mirror && !ask_mirror(level, front))
+            return VOLUME_IDLE;
         int64_t begin_us = now_us();
         if (fdatasync(front->log))
             return VOLUME_FAILED;
@@ -312,6 +423,8 @@ static int flush(struct volume_front *front)
             front->sync_us_max = took_us;
         front->sync_count++;
         front->synced = front->index;
+        if (has_mirror && !hear_mirror(&front->line))
+            return VOLUME_IDLE;
         front->lag = 0;
     }
     for (size_t i = 0; i < front->flush_count; i++)
@@ -339,7 +452,7 @@ int volume_serve(int level, struct volume_front *front, int budget_us)
             continue;
         if (!front->flush_count || !front->may_sync || front->lag > VOLUME_SYNC_ENTRIES)
             return VOLUME_IDLE;
-        if ((outcome = flush(front)) != VOLUME_IDLE)
+        if ((outcome = flush(level, front)) != VOLUME_IDLE || front->flush_count)
             return outcome;
         stop_us = begin_us + SYNC_BUDGETS * budget_us;
     }

@@ -144,6 +144,9 @@ class Cluster(Protocol):
     def is_sound(self, site: Site) -> bool:
         """Tell whether a device answers, and is not being drained."""
 
+    def line_address(self, node: str) -> str | None:
+        """Return where another node takes lines, if it does."""
+
     async def call(
         self, node: str, method: str, arguments: tuple[Any, ...], data: Buffer = b""
     ) -> Reply:

@@ -13,12 +13,14 @@ import trio
 
 from atoll.log import get_logger
 from atoll.world import wall_s
+from native.volume import BLOCK_BYTES
 from storage.volume.catalog.register import PASSING, Copy, Phase, Ref, Register
 from storage.volume.cluster import Site
 from storage.volume.errors import ERRORS, FailedError, MissingError
 from storage.volume.segments.audit import Audit
 from storage.volume.segments.layout import FileName
 from storage.volume.segments.merging import find_strays
+from storage.volume.segments.ordering import REGION_BLOCKS, find_scattered
 from storage.volume.volumes import Volumes
 
 SWEEP_S: Final = 3.0
@@ -32,6 +34,8 @@ ABANDONED_S: Final = 300.0
 """A node that is silent so long loses its volumes, so that their segments get all copies again."""
 BORROW_S: Final = 60.0
 """An image is copied only after so long: the first guests that boot from it come first."""
+ORDER_ROOM: Final = 4
+"""What is written again needs so many times its size free: guests must not run out by it."""
 STALE_S: Final = 600
 """What a command began so long ago, it will not finish."""
 
@@ -68,6 +72,7 @@ class Upkeep:
             nursery.start_soon(_every, TIDY_S, self.tidy)
             nursery.start_soon(_every, AUDIT_S, self.audit)
             nursery.start_soon(_every, TIDY_S, self.merge)
+            nursery.start_soon(_every, CLEAN_S, self.order)
 
     async def sweep(self) -> None:
         """Remove the files of this node that no register names, or ever will."""
@@ -154,7 +159,17 @@ class Upkeep:
         """Have the volumes that are open here give up small segments."""
         for volume in list(self._volumes.owner.open.values()):
             with _trying(volume.register.key):
-                await volume.merge(await find_strays(self._volumes.readers, volume.register))
+                await volume.merge(partial(find_strays, self._volumes.readers))
+
+    async def order(self) -> None:
+        """Have the volumes that are open here put one scattered region in order, given room."""
+        readers, copies = self._volumes.readers, self._volumes.copies
+        for volume in list(self._volumes.owner.open.values()):
+            with _trying(volume.register.key):
+                region = volume.scattering.take_due()
+                size_bytes = min(volume.register.size_bytes, REGION_BLOCKS * BLOCK_BYTES)
+                if region is not None and await copies.free_bytes() > ORDER_ROOM * size_bytes:
+                    await volume.merge(partial(find_scattered, readers, volume.log.map, region))
 
     async def copy_bases(self) -> None:
         """Make families independent of the images that they began with."""

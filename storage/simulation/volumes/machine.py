@@ -211,6 +211,11 @@ class Process:
         """Return where home copies go."""
         return [Site(self.node, NO_DEVICE) if self._machine.is_leaving else self._machine.site]
 
+    def line_address(self, node: str) -> str | None:
+        """Return where another node takes lines, if it does."""
+        real = self._fleet.machines[int(node)].real
+        return str(real[1] / "lines") if real else None
+
     def is_sound(self, site: Site) -> bool:
         """Tell whether a device takes copies."""
         return site.node in self.nodes() and not self._fleet.machines[int(site.node)].is_leaving

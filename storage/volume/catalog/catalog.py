@@ -94,6 +94,13 @@ class Catalog:
         """Return the members of a family, oldest first. Some may be gone."""
         return _refs(await self.families.get(family))
 
+    async def other_roots(self, register: Register) -> set[int]:
+        """Return the stored roots of a volume's snapshots, and of the rest of its family."""
+        roots = {one.root for one in register.snapshots if one.root}
+        for ref, other in (await self.members(register.family)).items():
+            roots.update(other.roots if other and ref != register.ref else ())
+        return roots
+
     async def members(self, family: str) -> dict[Ref, Register | None]:
         """Return the registers of a family, such that no root passed between them unseen."""
         after = await self.families.get(family)

@@ -160,6 +160,7 @@ class Log:
         if descriptor is None:
             return None
         at = Place(segment.number, segment.block)
+        may_sync, line = segment.lend() if self.synced() >= segment.start else (False, None)
         return Tail(
             descriptor,
             layout.data_offset,
@@ -168,7 +169,8 @@ class Log:
             segment.count,
             layout.blocks,
             self._lag(),
-            may_sync=self.synced() >= segment.start and segment.may_block,
+            may_sync,
+            line,
         )
 
     def extend(self, blocks: int, syncs: Syncs, *, has_failed: bool) -> None:
@@ -178,8 +180,7 @@ class Log:
                 segment.home.index += blocks
                 self._grow(segment, blocks)
                 self.changed = self.end
-            if syncs.times:
-                segment.note_syncs(syncs)
+            segment.take_back(syncs)
             if has_failed:
                 segment.home.fence("a write or a sync failed")
                 self.fail(segment.home.refusal)

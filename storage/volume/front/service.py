@@ -14,6 +14,7 @@ import trio
 from typing_extensions import Buffer
 
 from atoll.world import Random
+from native.volume import BLOCK_BYTES
 from storage.rpc.connection import Reply
 from storage.volume.catalog.register import Ref
 from storage.volume.cluster import Cluster
@@ -107,7 +108,9 @@ class OwnerService:
     async def _read(self, _: Buffer, volume: Volume, token: str, offset: int, size: int) -> Reply:
         """Reads, writes and clears tell whether the volume has limits."""
         await volume.admit(token)
-        return Reply(not volume.throttle.is_idle, await volume.read(offset, size))
+        data = await volume.read(offset, size)
+        volume.scattering.note_read(volume.log.map, offset // BLOCK_BYTES, size // BLOCK_BYTES)
+        return Reply(not volume.throttle.is_idle, data)
 
     async def _extents(
         self, _: Buffer, volume: Volume, token: str, offset: int, size: int, count_max: int

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import groupby
 from typing import Final
 
 import trio
@@ -21,6 +22,7 @@ from storage.volume.front.recovery import Recovered
 from storage.volume.front.throttle import Throttle
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.layout import PIECE_BLOCKS
+from storage.volume.segments.ordering import Scattering
 from storage.volume.segments.reading import Readers
 from storage.volume.waiting import Signal
 
@@ -56,6 +58,7 @@ class Volume:
         lease: under which it is served.
         log: that it writes.
         tickets: node → what its writes have to carry; see `storage.volume.front.routing`.
+        scattering: where its clients have waited for scattered blocks.
         used_at: when a client last asked for something, by trio's clock.
         sealed_at: when all of its log was sealed last.
     """
@@ -85,6 +88,7 @@ class Volume:
         )
         lease.on_end = self.log.fail
         self.tickets: dict[str, str] = {}
+        self.scattering = Scattering()
         self.used_at = self.sealed_at = trio.current_time()
         self._throttle = Throttle(lease.register.limits)
         self._states = [_State(position, one) for position, one in sorted(found.frozen.items())]
@@ -197,13 +201,21 @@ class Volume:
             await self._write(offset, await self.read(offset, first[0].size_bytes), self.log.check)
         return offset + first[0].size_bytes
 
-    async def merge(self, addresses: Sequence[int]) -> None:
-        """Write some blocks again as they are, unless they were trimmed meanwhile."""
-        for offset in (one * BLOCK_BYTES for one in addresses):
+    async def merge(self, find: Callable[[Register], Awaitable[Sequence[int]]]) -> None:
+        """Write the blocks again whose addresses are found, until a new snapshot shares them."""
+        await self.store_snapshots()
+        known = {one.id for one in self.register.snapshots if one.root is not None}
+        for offset, size_bytes in _ranges(await find(self.register)):
             await self._keep_pace()
+            await self.read(offset, size_bytes)  # writes need not wait for the disk meanwhile
             async with self.log.lock:
-                if not (await self.extents(offset, BLOCK_BYTES, 1))[0].is_hole:
-                    await self._write(offset, await self.read(offset, BLOCK_BYTES), self.log.check)
+                if any(one.id not in known for one in self.register.snapshots):
+                    return
+                self.used_at, at = trio.current_time(), offset
+                for one in await self.extents(offset, size_bytes, PIECE_BLOCKS):
+                    if not one.is_hole:
+                        await self._write(at, await self.read(at, one.size_bytes), self.log.check)
+                    at += one.size_bytes
 
     async def _keep_pace(self) -> None:
         """Wait while closing is far behind, unless it cannot go on; and while it is held."""
@@ -372,3 +384,12 @@ class Volume:
     async def _take_note(self) -> None:
         await self.lease.renew()
         self._changed.notify()
+
+
+def _ranges(addresses: Sequence[int]) -> Iterator[tuple[int, int]]:
+    """Yield ascending blocks as offsets and sizes, of a piece at most."""
+    for _, run in groupby(
+        enumerate(addresses), lambda one: (one[1] - one[0], one[1] // PIECE_BLOCKS)
+    ):
+        blocks = [address for _, address in run]
+        yield blocks[0] * BLOCK_BYTES, len(blocks) * BLOCK_BYTES

@@ -14,8 +14,10 @@ from typing import Any, Final
 import trio
 from typing_extensions import Buffer
 
+from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
-from atoll.world import Listener, World
+from atoll.world import Listener, Stream, World
+from atoll.world.real import SocketStream
 from storage.node.node import Node
 from storage.node.peers import VOLUME_PORT
 from storage.rpc.connection import Reply
@@ -26,18 +28,28 @@ from storage.rpc.session import Session
 from storage.rpc.settings import RpcSettings
 from storage.volume.cluster import Method
 from storage.volume.errors import ERRORS, UnreachableError, error_named
+from storage.volume.segments.line import GREETING, GREETING_S, LineServer
 
 LOOK_S: Final = 0.5
 COPY_DEADLINE_S: Final = 20.0
 DEADLINE_S: Final = 60.0
 MEETING_S: Final = 3.0
 _SETTINGS: Final = RpcSettings(patience_s=0.1, reconnect_s_max=0.5, bulk_connections=0)
+CONNECTIONS_MAX: Final = 8192
+"""Of lines, and of connections that have said nothing yet."""
+
+log = get_logger()
 
 
 class Links:
-    """Two connections to each node: a forwarded write must not wait in front of its own copy."""
+    """Two connections to each node: a forwarded write must not wait in front of its own copy.
+
+    Attributes:
+        line_addresses: of the nodes that take lines. With TLS none does: native code has none.
+    """
 
     def __init__(self, world: World, node: Node, tls: NodesSettings) -> None:
+        self.line_addresses: dict[str, str] = {}
         self._world = world
         self._node = node
         self._tls = tls
@@ -71,14 +83,18 @@ class Links:
             raise error_named(kind, value)
         return Reply(value, answer)
 
-    async def run(self, listener: Listener, methods: Mapping[str, Method]) -> None:
+    async def run(
+        self, listener: Listener, methods: Mapping[str, Method], lines: LineServer
+    ) -> None:
         """Answer other nodes, and stay connected to them, until cancelled."""
         handlers = {name: Handler(partial(_answer, method)) for name, method in methods.items()}
         peers, tls = self._node.peers, self._tls.server(self._world.clock)
         server = RpcServer(self._world, peers.identity, handlers, _SETTINGS, tls)
         followed: set[str] = set()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(server.serve, listener, trio.Event())
+            nursery.start_soon(
+                server.serve, listener if tls else _Calls(listener, lines, nursery), trio.Event()
+            )
             while True:
                 for node in peers.known.keys() - followed:
                     followed.add(node)
@@ -100,6 +116,8 @@ class Links:
         node_id = known.peer.hello.node_id if known and known.peer.hello else None
         dial = partial(Peer, self._world, peers.identity, address, _SETTINGS, node_id, tls)
         self._peers[node] = dial(), dial()
+        if tls is None:
+            self.line_addresses[node] = address
         async with trio.open_nursery() as nursery:
             for peer in self._peers[node]:
                 nursery.start_soon(peer.run)
@@ -109,6 +127,7 @@ class Links:
                     if node in self.up():
                         lost.deadline = trio.current_time() + _SETTINGS.handshake_s
             del self._peers[node]
+            self.line_addresses.pop(node, None)
             nursery.cancel_scope.cancel()
 
     async def _ask_address(self, node: str) -> str | None:
@@ -116,6 +135,40 @@ class Links:
             reply = await self._node.peers.known[node].peer.call(VOLUME_PORT, (), COPY_DEADLINE_S)
             return f"{node.rpartition(':')[0]}:{reply.value}"
         return None
+
+
+class _Calls:
+    """A listener without its lines, which are told by their first byte, and served here."""
+
+    def __init__(self, listener: Listener, lines: LineServer, nursery: trio.Nursery) -> None:
+        self._listener = listener
+        self._lines = lines
+        self._room = trio.Semaphore(CONNECTIONS_MAX)
+        self._sorted, self._calls = trio.open_memory_channel[Stream](0)
+        nursery.start_soon(self._accept_all, nursery)
+
+    async def accept(self) -> Stream:
+        return await self._calls.receive()
+
+    async def aclose(self) -> None:
+        await self._listener.aclose()
+
+    async def _accept_all(self, nursery: trio.Nursery) -> None:
+        while True:
+            await self._room.acquire()
+            try:
+                nursery.start_soon(self._sort, await self._listener.accept())
+            except OSError as error:
+                log.warning("no connection can be accepted", reason=str(error))
+                self._room.release()
+                await trio.sleep(LOOK_S)
+
+    async def _sort(self, stream: Stream) -> None:
+        first = b""
+        with suppress(OSError), trio.move_on_after(GREETING_S):
+            first = await stream.peek() if isinstance(stream, SocketStream) else b""
+        await (self._lines.serve if first == GREETING[:1] else self._sorted.send)(stream)
+        self._room.release()
 
 
 async def _answer(

@@ -117,6 +117,10 @@ class NodeCluster:
         devices = self._devices()
         return sorted(sites, key=lambda one: -(self._random.random() ** (1 / devices[one].weight)))
 
+    def line_address(self, node: str) -> str | None:
+        """Return where another node takes lines, if it does."""
+        return self._links.line_addresses.get(node)
+
     async def call(
         self, node: str, method: str, arguments: tuple[Any, ...], data: Buffer = b""
     ) -> Reply:

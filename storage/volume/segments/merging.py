@@ -34,10 +34,7 @@ async def find_strays(readers: Readers, register: Register) -> list[int]:
     if len(small) >= SEGMENTS_MIN:
         small = await _used(reader, [register.root], small)
     if len(small) >= SEGMENTS_MIN:
-        roots = {one.root or 0 for one in register.snapshots}
-        for ref, other in (await readers.catalog.members(family)).items():
-            roots.update(other.roots if other and ref != register.ref else ())
-        small -= await _used(reader, roots, small)
+        small -= await _used(reader, await readers.catalog.other_roots(register), small)
     if len(small) < SEGMENTS_MIN:
         return []
     return await _addresses(reader, register.root, HEIGHT - 1, sorted(small)[:SEGMENTS_MAX])

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -59,6 +59,11 @@ MOVES_MAX: Final = 8
 SCATTERED_PARTS_MIN: Final = 4
 SCAN_PARTS: Final = 64
 """Once requests for several parts of a segment have missed so many, all of it is read ahead."""
+LARGE_BLOCKS_MIN: Final = 32
+FEW_SOURCES_MAX: Final = 64
+"""While a cache is likely to hold all that are read, each miss of a large request counts."""
+SCAN_HITS_MIN: Final = 256
+"""If that saves fewer reads, the cache may be too small for it, and it is not done again soon."""
 
 _ReadFar = Callable[[int, int], Awaitable[Buffer]]
 
@@ -73,8 +78,10 @@ class _Source:
         offset: of slot 0 in `file`.
         slots: the slot of each block, 0 if it is gone; None if each is in its own.
         file: of this node.
+        number: of the segment.
         users: the cache, and threads that read.
         missed: parts that scattered reads have waited for.
+        is_read_ahead: whether all of it was read for them, with a success not known yet.
         is_slow: whether `file` is not waited for any more.
     """
 
@@ -83,8 +90,10 @@ class _Source:
     offset: int = 0
     slots: NDArray[np.uint16] | None = None
     file: BlockFile | None = None
+    number: int = 0
     users: int = 1
     missed: int = 0
+    is_read_ahead: bool = False
     is_slow: bool = False
 
     def slot(self, place: int) -> int | None:
@@ -113,10 +122,16 @@ class _Part(NamedTuple):
     offset: int
     data: memoryview
 
-    def read(self, *, wait: bool) -> None:
-        if file := self.source.file:
-            with suppress(DiskError):  # the blocks fail their test, and are looked for elsewhere
+    def read(self, *, wait: bool) -> bool:
+        """Tell whether it is done."""
+        try:
+            if file := self.source.file:
                 file.read_into(self.data, self.offset, wait=wait)
+        except BlockingIOError:
+            return False
+        except DiskError:
+            pass  # the blocks fail their test, and are looked for elsewhere
+        return True
 
 
 class Readers:
@@ -261,7 +276,9 @@ class Reader:
         await gather(
             self._source, {one >> SEGMENT_SHIFT for one in places if one} - self._sources.keys()
         )
-        if (parts := self._read_cached(places, data)) and not await self._read_disk(parts):
+        if (parts := self._read_cached(places, data)) and not await self._read_disk(
+            parts, len(places)
+        ):
             data = bytearray(data)  # the thread may yet write to the old one
         missing: dict[int, list[int]] = {}
         for index in find_damaged(data, places):
@@ -272,26 +289,24 @@ class Reader:
     def _read_cached(self, places: Sequence[int], data: bytearray) -> list[_Part]:
         """Read what memory has; return what a disk has, which begins to read all of it."""
         view, waiting = memoryview(data), []
-        for start, stop in _runs(places):
+        for start, stop in _runs(places, self.files.gather(places, data)):
             source = self._sources.get(Place.of(places[start]).segment)
             if source and (slot := source.slot(places[start])) is not None:
                 into = view[start * BLOCK_BYTES : stop * BLOCK_BYTES]
                 part = _Part(source, source.offset + slot * BLOCK_BYTES, into)
-                try:
-                    part.read(wait=False)
-                except BlockingIOError:
+                if source.number in self.files or not part.read(wait=False):
                     waiting.append(part)
         return [one for one in waiting if not one.source.is_slow]
 
-    async def _read_disk(self, parts: Sequence[_Part]) -> bool:
+    async def _read_disk(self, parts: Sequence[_Part], of_blocks: int) -> bool:
         """Wait for some parts, but not for a disk that hangs; tell whether they were read."""
         sources, left = Counter(part.source for part in parts), list(reversed(parts))
+        all_count = of_blocks >= LARGE_BLOCKS_MIN and len(self._sources) <= FEW_SOURCES_MAX
         for source, count in sources.items():
             source.users += 1
-            source.missed += count if count >= SCATTERED_PARTS_MIN else 0
+            source.missed += count if all_count or count >= SCATTERED_PARTS_MIN else 0
         densest = max(sources, key=lambda one: one.missed)
-        if is_scan := densest.missed >= SCAN_PARTS:
-            densest.missed = -SEGMENT_BLOCKS_MAX  # not again soon, if the cache is too small for it
+        is_scan = densest.missed >= SCAN_PARTS and self._pays_to_read_ahead(densest)
 
         def work() -> None:
             while left:
@@ -308,8 +323,17 @@ class Reader:
                 part.source.is_slow = True
             return False
         finally:
+            if is_scan:
+                densest.missed = 0
             for source in sources:
                 source.release()
+
+    def _pays_to_read_ahead(self, source: _Source) -> bool:
+        """Judge by the last time. Either way, the next misses do not ask again."""
+        has_paid = self.files.take_hits(source.number) >= SCAN_HITS_MIN
+        source.is_read_ahead = has_paid or not source.is_read_ahead
+        source.missed = -SEGMENT_BLOCKS_MAX
+        return source.is_read_ahead
 
     async def _search(
         self, places: Sequence[int], data: bytearray, wanted: tuple[int, list[int]]
@@ -339,6 +363,7 @@ class Reader:
                 self.forget(number)
             if number not in self._sources:
                 source = self._sources[number] = await self._locate(number)
+                source.number = number
                 self._readers.opened[self, number] = trio.current_time()
                 if source.file and (descriptor := source.file.descriptor()) is not None:
                     self.files.set(number, descriptor, source.offset, source.slots)
@@ -435,18 +460,16 @@ async def _read_far(
     return [index for index in missing if index not in found]
 
 
-def _runs(places: Sequence[int]) -> Iterator[tuple[int, int]]:
-    """Yield the ranges of places that follow each other in a segment, but for zeroes."""
-    start, count = 0, len(places)
-    while start < count:
-        stop = start + 1
-        if places[start]:
-            expected = (places[start] >> SUM_BITS) + 1
-            while stop < count and places[stop] >> SUM_BITS == expected:
-                stop += 1
-                expected += 1
-            yield start, stop
-        start = stop
+def _runs(places: Sequence[int], indexes: Sequence[int]) -> list[list[int]]:
+    """Return some indexes as ranges whose places follow each other in a segment."""
+    runs: list[list[int]] = []
+    for index in indexes:
+        is_next = bool(runs) and runs[-1][1] == index
+        if is_next and places[index] >> SUM_BITS == (places[index - 1] >> SUM_BITS) + 1:
+            runs[-1][1] += 1
+        else:
+            runs.append([index, index + 1])
+    return runs
 
 
 def _name(place: int) -> str:

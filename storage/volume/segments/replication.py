@@ -17,13 +17,22 @@ from typing import Final
 import trio
 
 from atoll.log import get_logger
-from native.volume import BLOCK_BYTES, ENTRY_BYTES, Place, Syncs, count_intact, read_entries
+from native.volume import (
+    BLOCK_BYTES,
+    ENTRY_BYTES,
+    LineState,
+    Place,
+    Syncs,
+    count_intact,
+    read_entries,
+)
 from storage.volume.catalog.register import Copy, Listing
 from storage.volume.cluster import NO_DEVICE, Site
 from storage.volume.errors import ERRORS, FailedError, HangingError, NoRoomError, UnreachableError
 from storage.volume.segments.copies import URGENT_MARGIN, Copies
 from storage.volume.segments.files import Writable
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
+from storage.volume.segments.line import Line
 from storage.volume.waiting import Signal
 
 GRACE_S: Final = 0.05
@@ -31,6 +40,10 @@ GRACE_S: Final = 0.05
 RETRY_S: Final = 0.25
 TRAIL_S: Final = 0.01
 """A mirror that a quorum has overtaken rests so long: it then syncs many flushes at once."""
+LINE_SYNCS_MIN: Final = 8
+"""After so many, a mirror gets a line."""
+LATE_REST_S: Final = 0.05
+"""A line that has held up the event loop in vain is not used for so long."""
 
 log = get_logger()
 
@@ -44,6 +57,10 @@ class _Follower:
     synced: int = 0
     may_be_listed: bool = False
     is_listed: bool = False
+    syncs: int = 0
+    line: Line | None = None
+    is_busy: bool = False
+    rests_until: float = 0
 
 
 class OpenSegment:
@@ -82,6 +99,7 @@ class OpenSegment:
         self._width = copies.cluster.copies
         self._quorum = self._width // 2 + 1
         self._followers: list[_Follower] = []
+        self._lent: _Follower | None = None
         self._sites: list[Site] = []
         self._listed: tuple[Copy, ...] = ()
         self._wanted = self._woken_at = 0
@@ -117,16 +135,37 @@ class OpenSegment:
             self._woken_at = self.count
             self._work.notify()
 
-    @property
-    def may_block(self) -> bool:
-        """Whether native code may answer flushes, by syncing the home copy in the event loop."""
-        return self._width == 1 and self._home.site.device != NO_DEVICE and self.home.may_block
+    def lend(self) -> tuple[bool, LineState | None]:
+        """Tell whether native code may answer flushes, and which mirror it has to ask for that.
 
-    def note_syncs(self, syncs: Syncs) -> None:
-        """Take note that it did."""
-        self.home.note_syncs(*syncs)
-        self._followers[0].synced = syncs.entries
-        self._count_synced()
+        It syncs the home copy in the event loop. `take_back` has to follow before anybody waits.
+        """
+        self._lent = None
+        if self._quorum > 2 or self._home.site.device == NO_DEVICE or not self.home.may_block:
+            return False, None
+        now_s = trio.current_time()
+        for one in sorted(self._followers, key=lambda one: -one.sent):
+            line, is_free = one.line, not one.is_busy and one.rests_until <= now_s
+            if line and is_free and one.is_listed and not (line.is_owed or line.state.is_broken):
+                line.state.sent = line.state.synced = one.sent
+                self._lent = one
+                return True, line.state
+        return self._quorum == 1, None
+
+    def take_back(self, syncs: Syncs) -> None:
+        """Take note of what native code has synced."""
+        mirror, self._lent = self._lent, None
+        if mirror and (line := mirror.line):
+            if line.state.synced > mirror.sent:
+                mirror.synced = line.state.synced
+            mirror.sent = line.state.sent
+        if syncs.times:
+            self.home.note_syncs(*syncs)
+            self._followers[0].synced = syncs.entries
+            self._count_synced()
+            self._wanted = max(self._wanted, syncs.entries)
+            if mirror:
+                self._work.notify()  # the other mirror follows
 
     def sync_soon(self) -> int:
         """Have all copies sync what there is; return how many entries that is."""
@@ -272,6 +311,10 @@ class OpenSegment:
             if not mirror.may_be_listed:
                 await self._copies.discard([mirror.copy])
             raise
+        finally:
+            mirror.is_busy = True
+            if mirror.line:
+                await mirror.line.stream.aclose()
         with suppress(*ERRORS):
             await self._copies.fence(mirror.copy)
 
@@ -284,16 +327,30 @@ class OpenSegment:
                 or self.is_ended
             )
         )
+        mirror.is_busy = True
+        if mirror.line and mirror.line.is_owed:
+            await mirror.line.settle()
+            mirror.rests_until, syncs = trio.current_time() + LATE_REST_S, True
+        else:
+            syncs = await self._append(mirror)
+        mirror.is_busy = False
+        if syncs:
+            mirror.synced, is_overtaken = mirror.sent, self.synced >= mirror.sent
+            mirror.syncs += 1
+            self._count_synced()
+            if mirror.syncs == LINE_SYNCS_MIN and self._quorum == 2 and not self.is_ended:
+                mirror.line = await self._copies.open_line(mirror.copy)
+            elif is_overtaken and not self.is_ended and self.count - mirror.sent < PIECE_BLOCKS:
+                await trio.sleep(TRAIL_S)
+
+    async def _append(self, mirror: _Follower) -> bool:
+        """Send a mirror the next piece by a call; tell whether it has synced."""
         first, last = mirror.sent, min(self.count, mirror.sent + PIECE_BLOCKS)
         # One that is behind syncs, too, or steady flushes would never find it at the end.
         syncs = mirror.synced < self._wanted and (self._wanted <= last or not self.is_ended)
         await self._copies.append(mirror.copy, first, *self._read(first, last), syncs=syncs)
         mirror.sent = last
-        if syncs:
-            mirror.synced, is_overtaken = last, self.synced >= last
-            self._count_synced()
-            if is_overtaken and not self.is_ended and self.count - last < PIECE_BLOCKS:
-                await trio.sleep(TRAIL_S)
+        return syncs
 
     def _read(self, first: int, last: int) -> tuple[bytes, int, bytearray]:
         """Return verified entries of the home copy, their first block, and their data."""

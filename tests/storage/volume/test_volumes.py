@@ -27,6 +27,7 @@ from storage.volume.errors import (
 )
 from storage.volume.model import Limits, Rate, Usage
 from storage.volume.nbd.exports import Trust
+from storage.volume.segments import ordering
 from storage.volume.segments.copies import capacity_bytes
 from storage.volume.segments.reading import Reader
 from storage.volume.volumes import SIZE_BYTES_MAX
@@ -340,6 +341,33 @@ async def test_small_segments_are_merged_unless_shared(autojump_clock: MockClock
         assert len(node.fleet.segments) == 4
         assert (await node.volumes.usage(A))["s"] == Usage(3 * BLOCK_BYTES, 0)
         assert (await node.read())[500:] == list(range(1, 21))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shared", [0, 20])
+async def test_what_is_read_scattered_is_put_in_order_unless_shared(
+    autojump_clock: MockClock, shared: int
+) -> None:
+    async with nodes(layout=replace(LAYOUT, blocks=256)) as (node,):
+        for address in reversed(range(60)):
+            await node.write(A, address, 1 + address, flushes=False)
+            if address == 60 - shared:
+                await node.volumes.snapshot(A, "s")
+        await node.write(A, 5, 0)
+        (volume,) = node.volumes.owner.open.values()
+        before, expected = volume.log.map.read(0, 60), await node.read()
+        await trio.sleep(ordering.QUIET_S)
+        await node.process.upkeep.order()
+        assert volume.log.map.read(0, 60) == before  # one read is no reason
+        for _ in range(ordering.READS_MIN):
+            await node.read()
+        await trio.sleep(ordering.QUIET_S)
+        await node.process.upkeep.order()
+        after = volume.log.map.read(0, 60)
+        own = [one for one in after[: 60 - shared] if one]
+        assert (own, after[5], after[60 - shared :]) == (sorted(own), 0, before[60 - shared :])
+        await node.restart()
+        assert await node.read() == expected
 
 
 def test_free_space_counts_each_copy_and_each_file_system_once() -> None:

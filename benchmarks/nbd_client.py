@@ -1,4 +1,4 @@
-"""A client of NBD that writes with FUA, which fio cannot."""
+"""A small client of NBD. Unlike fio it writes with FUA, and sends many requests by one call."""
 
 from __future__ import annotations
 
@@ -6,6 +6,9 @@ import random
 import socket
 import struct
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import cycle, islice
 from urllib.parse import parse_qs, urlsplit
 
 from storage.volume.nbd.wire import (
@@ -21,10 +24,11 @@ from storage.volume.nbd.wire import (
 
 BLOCK = random.randbytes(4096)
 _REPLY = struct.Struct(">IIQ")
+_ERROR_BYTE = 7
 
 
-def write(uri: str, depth: int, size_bytes: int, seconds: float) -> tuple[float, float]:
-    """Write blocks at random; return how many a second, and the seconds of the slowest."""
+@contextmanager
+def _connected(uri: str) -> Iterator[socket.socket]:
     parts = urlsplit(uri)
     with socket.socket(socket.AF_UNIX) as sock:
         sock.connect(parse_qs(parts.query)["socket"][0])
@@ -32,6 +36,38 @@ def write(uri: str, depth: int, size_bytes: int, seconds: float) -> tuple[float,
         name = parts.path[1:].encode()
         sock.sendall(b"\0\0\0\3" + OPTION.pack(OPTION_MAGIC, Option.EXPORT_NAME, len(name)) + name)
         sock.recv(10, socket.MSG_WAITALL)
+        yield sock
+        sock.sendall(REQUEST.pack(REQUEST_MAGIC, 0, Command.DISC, 0, 0, 0))
+
+
+def read(uri: str, depth: int, size_bytes: int, seconds: float) -> float:
+    """Read blocks at random; return how many a second."""
+    offsets = list(range(0, size_bytes, len(BLOCK)))
+    random.shuffle(offsets)
+    requests = cycle(
+        [REQUEST.pack(REQUEST_MAGIC, 0, Command.READ, one, one, len(BLOCK)) for one in offsets]
+    )
+    step = _REPLY.size + len(BLOCK)
+    replies, sent, done, held = memoryview(bytearray(depth * step)), 0, 0, 0
+    with _connected(uri) as sock:
+        begin_s = time.monotonic()
+        while (now_s := time.monotonic()) < begin_s + seconds or done < sent:
+            if now_s < begin_s + seconds and sent < done + depth:
+                sock.sendall(b"".join(islice(requests, done + depth - sent)))
+                sent = done + depth
+            if not (got := sock.recv_into(replies[held:])):
+                raise ConnectionError("the server is gone")
+            if any(replies[_ERROR_BYTE : held + got : step]):
+                raise OSError("a read failed")
+            count, held = divmod(held + got, step)
+            replies[:held] = replies[count * step : count * step + held]
+            done += count
+    return done / (now_s - begin_s)
+
+
+def write(uri: str, depth: int, size_bytes: int, seconds: float) -> tuple[float, float]:
+    """Write blocks at random; return how many a second, and the seconds of the slowest."""
+    with _connected(uri) as sock:
         begin_s, sent, done, slowest_s = time.monotonic(), 0, 0, 0.0
         sent_at: dict[int, float] = {}
         while (now_s := time.monotonic()) < begin_s + seconds or sent_at:
@@ -48,7 +84,6 @@ def write(uri: str, depth: int, size_bytes: int, seconds: float) -> tuple[float,
                 if error:
                     raise OSError(error, "a write failed")
                 done, slowest_s = done + 1, max(slowest_s, time.monotonic() - sent_at.pop(cookie))
-        sock.sendall(REQUEST.pack(REQUEST_MAGIC, 0, Command.DISC, 0, 0, 0))
     return done / (now_s - begin_s), slowest_s
 
 

@@ -1,0 +1,148 @@
+"""A flush that native code answers is on two devices, whatever happens to the lines."""
+
+import socket
+import threading
+from collections import Counter
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+from volume_rig import block, nodes
+
+from atoll.world import real_world
+from atoll.world.real import SocketStream
+from native.crc import crc32c
+from native.volume import BLOCK_BYTES, ENTRY_BYTES, Files, Front, LineState, PageMap, Place, Tail
+from storage.volume.errors import UnreachableError
+from storage.volume.nbd.client import open_export
+from storage.volume.nbd.server import serve
+from storage.volume.nbd.wire import REQUEST, REQUEST_MAGIC, Command, Flag, simple_reply
+from storage.volume.segments import disk_work, line, replication
+from storage.volume.segments.files import SegmentFiles
+from storage.volume.segments.layout import Layout
+
+pytestmark = pytest.mark.slow
+WORLD = real_world()
+LAYOUT = Layout(blocks=2048, log_segments=8)
+
+
+class Tap:
+    """The mirrors' end of a line; it does a fault to the third append of all."""
+
+    def __init__(self, stream, fault, seen):
+        self.stream, self.fault, self.seen = stream, fault, seen
+        self.aclose, self.is_hit = stream.aclose, False
+
+    async def receive(self):
+        data = await self.stream.receive()
+        self.seen["appends"] += len(data) > BLOCK_BYTES
+        self.is_hit = len(data) > BLOCK_BYTES and self.seen["appends"] == 3
+        if not self.is_hit:
+            return data
+        if self.fault == "silence":
+            await trio.sleep_forever()
+        return {"flip": data[:-1] + bytes([data[-1] ^ 1]), "cut": b""}.get(self.fault, data)
+
+    async def send(self, data):
+        self.seen[data] += 1
+        await self.stream.send(b"oops" if self.is_hit and self.fault == "wrong" else data)
+
+
+@asynccontextmanager
+async def three_copies(folder, fault, seen):
+    async def accept(listener, process):
+        try:
+            while True:
+                tap = Tap(await listener.accept(), fault, seen)
+                process.nursery.start_soon(process.volumes.copies.lines.serve, tap)
+        finally:
+            await listener.aclose()
+
+    async with nodes(3, layout=LAYOUT) as three:
+        for number, node in enumerate(three):
+            (root := folder / str(number)).mkdir()
+            node.machine.real = WORLD, root
+            await node.restart()
+            listener = await WORLD.network.listen(f"{root}/lines")
+            node.process.nursery.start_soon(accept, listener, node.process)
+        listener = await WORLD.network.listen(f"{folder}/nbd")
+        node.process.nursery.start_soon(serve, listener, node.process.exports)
+        yield f"nbd+unix:///{await node.attach()}?socket={folder}/nbd"
+        for node in three:
+            node.volumes.copies.close()
+            node.volumes.readers.expire(0)
+
+
+@pytest.mark.parametrize("fault", ["none", "flip", "cut", "wrong", "silence"])
+async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault):
+    """All nodes share this event loop, so each answer on a line comes after native code gave up."""
+    monkeypatch.setattr(disk_work, "QUICK_SYNC_S", 60)
+    monkeypatch.setattr(replication, "LATE_REST_S", 0)
+    seen, number = Counter(), 0
+
+    def has(path):
+        with path.open("rb") as file:
+            file.seek(LAYOUT.block_offset(number - 1))
+            return file.read(BLOCK_BYTES) == block(number)
+
+    async with (
+        three_copies(tmp_path, fault, seen) as uri,
+        open_export(WORLD.network, uri) as client,
+    ):
+        while seen["appends"] < 6:
+            await client.write(0, block(number := number + 1))
+            await client.flush()
+            assert len({one.parent for one in tmp_path.glob("*/open/*") if has(one)}) >= 2
+    assert seen[b"an append failed its check"] == (fault == "flip")
+
+
+async def test_a_line_needs_a_ticket_and_a_copy_that_is_not_fenced(tmp_path):
+    files = SegmentFiles(WORLD, tmp_path, LAYOUT, 0)
+    server = line.LineServer(WORLD.random)
+    ticket = server.invite(await files.create("copy", 0, 0))
+    async with trio.open_nursery() as nursery:
+
+        def connect():
+            near, far = map(SocketStream, socket.socketpair())
+            nursery.start_soon(server.serve, far)
+            return line.Line(near)
+
+        first, second = connect(), connect()
+        await first.greet(ticket)
+        with pytest.raises(UnreachableError, match="ticket is not known"):
+            await second.greet(ticket)
+        files.fence("copy")
+        body = line.HEAD.pack(b"", 0, 1, 0, 0)[4:] + bytes(ENTRY_BYTES)
+        first.state.check = crc32c(body)
+        await first.stream.send(first.state.check.to_bytes(4, "little") + body)
+        with pytest.raises(UnreachableError, match="fenced"):
+            await first.settle()
+        for one in (first, second):
+            await one.stream.aclose()
+
+
+@pytest.mark.parametrize("answer", ["right", "wrong", "half", "none"])
+def test_native_code_answers_a_flush_only_after_the_mirror_did(tmp_path, answer):
+    (guest, served), (near, far) = socket.socketpair(), socket.socketpair()
+
+    def mirror():
+        check = far.recv(line.HEAD.size + ENTRY_BYTES + BLOCK_BYTES, socket.MSG_WAITALL)[:4]
+        far.sendall({"right": check, "wrong": b"oops", "half": check[:2], "none": b""}[answer])
+        far.close()
+
+    with guest, served, near, (tmp_path / "log").open("w+b") as log:
+        (thread := threading.Thread(target=mirror, daemon=True)).start()
+        request = REQUEST.pack(REQUEST_MAGIC, Flag.FUA, Command.WRITE, 7, 0, BLOCK_BYTES)
+        state, front = (
+            LineState(near.fileno(), 0, 0, 60_000_000),
+            Front(served.fileno(), has_chunks=False),
+        )
+        front.put_received(bytearray(request + block(1)))
+        tail = Tail(
+            log.fileno(), LAYOUT.data_offset, 1, Place(1, 0), 0, LAYOUT.blocks, 0, True, state
+        )
+        front.serve(PageMap(), BLOCK_BYTES, Files(), tail, 1000)
+        thread.join(60)
+        served.close()
+        expected = (simple_reply(7), (), 1) if answer == "right" else (b"", (7,), 0)
+        assert (guest.recv(100), front.take_flushes(), state.synced) == expected
