@@ -175,10 +175,15 @@ class _Forks:
         if not data:
             asker.close()  # the asker gave up
             return
+        ours, theirs = socket.socketpair()
         pid = os.fork()
         if not pid:
-            asker.close()
+            for sock in (asker, self._listener, *self._askers.values(), ours, theirs):
+                sock.close()
             self._become(json.loads(data), descriptors)
+        theirs.close()
+        with ours:  # who kills a role shuts its sockets down, so it must have none of these by then
+            ours.recv(1)
         for descriptor in descriptors:
             os.close(descriptor)
         self._askers[pid] = asker
@@ -192,7 +197,7 @@ class _Forks:
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             os.setpgid(0, 0)
             self._selector.close()
-            for sock in (self._listener, self._woken, self._waker, *self._askers.values()):
+            for sock in (self._woken, self._waker):
                 sock.close()
             with Path(os.devnull).open("rb") as nothing:
                 os.dup2(nothing.fileno(), 0)

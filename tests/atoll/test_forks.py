@@ -15,6 +15,7 @@ from atoll.role import Order
 from atoll.roles import EXIT_REFUSED
 from atoll.supervisor.channel import Channel, pair
 from atoll.supervisor.forks import ForkedProcess, fork, forking
+from atoll.supervisor.held import hang_up
 from atoll.world import real_world
 
 HERE = Path(__file__).parent
@@ -26,7 +27,9 @@ pytestmark = pytest.mark.slow
 @asynccontextmanager
 async def forks(root: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Path]:
     """Fork toy roles over a folder."""
-    monkeypatch.setenv("PYTHONPATH", os.pathsep.join([str(HERE), str(HERE.parent.parent)]))
+    monkeypatch.setenv(
+        "PYTHONPATH", os.pathsep.join([str(root), str(HERE), str(HERE.parent.parent)])
+    )
     disk = real_world().disk
     disk.make_folder(DataFolder(root).role_locks)
     with trio.fail_after(60):
@@ -67,6 +70,19 @@ async def test_forked_roles_tell_how_they_ended(
         assert await served.wait() == 0
         for one in (channel, killed_channel, refused_channel):
             one.close()
+
+
+async def test_a_role_that_is_killed_at_once_leaves_the_others_alone(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import os, time; os.register_at_fork(after_in_child=lambda: time.sleep(0.2))"
+    )
+    async with forks(tmp_path, monkeypatch) as where:
+        for _ in range(2):
+            process, channel = await begin(where, tmp_path, "keeper")
+            hang_up(process.pid)
+            process.kill()
+            assert await process.wait() == -signal.SIGKILL
+            channel.close()
 
 
 async def test_nobody_to_fork_is_told_at_once(tmp_path: Path) -> None:
