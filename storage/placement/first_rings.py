@@ -10,6 +10,7 @@ from typing import NamedTuple
 from atoll.config import Config, DeviceSettings, PlacementSettings
 from atoll.errors import RefusedError
 from atoll.world import Disk, World
+from ring.orders import Order, build, build_apart
 from storage.data_folder import StorageFolder
 from storage.model.policies import Policies, Policy, first_policies, write_policies
 from storage.placement.rings import ACCOUNTS, CONTAINERS, ring_path
@@ -105,32 +106,37 @@ def make_rings(
     """Create policies and rings; the ring of policy 0 is written last, as proof of completeness."""
     write_policies(world.disk, folder.rings, new.policies)
     wanted = new.replicas()
-    for name in sorted(wanted, key=lambda one: one == FIRST_RING):
-        make_ring(world, folder.rings, name, places, wanted[name])
+    names = sorted(wanted, key=lambda one: one == FIRST_RING)
+    files = build_apart([_order(world, places, wanted[name]) for name in names])
+    for name, file in zip(names, files, strict=True):
+        world.disk.replace(ring_path(folder.rings, name), file)
 
 
 def make_ring(
     world: World, rings: Path, name: str, places: Sequence[RingPlace], replicas: float
 ) -> None:
     """Create one ring."""
-    from ring.builder import Builder  # loads numpy: 0.1 s that no later start needs to spend
+    world.disk.replace(ring_path(rings, name), build(_order(world, places, replicas)))
 
-    builder = Builder(RING_POWER, replicas, lineage=world.random.randbytes(16).hex())
-    for place in places:
-        host, _, port = place.listen.rpartition(":")
-        rpc_host, _, rpc_port = place.rpc.rpartition(":")
-        builder.add_device(
-            region=1,
-            zone=place.zone,
-            node=host,
-            port=int(port),
-            device=f"d{place.number}",
-            weight=100.0,
-            replication_node=rpc_host or None,
-            replication_port=int(rpc_port) if rpc_port else None,
-        )
-    builder.rebalance(RING_SEED, world.clock.wall_ns() / 3.6e12)
-    world.disk.replace(ring_path(rings, name), builder.dump())
+
+def _order(world: World, places: Sequence[RingPlace], replicas: float) -> Order:
+    lineage, now_hours = world.random.randbytes(16).hex(), world.clock.wall_ns() / 3.6e12
+    return Order(RING_POWER, replicas, lineage, [*map(_device, places)], RING_SEED, now_hours)
+
+
+def _device(place: RingPlace) -> dict[str, object]:
+    host, _, port = place.listen.rpartition(":")
+    rpc_host, _, rpc_port = place.rpc.rpartition(":")
+    return {
+        "region": 1,
+        "zone": place.zone,
+        "node": host,
+        "port": int(port),
+        "device": f"d{place.number}",
+        "weight": 100.0,
+        "replication_node": rpc_host or None,
+        "replication_port": int(rpc_port) if rpc_port else None,
+    }
 
 
 def is_complete(disk: Disk, rings: Path) -> bool:

@@ -112,6 +112,7 @@ BANS = (
         (
             "storage/device/probe.py",
             "atoll/supervisor/forks.py",
+            "ring/orders.py",  # before there is a supervisor
             "storage/simulation/cli.py",
             "net/agent/kernel/programs.py",
             "compute/driver/qemu/process.py",
@@ -122,7 +123,11 @@ BANS = (
     Ban("os.system", ROLE),
     Ban("os.fork", ROLE, ("atoll/supervisor/detach.py", "atoll/supervisor/forks.py")),
     Ban("asyncio", "trio"),
-    Ban("threading", "trio.to_thread.run_sync with a limiter", ("net/agent/inside.py",)),
+    Ban(
+        "threading",
+        "trio.to_thread.run_sync with a limiter",
+        ("atoll/world/early_sync.py", "net/agent/inside.py"),
+    ),
     Ban("concurrent", "trio.to_thread.run_sync with a limiter"),
     Ban("pickle", "msgpack with a magic and a version"),
     Ban("marshal", "msgpack with a magic and a version"),
