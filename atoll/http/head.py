@@ -336,7 +336,7 @@ def _read_unusual_target(
 
 
 def _decode_path(raw_path: bytes) -> str:
-    decoded = unquote_to_bytes(raw_path) if b"%" in raw_path else raw_path
+    decoded = unquote_to_bytes(raw_path) if ord("%") in raw_path else raw_path
     return decoded.decode("utf-8", "surrogateescape")
 
 

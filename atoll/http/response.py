@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from email.utils import formatdate
-from functools import lru_cache
 from http import HTTPStatus
 from typing import Final, TypeAlias
 
@@ -18,10 +17,11 @@ Parts: TypeAlias = list[bytes | memoryview]
 
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
-HEADER_SETS_KNOWN_MAX: Final = 256
 _LAST_CHUNK: Final = b"0\r\n\r\n"
 _STATUS_LINES: Final = {s.value: b"HTTP/1.1 %d %b" % (s, s.phrase.encode()) for s in HTTPStatus}
-_SPECIAL_NAMES: Final = frozenset((b"content-length", b"transfer-encoding", b"connection", b"date"))
+_SPECIAL_LENGTHS: Final = {
+    len(one) for one in ("content-length", "transfer-encoding", "connection", "date")
+}
 
 
 class DateLine:
@@ -139,19 +139,16 @@ class ResponseFramer:
     def _head(self, whole_body_bytes: int | None, keep_alive: bool) -> bytes:
         """Encode the head. The size of the body is known if it came in one piece."""
         lines = [_STATUS_LINES.get(self.status) or b"HTTP/1.1 %d " % self.status]
-        headers = list(self._headers)
         dated = False
-        for place, name in _special_names(tuple([header[0] for header in headers])):
-            value = headers[place][1]
-            if name == b"date":
-                dated = True
-                continue
-            if name == b"content-length":
+        for name, value in self._headers:
+            lowered = name.lower() if len(name) in _SPECIAL_LENGTHS else b""
+            if lowered == b"content-length":
                 self._declare_length(value)
-            elif name == b"connection":
+            elif lowered == b"connection":
                 keep_alive = keep_alive and b"close" not in value.lower()
-            del headers[place]
-        lines += map(b": ".join, headers)
+            elif lowered != b"transfer-encoding":
+                dated = dated or lowered == b"date"
+                lines.append(name + b": " + value)
         if not dated:
             lines.append(self._date.line())
 
@@ -195,16 +192,6 @@ def of_fault(fault: ProtocolError) -> tuple[int, Iterable[tuple[bytes, bytes]], 
     """Return status, headers and body of the error response for a fault."""
     headers = [(b"content-type", b"text/plain; charset=utf-8")]
     return fault.status, headers, f"{fault.reason}\n".encode()
-
-
-@lru_cache(maxsize=HEADER_SETS_KNOWN_MAX)
-def _special_names(names: tuple[bytes, ...]) -> tuple[tuple[int, bytes], ...]:
-    """Return the positions and names of the headers that the server writes, from last to first.
-
-    An application uses only few different sets of headers, so the result is cached.
-    """
-    lowered = [(place, name.lower()) for place, name in enumerate(names)]
-    return tuple(one for one in reversed(lowered) if one[1] in _SPECIAL_NAMES)
 
 
 def _add_chunk(parts: Parts, body: bytes | memoryview, *, last: bool) -> None:

@@ -76,7 +76,7 @@ class File(Protocol):
         """
 
     def flush_soon(self) -> None:
-        """Ask the disk to start writing back, without waiting for it."""
+        """Begin what `sync` would have to wait for. It promises nothing."""
 
     def sync(self) -> None:
         """Make all writes durable.

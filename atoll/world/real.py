@@ -20,6 +20,7 @@ from typing import Any
 import trio
 from typing_extensions import Buffer
 
+from atoll.world.early_sync import EarlySync
 from atoll.world.interface import (
     BlockFile,
     DiskError,
@@ -72,11 +73,12 @@ class SystemClock:
 class RealFile:
     """A file descriptor."""
 
-    __slots__ = ("_fd", "_path")
+    __slots__ = ("_early", "_fd", "_path")
 
     def __init__(self, fd: int, path: Path) -> None:
         self._fd = fd
         self._path = path
+        self._early: EarlySync | None = None
 
     def write(self, data: Buffer, /) -> None:
         """Append all of the data."""
@@ -88,12 +90,16 @@ class RealFile:
             raise _disk_error("write", self._path, error) from error
 
     def flush_soon(self) -> None:
-        """Begin write-back of the file's dirty pages (sync_file_range(2))."""
-        _libc.sync_file_range(self._fd, 0, 0, _SYNC_FILE_RANGE_WRITE)
+        """Begin a sync; while another is under way, only the write-back (sync_file_range(2))."""
+        self._early = self._early or EarlySync()
+        if not self._early.begin(self._fd):
+            _libc.sync_file_range(self._fd, 0, 0, _SYNC_FILE_RANGE_WRITE)
 
     def sync(self) -> None:
         """Make all writes durable."""
         try:
+            if self._early is not None:
+                self._early.finish()
             os.fdatasync(self._fd)
         except OSError as error:
             raise _disk_error("sync", self._path, error) from error
@@ -314,12 +320,13 @@ def _measure(path: Path) -> os.statvfs_result:
 class SocketStream:
     """A connected socket."""
 
-    __slots__ = ("_sock",)
+    __slots__ = ("_receive_bytes", "_sock")
 
     def __init__(self, sock: socket.socket) -> None:
         sock.setblocking(False)
         if sock.family != socket.AF_UNIX:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._receive_bytes = RECEIVE_SIZE_BYTES
         self._sock = sock
 
     async def send(self, data: Buffer, /) -> None:
@@ -331,12 +338,24 @@ class SocketStream:
             except BlockingIOError:
                 await trio.lowlevel.wait_writable(self._sock)
 
+    def buffer_up_to(self, size_bytes: int) -> None:
+        """Let so much be under way, as far as the system allows, and receive it at once."""
+        self._receive_bytes = size_bytes
+        self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, size_bytes)
+
+    def send_some(self, data: bytes) -> int:
+        """Send what goes at once; return how much. Errors are left for `send` to tell."""
+        try:
+            return self._sock.send(data)
+        except OSError:
+            return 0
+
     async def receive(self) -> bytes:
         """Return some bytes, none at the stream's end."""
         while True:
             await trio.lowlevel.wait_readable(self._sock)
             try:
-                return self._sock.recv(RECEIVE_SIZE_BYTES)
+                return self._sock.recv(self._receive_bytes)
             except BlockingIOError:
                 continue
 

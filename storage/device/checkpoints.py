@@ -34,6 +34,8 @@ COMMITS_MAX: Final = 128
 CHANGES_MAX: Final = 8192
 JOURNAL_BYTES_MAX: Final = 16 * 1024 * 1024
 """A checkpoint follows when one of these is reached. They limit its pause and the pages held."""
+FLUSH_BYTES_MIN: Final = 256 * 1024
+"""After a commit of this size, LMDB's file begins to be synced, which shortens that pause."""
 ROOM_BYTES_MIN: Final = 256 * 1024 * 1024
 """With less room in the map or on the disk, no pages are held: each commit gets a checkpoint."""
 
@@ -77,7 +79,9 @@ class Checkpoints:
             lmdb.Error: LMDB did not commit; nothing was written.
         """
         try:
-            self._active().append(Record(txn.id(), changes))
+            journal = self._active()
+            before_bytes = journal.size_bytes
+            journal.append(Record(txn.id(), changes))
             txn.commit()
         except BaseException as error:
             txn.abort()
@@ -89,6 +93,8 @@ class Checkpoints:
             raise
         self._commits_left -= 1
         self._changes_left -= len(changes)
+        if journal.size_bytes - before_bytes >= FLUSH_BYTES_MIN:
+            self._data.flush_soon()
 
     def _active(self) -> Journal:
         """Return the journal, which has begun with the last checkpoint."""

@@ -14,9 +14,10 @@ from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
 from storage.model.event import Event
 from storage.model.fragments import Fragment
-from storage.model.object import Location, ObjectRecord
+from storage.model.object import LOCATION_FIELD, Location, ObjectRecord
 from storage.model.row import Row
 from storage.model.timestamp import ZERO, Timestamp
+from storage.model.tuples import tuple_of
 
 GROUP_SIZE_BYTES_MAX = 1024 * 1024
 
@@ -490,20 +491,19 @@ def pack_group(number: int, group: list[Mutation]) -> bytes:
 def unpack_group(data: bytes) -> tuple[int, list[Mutation]]:
     """Return a group from the wire."""
     number, group = msgpack.unpackb(data, use_list=False)  # pairs of metadata are tuples
-    return number, [_mutation(*fields) for fields in group]
+    return number, [_mutation(fields) for fields in group]
 
 
-def _mutation(number: int, *fields: Any) -> Mutation:
-    kind = _KINDS[number]
-    nested = _NESTED.get(kind)
-    if nested:
-        values = list(fields)
-        for place, record in nested.items():
-            values[place] = record(*values[place])
-            if record is ObjectRecord:
-                values[place] = values[place]._replace(location=Location(*values[place].location))
-        fields = tuple(values)
-    mutation: Mutation = kind(*fields)
+def _mutation(packed: tuple[Any, ...]) -> Mutation:
+    kind: Any = _KINDS[packed[0]]
+    values = list(packed[1:])
+    nested: dict[int, Any] = _NESTED.get(kind, {})
+    for place, record in nested.items():
+        fields = list(values[place])
+        if record is ObjectRecord:
+            fields[LOCATION_FIELD] = tuple_of(Location, fields[LOCATION_FIELD])
+        values[place] = tuple_of(record, fields)
+    mutation: Mutation = tuple_of(kind, values)
     return mutation
 
 

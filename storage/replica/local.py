@@ -119,6 +119,22 @@ class LocalReplica:
         """Whether reads of the index wait for a thread now."""
         return self._index_reads.is_cold
 
+    @property
+    def is_prompt(self) -> bool:
+        """Whether `look_up` may be used now."""
+        return self.is_reachable and not self.is_cold
+
+    def look_up(self, what: Read[Answer, bytes], key: bytes) -> Answer:
+        """Answer a read by key as `read` does, without the cost of coroutines."""
+        began_s = self._index_reads.begin()
+        try:
+            with self._index.snapshot() as snapshot:
+                answer = what.function(snapshot, key)
+        except (DamagedError, IndexFailedError) as error:
+            raise ReplicaFailedError(self._number, str(error)) from error
+        self._index_reads.end(began_s)
+        return answer
+
     async def _look(self, read: Callable[..., T], arguments: tuple[object, ...]) -> T:
         if self.failed is not None:
             raise ReplicaFailedError(self._number, self.failed)

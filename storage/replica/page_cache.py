@@ -39,13 +39,21 @@ class CachedReads:
 
     def here(self, read: Callable[..., T], *arguments: object) -> T:
         """Read in the event loop, and notice if that was a mistake."""
-        began_s = self._clock.monotonic_s()
+        began_s = self.begin()
         answer = read(*arguments)
+        self.end(began_s)
+        return answer
+
+    def begin(self) -> float:
+        """Begin a read in the event loop; return what `end` needs."""
+        return self._clock.monotonic_s()
+
+    def end(self, began_s: float) -> None:
+        """Notice if that read has waited for the disk."""
         if self._clock.monotonic_s() - began_s > MISS_S_MIN:
             misses = self._disk.misses()
             if misses != self._misses:
                 self._misses, self._hits_needed = misses, HITS_UNTIL_WARM
-        return answer
 
     async def apart(self, read: Callable[..., T], *arguments: object) -> T:
         """Read in a thread. On cancel: the thread is left behind.

@@ -55,7 +55,7 @@ from storage.model.object import (
 )
 from storage.model.paging import PageRequest, Run, count_ranges, read_page
 from storage.model.row import Counters, Row, decode_counters, read_row, scan_rows, scan_rows_back
-from storage.model.seal import SEAL_SIZE_BYTES, DamagedError, is_sealed, unpack_body
+from storage.model.seal import DamagedError, unpack_body, unseal
 from storage.model.version_rows import VersionEntry, VersionQuery, list_versions, versions_id
 from storage.model.versions import (
     Sight,
@@ -182,9 +182,10 @@ def _standing_with_payload(snapshot: Snapshot, prefix: bytes) -> tuple[Standing,
     if record is None or record.location.where != Where.INLINE:
         return standing, None
     value = snapshot.get("inline", record.payload_id)
-    if value is None or not is_sealed(record.payload_id, value):
+    try:
+        return standing, unseal("inline", record.payload_id, value or b"")
+    except DamagedError:
         return standing, None  # the caller opens the payload, finds the damage and reports it
-    return standing, value[SEAL_SIZE_BYTES:]
 
 
 def _due(snapshot: Snapshot, now_s: int, limit: int) -> list[Due]:

@@ -105,7 +105,7 @@ def decode_key(raw: bytes) -> str:
 
 def _decode(raw: bytes) -> str:
     try:
-        text = (unquote_to_bytes(raw) if b"%" in raw else raw).decode()
+        text = (unquote_to_bytes(raw) if ord("%") in raw else raw).decode()
     except UnicodeDecodeError:
         raise S3Error("InvalidURI") from None
     if "\0" in text:

@@ -69,7 +69,7 @@ def decode_path(raw: bytes) -> str:
     Raises:
         SwiftError: 412, it is not UTF-8 or contains NUL.
     """
-    data = unquote_to_bytes(raw) if b"%" in raw else raw
+    data = unquote_to_bytes(raw) if ord("%") in raw else raw
     try:
         path = data.decode()
     except UnicodeDecodeError:

@@ -12,6 +12,7 @@ from atoll.ticking import rest
 from atoll.world import Stream, World
 from storage.model.mutation import Mutation, Outcome, pack_group, unpack_outcomes
 from storage.writer.frame import FrameDecoder, FrameError, frame
+from storage.writer.outgoing import Outgoing
 
 RECONNECT_DELAY_S_MIN: Final = 0.02
 RECONNECT_DELAY_S_MAX: Final = 1.0
@@ -57,8 +58,8 @@ class DiskClient:
         self._address = address
         self._calls: dict[int, _Call] = {}
         self._number = 0
-        self._outgoing = bytearray()
-        self._has_outgoing = trio.Event()
+        self._outgoing = Outgoing()
+        self._is_alone = True
         self._connected = trio.Event()
         self._lost = math.inf
 
@@ -82,7 +83,7 @@ class DiskClient:
             finally:
                 self._connected = trio.Event()
                 self._lost = trio.current_time()
-                self._outgoing.clear()
+                self._outgoing = Outgoing()
                 for call in self._calls.values():
                     call.done.set()
                 with trio.CancelScope(shield=True):
@@ -100,7 +101,7 @@ class DiskClient:
         deadline = trio.current_time() + deadline_s
         if not self._connected.is_set():
             await self._reconnected(deadline)
-        call = self._send_group(group, deadline)
+        call = self._send_group(group, deadline, self._is_alone and not self._calls)
         try:
             return await self._answer(call)
         finally:
@@ -116,7 +117,7 @@ class DiskClient:
         deadline = trio.current_time() + deadline_s
         if not self._connected.is_set():
             await self._reconnected(deadline)
-        calls = [self._send_group(group, deadline) for group in groups]
+        calls = [self._send_group(group, deadline, False) for group in groups]
         try:
             return [await self._answer(call) for call in calls]
         finally:
@@ -129,11 +130,10 @@ class DiskClient:
         if not self._connected.is_set():
             raise DeviceUnavailableError(f"no disk process at {self._address}")
 
-    def _send_group(self, group: Sequence[Mutation], deadline: float) -> _Call:
+    def _send_group(self, group: Sequence[Mutation], deadline: float, is_alone: bool) -> _Call:
         self._number += 1
         call = self._calls[self._number] = _Call(self._number, deadline)
-        self._outgoing += frame(pack_group(call.number, list(group)))
-        self._has_outgoing.set()
+        self._outgoing.post(frame(pack_group(call.number, list(group))), is_last=is_alone)
         return call
 
     async def _answer(self, call: _Call) -> list[Outcome]:
@@ -148,7 +148,7 @@ class DiskClient:
         self._connected.set()
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._send, stream)
+                nursery.start_soon(self._outgoing.run, stream)
                 nursery.start_soon(self._expire)
                 await self._receive(stream)
                 nursery.cancel_scope.cancel()
@@ -168,16 +168,10 @@ class DiskClient:
                     call.is_late = True
                     call.done.set()
 
-    async def _send(self, stream: Stream) -> None:
-        while True:
-            await self._has_outgoing.wait()
-            self._has_outgoing = trio.Event()
-            data, self._outgoing = self._outgoing, bytearray()
-            await stream.send(data)
-
     async def _receive(self, stream: Stream) -> None:
         decoder = FrameDecoder()
         while data := await stream.receive():
+            self._is_alone = len(self._calls) == 1
             for body in decoder.feed(data):
                 number, outcomes = unpack_outcomes(body)
                 call = self._calls.get(number)

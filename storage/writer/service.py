@@ -1,7 +1,7 @@
 """The disk process's service: collects groups from its clients and commits them in batches.
 
-Connections only queue groups; a single task commits. While one batch is being synced, the next one
-collects, so many small writes share the cost of a sync.
+Connections queue groups, and one batch is committed at a time. While it is being synced, the next
+one collects, so many small writes share the cost of a sync.
 """
 
 from __future__ import annotations
@@ -14,8 +14,10 @@ import trio
 from atoll.world import Listener, Stream, World
 from storage.model.mutation import GROUP_SIZE_BYTES_MAX, Mutation, pack_outcomes, unpack_group
 from storage.writer.frame import FrameDecoder, FrameError, frame
+from storage.writer.outgoing import Outgoing
 from storage.writer.writer import Writer
 
+QUICK_GROUPS = 4
 BATCH_GROUPS_MAX = 1024
 BATCH_SIZE_BYTES_MAX = 8 * 1024 * 1024
 WAITING_GROUPS_MAX = 4096
@@ -23,19 +25,10 @@ WAITING_GROUPS_MAX = 4096
 
 @dataclass(slots=True)
 class _Waiting:
-    client: _Client
+    answers: Outgoing
     number: int
     group: list[Mutation]
     size_bytes: int
-
-
-class _Client:
-    """A connection. Its answers are collected, and sent by a task of its own."""
-
-    def __init__(self, stream: Stream) -> None:
-        self.stream = stream
-        self.answers = bytearray()
-        self.has_answers = trio.Event()
 
 
 class DiskService:
@@ -44,8 +37,8 @@ class DiskService:
     Args:
         writer: of the device.
         world: for its threads and clock.
-        quick_s: while groups come one by one and take less than this, they are committed without
-            a thread. Nobody else waits then, and the way to a thread costs more than the sync.
+        quick_s: while a batch takes less than this for each `QUICK_GROUPS` groups, the next is
+            committed without a thread. The next groups can wait in their sockets as well.
 
     Attributes:
         batches: committed so far.
@@ -57,6 +50,7 @@ class DiskService:
         self._world = world
         self._quick_s = quick_s
         self._is_quick = False
+        self._lone: Outgoing | None = None  # the client whose one group was the last, quick batch
         self._waiting: deque[_Waiting] = deque()
         self._has_waiting = trio.Event()
         self._has_room = trio.Event()
@@ -86,17 +80,18 @@ class DiskService:
     async def _accept(self, listener: Listener, nursery: trio.Nursery) -> None:
         try:
             while True:
-                nursery.start_soon(self._serve_client, _Client(await listener.accept()))
+                nursery.start_soon(self._serve_client, await listener.accept())
         finally:
             with trio.CancelScope(shield=True):
                 await listener.aclose()
 
-    async def _serve_client(self, client: _Client) -> None:
+    async def _serve_client(self, stream: Stream) -> None:
+        answers = Outgoing()
         self._clients += 1
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._send_answers, client)
-                await self._receive_groups(client)
+                nursery.start_soon(answers.run, stream)
+                await self._receive_groups(stream, answers)
                 nursery.cancel_scope.cancel()
         except BaseExceptionGroup as errors:
             others = errors.split((ConnectionError, FrameError))[1]
@@ -108,29 +103,24 @@ class DiskService:
             self._client_left.set()
             self._client_left = trio.Event()
             with trio.CancelScope(shield=True):
-                await client.stream.aclose()
+                await stream.aclose()
 
-    async def _receive_groups(self, client: _Client) -> None:
+    async def _receive_groups(self, stream: Stream, answers: Outgoing) -> None:
         decoder = FrameDecoder(GROUP_SIZE_BYTES_MAX)
-        while data := await client.stream.receive():
+        while data := await stream.receive():
             for body in decoder.feed(data):
                 try:
                     number, group = unpack_group(body)
                 except (ValueError, TypeError, IndexError) as error:
                     raise FrameError(f"no group of mutations: {error}") from error
-                self._waiting.append(_Waiting(client, number, group, len(body)))
+                self._waiting.append(_Waiting(answers, number, group, len(body)))
+            if self._lone is answers and len(self._waiting) == 1 and not self._has_waiting.is_set():
+                await self._commit()  # it does not wait
             if self._waiting:
                 self._has_waiting.set()
             while len(self._waiting) >= WAITING_GROUPS_MAX:
                 self._has_room = trio.Event()
                 await self._has_room.wait()
-
-    async def _send_answers(self, client: _Client) -> None:
-        while True:
-            await client.has_answers.wait()
-            client.has_answers = trio.Event()
-            answers, client.answers = client.answers, bytearray()
-            await client.stream.send(answers)
 
     async def _commit_forever(self) -> None:
         while True:
@@ -143,19 +133,24 @@ class DiskService:
         while self._waiting and len(batch) < BATCH_GROUPS_MAX and size_bytes < BATCH_SIZE_BYTES_MAX:
             batch.append(self._waiting.popleft())
             size_bytes += batch[-1].size_bytes
-        if not self._waiting:
+        if not self._waiting and self._has_waiting.is_set():
             self._has_waiting = trio.Event()
         self._has_room.set()
         groups, began_s = [one.group for one in batch], self._world.clock.monotonic_s()
-        if self._is_quick and len(groups) == 1:
+        self._lone = None
+        if self._is_quick:
             answers = self._writer.apply(groups)
         else:
             with trio.CancelScope(shield=True):  # the disk cannot be interrupted
                 answers = await self._world.threads.run_apart(self._writer.apply, groups)
         spent_s = self._world.clock.monotonic_s() - began_s
-        self._is_quick = len(groups) == 1 and spent_s < self._quick_s
+        self._is_quick = spent_s < self._quick_s * (1 + len(groups) // QUICK_GROUPS)
+        if self._is_quick and len(groups) == 1:
+            self._lone = batch[0].answers
         self.batches += 1
         self.groups += len(batch)
+        frames: dict[Outgoing, list[bytes]] = {one.answers: [] for one in batch}
         for one, outcomes in zip(batch, answers, strict=True):
-            one.client.answers += frame(pack_outcomes(one.number, outcomes))
-            one.client.has_answers.set()
+            frames[one.answers].append(frame(pack_outcomes(one.number, outcomes)))
+        for outgoing, some in frames.items():
+            outgoing.post(b"".join(some), is_last=True)

@@ -69,9 +69,7 @@ class ContainerRegisters:
         """
         numbers = self._placement.container(name_hash)
         if len(numbers) == 1:
-            return await self._voters.read_only_one(
-                numbers[0], lambda replica: replica.read(reads.CONTAINER, name_hash)
-            )
+            return await self._voters.look_up(numbers[0], reads.CONTAINER, name_hash)
         return await self._questions.ask(name_hash)  # every request asks for its container
 
     async def settle(self, name_hash: bytes) -> ContainerRecord | None:

@@ -13,6 +13,8 @@ from storage.model.errors import UnavailableError
 from storage.model.mutation import Mutation, Outcome, Status
 from storage.proxy.agreement.quorum import Tally, Verdict, majority, strongest, together
 from storage.replica.interface import Replica, ReplicaFailedError
+from storage.replica.local import LocalReplica
+from storage.replica.reads import Read
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
 
 GRACE_S_MIN: Final = 0.02
@@ -93,6 +95,16 @@ class Voters:
         self.replicas = replicas
         self._deadline_s = deadline_s
         self._shunned_until: dict[int, float] = {}
+
+    async def look_up(self, number: int, what: Read[T, bytes], key: bytes) -> T:
+        """Do what `read_only_one` does for a read by key; every request makes some of these."""
+        replica = self.replicas[number]
+        try:
+            if isinstance(replica, LocalReplica) and replica.is_prompt:
+                return replica.look_up(what, key)
+            return await replica.read(what, key)
+        except ReplicaFailedError as error:
+            raise UnavailableError(str(error)) from error
 
     async def read_only_one(self, number: int, ask: Callable[[Replica], Awaitable[T]]) -> T:
         """Ask the only replica of a name.

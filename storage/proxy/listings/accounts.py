@@ -83,9 +83,7 @@ class Accounts:
         """
         numbers = self._placement.account(name_hash)
         if len(numbers) == 1:
-            return await self._voters.read_only_one(
-                numbers[0], lambda replica: replica.read(reads.ACCOUNT, name_hash)
-            )
+            return await self._voters.look_up(numbers[0], reads.ACCOUNT, name_hash)
         return await self._questions.ask(name_hash)  # every upload asks for quotas
 
     async def _newest(self, name_hash: bytes) -> AccountRecord | None:

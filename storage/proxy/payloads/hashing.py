@@ -59,8 +59,8 @@ class Hashes:
     def take_over(self, body: Body) -> None:
         """Compute what an unread body would compute itself, if it has a method `hand_over`.
 
-        That method gets these hashes and adds its own. They are complete when the engine asks for
-        the object's attributes.
+        That method gets these hashes and adds its own. They are complete when the engine reads the
+        body's trailer.
         """
         hand_over = getattr(body, "hand_over", None)
         if hand_over is not None:
@@ -81,6 +81,7 @@ class HashLanes:
     def __init__(self, threads: Threads) -> None:
         self._threads = threads.limited(LANES)  # disks that hang must not use them up
         self._waiting: dict[Hashes, bytes] = {}
+        self._was_shared = False
         self._turn: trio.Event | None = None
 
     async def update(self, hashes: Hashes, piece: bytes) -> None:
@@ -98,10 +99,12 @@ class HashLanes:
     async def _hash_oldest(self) -> None:
         turn = self._turn = trio.Event()
         try:
-            await trio.lowlevel.checkpoint()  # those of the last turn bring their next pieces
+            if self._was_shared:
+                await trio.lowlevel.checkpoint()  # those of the last turn bring their next pieces
             pairs = list(islice(self._waiting.items(), LANES))
             with trio.CancelScope(shield=True):  # others rely on it; it takes milliseconds of CPU
                 await self._threads.run_apart(hash_together, pairs)
+            self._was_shared = len(self._waiting) > 1
             for hashes, _ in pairs:
                 self._waiting.pop(hashes, None)
         finally:
@@ -127,10 +130,12 @@ class HashQueue:
             return
         if self._pieces is None:
             self._pieces, waiting = trio.open_memory_channel[bytes](1)
-            self._nursery.start_soon(self._hash, waiting)
-        await self._pieces.send(piece)
+            self._nursery.start_soon(self._hash, piece, waiting)
+        else:
+            await self._pieces.send(piece)
 
-    async def _hash(self, waiting: trio.MemoryReceiveChannel[bytes]) -> None:
+    async def _hash(self, first: bytes, waiting: trio.MemoryReceiveChannel[bytes]) -> None:
+        await self._lanes.update(self._hashes, first)
         async for piece in waiting:
             await self._lanes.update(self._hashes, piece)
 

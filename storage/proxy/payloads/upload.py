@@ -69,13 +69,13 @@ class Intakes:
             UnavailableError: too few devices work.
         """
         if size_bytes is not None and size_bytes <= self.inline_size_bytes_max:
-            intake = _inline(await _receive(body, size_bytes + 1, b""))
+            intake = _inline(await _receive(body, size_bytes + 1))
         else:
             deadline_s = self._settings.request_deadline_s
             self._active += 1
             try:
                 with trio.move_on_after(deadline_s) as patience:
-                    intake = await self._take_any(body, spread)
+                    intake = await self._take_any(body, spread, size_bytes is not None)
             finally:
                 self._active -= 1
             if patience.cancelled_caught:
@@ -84,11 +84,13 @@ class Intakes:
             raise BodyIncompleteError(f"{intake.size_bytes} of {size_bytes} bytes came")
         return intake
 
-    async def _take_any(self, body: Body, spread: Spread) -> Intake:
+    async def _take_any(self, body: Body, spread: Spread, is_large: bool) -> Intake:
         """Receive, hash and write, each in a task of its own, so that none waits for the others."""
         hashes, inline_size_bytes_max = Hashes(), self.inline_size_bytes_max
         hashes.take_over(body)
-        first = await _receive(body, inline_size_bytes_max + 1, b"")
+        first = await _receive(
+            body, max(inline_size_bytes_max + 1, self._piece_bytes() if is_large else 0)
+        )
         if len(first) <= inline_size_bytes_max:
             hash_together([(hashes, first)])
             return Intake(len(first), hashes.md5.hexdigest(), blake3(first).digest(), first)
@@ -96,7 +98,7 @@ class Intakes:
         to_write, unwritten = trio.open_memory_channel[bytes](0)
         failures: list[Exception] = []  # to raise it as it is, not in a group
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_write, spread, unwritten, failures)
+            nursery.start_soon(_write, spread, first, unwritten, failures)
             with to_write, closing(HashQueue(self._lanes, hashes, nursery)) as to_hash:
                 try:
                     size_bytes = await self._pass_on(body, first, to_hash, to_write)
@@ -106,23 +108,26 @@ class Intakes:
             raise failures[0]
         return Intake(size_bytes, hashes.md5.hexdigest())
 
+    def _piece_bytes(self) -> int:
+        """Return how much to pass on at once. Uploads share the memory for that."""
+        share = self._settings.pieces_bytes_max // (3 * self._active)
+        size_bytes = min(max(share, PIECE_SIZE_BYTES_MIN), PIECE_SIZE_BYTES_MAX)
+        return size_bytes - size_bytes % PIECE_SIZE_BYTES_MIN
+
     async def _pass_on(
-        self, body: Body, held: bytes, to_hash: HashQueue, to_write: trio.MemorySendChannel[bytes]
+        self, body: Body, piece: bytes, to_hash: HashQueue, to_write: trio.MemorySendChannel[bytes]
     ) -> int:
-        """Pass a body on in pieces, and return its size. Uploads share the memory for pieces."""
+        """Pass a body on, whose first piece is being written; return its size."""
         size_bytes = 0
-        while True:
-            share = self._settings.pieces_bytes_max // (3 * self._active)
-            size = min(max(share, PIECE_SIZE_BYTES_MIN), PIECE_SIZE_BYTES_MAX)
-            piece = await _receive(body, size - size % PIECE_SIZE_BYTES_MIN, held)
-            held = b""
-            if not piece:
-                return size_bytes
+        while piece:
             size_bytes += len(piece)
             if size_bytes > self._settings.object_size_bytes_max:
                 raise BodyTooLargeError(size_bytes, self._settings.object_size_bytes_max)
             await to_hash.send(piece)
-            await to_write.send(piece)
+            if size_bytes > len(piece):
+                await to_write.send(piece)
+            piece = await _receive(body, self._piece_bytes())
+        return size_bytes
 
 
 def _inline(whole: bytes) -> Intake:
@@ -131,21 +136,24 @@ def _inline(whole: bytes) -> Intake:
 
 
 async def _write(
-    spread: Spread, pieces: trio.MemoryReceiveChannel[bytes], failures: list[Exception]
+    spread: Spread,
+    first: bytes,
+    pieces: trio.MemoryReceiveChannel[bytes],
+    failures: list[Exception],
 ) -> None:
     with pieces:  # a failure closes this end, and so stops the sender
         try:
+            await spread.write(first)
             async for piece in pieces:
                 await spread.write(piece)
         except StoreError as error:
             failures.append(error)
 
 
-async def _receive(body: Body, size_bytes: int, held: bytes) -> bytes:
+async def _receive(body: Body, size_bytes: int) -> bytes:
     """Collect bytes until there are `size_bytes`, or the body ends."""
-    if len(held) >= size_bytes:
-        return held
-    pieces, total = [held] if held else [], len(held)
+    pieces: list[bytes] = []
+    total = 0
     while total < size_bytes:
         data = await body.receive()
         if not data:

@@ -80,9 +80,7 @@ class Registers:
         if len(name.voters) > 1:
             return (await self.standing(name)).head
         prefix = name.prefix
-        record = await self._voters.read_only_one(
-            name.voters[0], lambda replica: replica.read(reads.NEWEST, prefix)
-        )
+        record = await self._voters.look_up(name.voters[0], reads.NEWEST, prefix)
         _see_here(record)
         return record
 
@@ -90,8 +88,8 @@ class Registers:
         """Return the record as `current` does, and its payload if that costs nothing extra."""
         prefix = name.prefix
         if len(name.voters) == 1:
-            standing, payload = await self._voters.read_only_one(
-                name.voters[0], lambda replica: replica.read(reads.STANDING_WITH_PAYLOAD, prefix)
+            standing, payload = await self._voters.look_up(
+                name.voters[0], reads.STANDING_WITH_PAYLOAD, prefix
             )
             _see_here(standing.head)
             return standing.head, payload

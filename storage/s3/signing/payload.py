@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import Enum
+from functools import lru_cache
 from typing import Final
 
 from storage.s3.errors import S3Error
@@ -39,6 +40,7 @@ _SIGNED: Final = frozenset((Payload.SIGNED_CHUNKS, Payload.SIGNED_CHUNKS_TRAILER
 _BY_VALUE: Final = {kind.value: kind for kind in (Payload.UNSIGNED, *_CHUNKED)}
 
 
+@lru_cache(maxsize=64)  # each request asks twice, and all without a body ask the same
 def read_payload(value: bytes) -> Payload:
     """Parse a value of x-amz-content-sha256.
 

@@ -96,7 +96,7 @@ def read_claim(request: SignedRequest, *, allow_v2: bool) -> Claim | None:
 
 
 def _parameter_names(query: bytes) -> frozenset[bytes]:
-    if b"X-Amz-" not in query and v2.ACCESS_KEY_PARAMETER not in query:
+    if not query or (b"X-Amz-" not in query and v2.ACCESS_KEY_PARAMETER not in query):
         return frozenset()
     return frozenset(part.partition(b"=")[0] for part in query.split(b"&"))
 

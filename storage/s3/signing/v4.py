@@ -7,6 +7,7 @@ Source: "Authenticating Requests (AWS Signature Version 4)" in the Amazon S3 API
 from __future__ import annotations
 
 import hmac
+from functools import lru_cache
 from hashlib import sha256
 from typing import Final, NamedTuple
 
@@ -182,8 +183,8 @@ class ClaimV4:
                 if self.pairs
                 else b"",
                 *[
-                    name + b":" + b" ".join(values.get(name, b"").split())
-                    for name in self.signed_headers.split(b";")
+                    name + b":" + _trimmed(values.get(name, b""))
+                    for name in _names(self.signed_headers)
                 ],
                 b"",
                 self.signed_headers,
@@ -220,6 +221,16 @@ class ClaimV4:
         return error
 
 
+@lru_cache(maxsize=64)
+def _names(signed_headers: bytes) -> tuple[bytes, ...]:
+    return tuple(signed_headers.split(b";"))
+
+
+def _trimmed(value: bytes) -> bytes:
+    words = value.split()
+    return words[0] if len(words) == 1 else b" ".join(words)
+
+
 def check_signed_headers(request: SignedRequest, signed_headers: bytes) -> None:
     """Refuse a request whose x-amz-* headers and host are not all signed.
 
@@ -229,7 +240,7 @@ def check_signed_headers(request: SignedRequest, signed_headers: bytes) -> None:
     Raises:
         S3Error: AccessDenied.
     """
-    signed = signed_headers.split(b";")
+    signed = _names(signed_headers)
     missing = [
         name
         for name in request.values
