@@ -42,6 +42,22 @@ class PreconditionFailedError(StoreError):
     """The current state does not meet the caller's condition; raised by the condition itself."""
 
 
+class TagsRefusedError(PreconditionFailedError):
+    """The present object fails a condition on its entity tag.
+
+    Attributes:
+        header: If-Match or If-None-Match.
+        is_missing: whether there is no object.
+    """
+
+    def __init__(self, header: str, is_missing: bool = False) -> None:
+        self.header = header
+        self.is_missing = is_missing
+        super().__init__(
+            "the object is another one" if header == "If-Match" else "the object exists"
+        )
+
+
 class EtagMismatchError(StoreError):
     """The payload's MD5 is not the one that the caller announced.
 

@@ -104,7 +104,7 @@ def _open(
     fixed = StaticUsers(users, secret, world.clock)
     keyring = open_keyring(node.cluster.encryption_secrets, s3_settings.kms_key_file, world)
     realms = Realms.load(swift_settings.sync_realms_file, swift_settings.sync_cluster)
-    node.store.unseal = keyring.unseal
+    node.store.keys = keyring
     configurations = Configurations(node.store)
     veto = Veto(configurations)
     hasher = PathHasher(bytes.fromhex(node.cluster.hash_salt))

@@ -101,7 +101,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
     """Work until the set of devices changes, files are to be read again, or the role stops."""
     await fail_deadly(context)
     async with open_node(context.world, context.data, context.config, KEEPER_SLOT) as node:
-        node.store.unseal = _read_keys(context, node.cluster.encryption_secrets).unseal
+        node.store.keys = _read_keys(context, node.cluster.encryption_secrets)
         keeper = Keeper(context, node)
         context.status = keeper.status
         context.ready()

@@ -14,7 +14,7 @@ from typing import NamedTuple, Protocol, TypeAlias
 from atoll.world import World
 from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
-from storage.model.errors import StoreError
+from storage.model.errors import StoreError, TagsRefusedError
 from storage.model.listing import Entry, Query
 from storage.model.object import ObjectRecord
 from storage.model.policies import Policies
@@ -64,6 +64,21 @@ class Condition(Protocol):
         """
 
 
+class IfTags(NamedTuple):
+    """The `Condition` of HTTP: the entity tags in If-Match and If-None-Match; "*" is any."""
+
+    match: frozenset[str] | None = None
+    none_match: frozenset[str] = frozenset()
+
+    def __call__(self, current: ObjectRecord | None, /) -> None:
+        """Raise TagsRefusedError unless the write may go on."""
+        tags = () if current is None else ("*", current.etag)
+        if not self.none_match.isdisjoint(tags):
+            raise TagsRefusedError("If-None-Match")
+        if self.match is not None and self.match.isdisjoint(tags):
+            raise TagsRefusedError("If-Match", is_missing=current is None)
+
+
 class Body(Protocol):
     """The bytes of an upload. Its implementation limits how long each wait for bytes may last."""
 
@@ -109,13 +124,32 @@ class Attributes(NamedTuple):
         metadata: set by the client; names are in lower case, without the front door's prefix.
         system: lower-case names: content-encoding, content-disposition, x-delete-at (seconds since
             1970, decimal), and what a front door stores for itself.
-        shown: only for a sealed object; see `storage.proxy.payloads.sealed`.
     """
 
     content_type: str
     metadata: Mapping[str, str]
     system: Mapping[str, str]
+
+
+class Trailer(NamedTuple):
+    """What is known of a body only at its end.
+
+    Attributes:
+        system: joins the object's system metadata, as checksums do.
+        shown: only for a sealed object; see `storage.proxy.payloads.sealed`.
+    """
+
+    system: Mapping[str, str]
     shown: Shown | None = None
+
+
+def trailer_of(body: Body) -> Trailer:
+    """Return the trailer of a body that has ended, if it has a method `trailer`.
+
+    That method raises if the body is not what was announced. A body around another passes it on.
+    """
+    read: Callable[[], Trailer] | None = getattr(body, "trailer", None)
+    return Trailer({}) if read is None else read()
 
 
 class Payload(Protocol):
@@ -294,7 +328,7 @@ class Engine(Protocol):
         self,
         container: ContainerRecord,
         name: str,
-        attributes: Attributes | Callable[[], Attributes],
+        attributes: Attributes,
         body: Body,
         *,
         size_bytes: int | None = None,
@@ -307,9 +341,8 @@ class Engine(Protocol):
         Args:
             container: as `container` returned it.
             name: of the object.
-            attributes: see `Attributes`. A callable is called once the body has ended. If it
-                raises, nothing is stored and the caller gets the exception.
-            body: read to its end.
+            attributes: see `Attributes`.
+            body: read to its end, and then its `Trailer`.
             size_bytes: announced length, if any.
             etag: MD5 in hexadecimal that the payload must have.
             condition: judged before the body is read, and again, atomically, with the write.

@@ -42,7 +42,7 @@ from storage.proxy.objects.objects import Objects
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.proxy.objects.put import NewObject, Puts
 from storage.proxy.objects.stored import StoredPayloads
-from storage.proxy.payloads.sealed import OpenSealed, refuse
+from storage.proxy.payloads.sealed import NoKeys, OpenSealed, SealKeys
 from storage.proxy.policy_moves import OpenEither, change_at_home
 from storage.proxy.quotas.ledger import Ledgers
 from storage.proxy.quotas.quotas import Quotas
@@ -59,7 +59,7 @@ class Store:
     `Engine` describes the methods, and `EngineContext` the arguments.
 
     Attributes:
-        unseal: has the store's own keys; until it is set, sealed objects cannot be opened.
+        keys: for sealed objects. Roles that read those set them, also at each reload.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class Store:
         voters: Voters,
         settings: EngineSettings,
     ) -> None:
-        self.unseal: Unseal = refuse
+        self.keys: SealKeys = NoKeys()
         self.world = world
         self.clock = clock
         self.hasher = hasher
@@ -182,9 +182,9 @@ class Store:
             return None
         record, stored = found
         if record.manifest_size_bytes:
-            return record, self.composites.open(record, stored, self.unseal)
+            return record, self.composites.open(record, stored, self.keys.unseal)
         if STORED_SIZE in record.system:
-            return record, OpenSealed(record, stored, self.unseal)
+            return record, OpenSealed(record, stored, self.keys.unseal)
         return found
 
     def open(
@@ -193,9 +193,9 @@ class Store:
         """Open an object's payload."""
         stored = self._open_stored(container, record)
         if record.manifest_size_bytes:
-            return self.composites.open(record, stored, unseal or self.unseal)
+            return self.composites.open(record, stored, unseal or self.keys.unseal)
         if STORED_SIZE in record.system:
-            return OpenSealed(record, stored, unseal or self.unseal)
+            return OpenSealed(record, stored, unseal or self.keys.unseal)
         return stored
 
     async def manifest(self, container: ContainerRecord, record: ObjectRecord) -> Manifest | None:
@@ -218,7 +218,7 @@ class Store:
         self,
         container: ContainerRecord,
         name: str,
-        attributes: Attributes | Callable[[], Attributes],
+        attributes: Attributes,
         body: Body,
         *,
         size_bytes: int | None = None,

@@ -21,6 +21,7 @@ from storage.model.errors import (
     SealedError,
     StoreError,
     StoreFullError,
+    TagsRefusedError,
     UnavailableError,
     VersionMissingError,
 )
@@ -83,6 +84,10 @@ def of_store_error(error: StoreError, bucket: str, key: str) -> S3Error:
         return wrong_md5(error.announced, error.etag)
     if isinstance(error, BodyTooLargeError):
         return too_large(error.size_bytes, error.size_bytes_max)
+    if isinstance(error, TagsRefusedError):
+        if error.is_missing:
+            return S3Error("NoSuchKey", Key=key)
+        return S3Error("PreconditionFailed", Condition=error.header)
     known = (
         CODE_OF_STORE_ERROR[kind] for kind in type(error).__mro__ if kind in CODE_OF_STORE_ERROR
     )

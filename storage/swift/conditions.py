@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from storage.model.errors import PreconditionFailedError
 from storage.model.object import ObjectRecord
 from storage.model.swift_times import parse_http_date, whole_seconds
-from storage.proxy.engine import Condition
+from storage.proxy.engine import Condition, IfTags
 from storage.swift.metadata import RequestHeaders
 from storage.swift.response import refuse
 
@@ -68,17 +67,10 @@ def write_condition(headers: RequestHeaders) -> Condition | None:
         return matches
     if "*" not in _tags(headers[b"if-none-match"]):
         raise refuse("If-None-Match only supports *")
-
-    def judge(current: ObjectRecord | None, /) -> None:
-        if current is not None:
-            raise PreconditionFailedError("the object exists")
-        if matches is not None:
-            matches(current)
-
-    return judge
+    return IfTags(None if matches is None else matches.match, frozenset("*"))
 
 
-def match_condition(headers: RequestHeaders) -> Condition | None:
+def match_condition(headers: RequestHeaders) -> IfTags | None:
     """Return the condition that If-Match sets on the existing object, or None.
 
     It ensures that a write replaces only what the client has seen (RFC 9110 section 13.1.1). Swift
@@ -86,13 +78,7 @@ def match_condition(headers: RequestHeaders) -> Condition | None:
     """
     if b"if-match" not in headers:
         return None
-    tags = _tags(headers[b"if-match"])
-
-    def judge(current: ObjectRecord | None, /) -> None:
-        if current is None or not ("*" in tags or current.etag in tags):
-            raise PreconditionFailedError("the object is another one")
-
-    return judge
+    return IfTags(_tags(headers[b"if-match"]))
 
 
 def delete_at_condition(headers: RequestHeaders) -> int | None:

@@ -12,7 +12,7 @@ between.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -171,7 +171,7 @@ class Multipart:
         bucket: ContainerRecord,
         upload: Upload,
         number: int,
-        attributes: Attributes | Callable[[], Attributes],
+        attributes: Attributes,
         body: Body,
         *,
         size_bytes: int | None = None,
@@ -183,8 +183,8 @@ class Multipart:
             bucket: of the upload.
             upload: from `find`.
             number: from 1 to `PART_NUMBER_MAX`.
-            attributes: if the upload has a plan, `system` must have the part's checksum as base64
-                under `checksum_key(plan.algorithm)`.
+            attributes: if the upload has a plan, they or the body's trailer must have the part's
+                checksum as base64 under `checksum_key(plan.algorithm)`.
             body: see `Engine.put_object`.
             size_bytes: see `Engine.put_object`.
             etag: see `Engine.put_object`.

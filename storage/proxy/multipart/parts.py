@@ -6,7 +6,7 @@ object, and the newest one counts. So a part that a completion has chosen can ne
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
 import trio
@@ -87,7 +87,7 @@ class Parts:
         self,
         bucket: ContainerRecord,
         name: str,
-        attributes: Attributes | Callable[[], Attributes],
+        attributes: Attributes,
         body: Body,
         size_bytes: int | None,
         etag: str | None,

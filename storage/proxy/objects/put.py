@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from storage.model.container import ContainerRecord, Stage
@@ -20,7 +20,7 @@ from storage.model.object import (
     describe_payload,
 )
 from storage.model.timestamp import ZERO, Timestamp
-from storage.proxy.engine import Attributes, Body, Condition, Shown, Versioning
+from storage.proxy.engine import Attributes, Body, Condition, Shown, Versioning, trailer_of
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.payloads.copies import Spread
@@ -42,7 +42,7 @@ class NewObject(NamedTuple):
 
     container: ContainerRecord
     name: str
-    attributes: Attributes | Callable[[], Attributes]
+    attributes: Attributes
     body: Body
     size_bytes: int | None
     etag: str | None
@@ -138,13 +138,14 @@ def _describe(new: NewObject, write_id: Timestamp, intake: Intake) -> ObjectReco
     Raises:
         EtagMismatchError: it is not what the client announced.
     """
-    attributes = new.attributes() if callable(new.attributes) else new.attributes
+    attributes, trailer = new.attributes, trailer_of(new.body)
     if new.etag is not None and new.etag != intake.etag:
         raise EtagMismatchError(intake.etag, new.etag)
     system = of_new_write(attributes.system)
-    if new.composite is None and attributes.shown is not None:
+    system.update(trailer.system)
+    if new.composite is None and trailer.shown is not None:
         system[STORED_SIZE] = str(intake.size_bytes)
-    shown = attributes.shown if new.composite is None else new.composite
+    shown = trailer.shown if new.composite is None else new.composite
     return ObjectRecord(
         RECORD_VERSION,
         new.container.account,

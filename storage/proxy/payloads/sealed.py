@@ -8,19 +8,26 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
+from typing import Protocol
 
 from storage.model.errors import SealedError
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Payload, Unseal
 
 
-def refuse(record: ObjectRecord) -> Callable[[Payload], Payload]:
-    """Refuse to open any object. Used where there are no keys.
+class SealKeys(Protocol):
+    """Keys that open sealed objects."""
 
-    Raises:
-        SealedError: always.
-    """
-    raise SealedError(record.name)
+    def unseal(self, record: ObjectRecord) -> Callable[[Payload], Payload]:
+        """See `storage.proxy.engine.Unseal`."""
+
+
+class NoKeys:
+    """The keys of a process that has none."""
+
+    def unseal(self, record: ObjectRecord) -> Callable[[Payload], Payload]:
+        """Raise SealedError."""
+        raise SealedError(record.name)
 
 
 class OpenSealed:

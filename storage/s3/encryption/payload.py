@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from typing import cast
 
 from atoll.world import Threads
 from storage.model.errors import EtagMismatchError, PayloadLostError
-from storage.proxy.engine import Attributes, Body, Payload, Shown
+from storage.proxy.engine import Body, Payload, Shown, Trailer, trailer_of
 from storage.s3.encryption.segments import (
     PLAIN_SIZE_BYTES,
     SEGMENT_SIZE_BYTES,
@@ -89,36 +89,17 @@ class EncryptedBody:
         self._size_bytes += len(piece)
         return self._cipher.encrypt(piece, first, is_end=self._has_ended)
 
-    def finish(self) -> Shown:
-        """Return the attributes that readers see. The body must have ended.
+    def trailer(self) -> Trailer:
+        """Return the trailer of the unencrypted body, with what readers see.
 
         Raises:
             EtagMismatchError: the MD5 differs from the announced one.
         """
-        if self._md5 is None:
-            return Shown(self._size_bytes, None)
-        etag = self._md5.hexdigest()
+        system = trailer_of(self._body).system
+        etag = "" if self._md5 is None else self._md5.hexdigest()
         if self._etag is not None and etag != self._etag:
             raise EtagMismatchError(etag, self._etag)
-        return Shown(self._size_bytes, etag if self._shows_md5 else None)
-
-
-def finishing(
-    attributes: Attributes | Callable[[], Attributes], body: EncryptedBody, seal: dict[str, str]
-) -> Callable[[], Attributes]:
-    """Return a function that returns an object's attributes once its body has ended.
-
-    Args:
-        attributes: the attributes without those of the encryption.
-        body: the object's body.
-        seal: the system metadata that describes its encryption.
-    """
-
-    def finish() -> Attributes:
-        given = attributes() if callable(attributes) else attributes
-        return given._replace(system={**given.system, **seal}, shown=body.finish())
-
-    return finish
+        return Trailer(system, Shown(self._size_bytes, etag if self._shows_md5 else None))
 
 
 class DecryptedPayload:

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import NamedTuple, TypeAlias
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from atoll.world import World
 from storage.proxy.engine import Attributes, Body
 from storage.s3.encryption.asked import CONTEXT, Asked, seal_headers
 from storage.s3.encryption.customer import CustomerKey
 from storage.s3.encryption.keyring import Keyring
-from storage.s3.encryption.payload import EncryptedBody, finishing
+from storage.s3.encryption.payload import EncryptedBody
 from storage.s3.encryption.seal import Mode, Place, Seal
 from storage.s3.encryption.segments import (
     KEY_SIZE_BYTES,
@@ -20,13 +20,11 @@ from storage.s3.encryption.segments import (
 )
 from storage.s3.errors import Header
 
-MoreAttributes: TypeAlias = Attributes | Callable[[], Attributes]
-
 
 class Upload(NamedTuple):
     """The arguments with which the engine stores a new object; see `Engine.put_object`."""
 
-    attributes: MoreAttributes
+    attributes: Attributes
     body: Body
     size_bytes: int | None
     etag: str | None
@@ -43,7 +41,7 @@ class Plain:
 
     def take(
         self,
-        attributes: MoreAttributes,
+        attributes: Attributes,
         body: Body,
         size_bytes: int | None,
         etag: str | None = None,
@@ -99,7 +97,7 @@ class Sealing:
 
     def take(
         self,
-        attributes: MoreAttributes,
+        attributes: Attributes,
         body: Body,
         size_bytes: int | None,
         etag: str | None = None,
@@ -124,8 +122,8 @@ class Sealing:
             shows_md5=self._shows_md5,
         )
         size_bytes = None if size_bytes is None else stored_size(size_bytes)
-        done = finishing(attributes, encrypted, seal.to_system())
-        return Upload(done, encrypted, size_bytes, None)
+        sealed = attributes._replace(system={**attributes.system, **seal.to_system()})
+        return Upload(sealed, encrypted, size_bytes, None)
 
     def for_parts(self) -> Mapping[str, str]:
         """Return the system metadata that describes the encryption of an upload's parts."""

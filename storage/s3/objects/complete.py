@@ -56,7 +56,7 @@ class Completions:
         plan = None if upload is None else upload.plan
         told = self._encryption.headers_of(request, upload.attributes.system) if upload else []
         parts, checksum = _parts(root, plan), _announced_checksum(headers, plan)
-        size_bytes, condition = _announced_size(headers), write_condition(headers, key)
+        size_bytes, condition = _announced_size(headers), write_condition(headers)
         if upload is not None:
             condition = newer_only(upload.attributes.system) or condition
 

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from storage.model.object import ObjectRecord
 from storage.model.swift_times import parse_http_date
 from storage.model.timestamp import milliseconds
-from storage.proxy.engine import Condition
+from storage.proxy.engine import Condition, IfTags
 from storage.s3.errors import S3Error
 from storage.s3.request import RequestHeaders
 
@@ -78,18 +78,16 @@ def range_applies(headers: RequestHeaders, record: ObjectRecord) -> bool:
     return modified_s(record) == date if date is not None else record.etag in _tags(value)
 
 
-def write_condition(headers: RequestHeaders, key: str) -> Condition | None:
+def write_condition(headers: RequestHeaders) -> Condition | None:
     """Return the condition of a write on the object that it replaces, or None.
 
     S3 only supports "If-None-Match: *". Here the header may also contain tags, as in HTTP.
 
     Args:
         headers: of the request: If-None-Match or If-Match, with tags or "*".
-        key: of the object.
 
     Raises:
-        S3Error: NotImplemented, the request has both headers. The condition itself raises
-            PreconditionFailed, or NoSuchKey if If-Match finds no object.
+        S3Error: NotImplemented, the request has both headers.
     """
     match, none_match = headers.get(_READ.match), headers.get(_READ.none_match)
     if match is None and none_match is None:
@@ -98,28 +96,7 @@ def write_condition(headers: RequestHeaders, key: str) -> Condition | None:
         text = "Multiple conditional request headers are not accepted by this operation"
         names = "If-Match,If-None-Match"
         raise S3Error("NotImplemented", Header=names, additionalMessage=text)
-    if none_match is None:
-        return match_condition(match or b"", key)
-    tags = _tags(none_match)
-
-    def judge(current: ObjectRecord | None, /) -> None:
-        if current is not None and _matches(tags, current):
-            raise _failed(_READ.none_match)
-
-    return judge
-
-
-def match_condition(value: bytes, key: str) -> Condition:
-    """Return the condition for a value of If-Match; see `write_condition`."""
-    tags = _tags(value)
-
-    def judge(current: ObjectRecord | None, /) -> None:
-        if current is None:
-            raise S3Error("NoSuchKey", Key=key)
-        if not _matches(tags, current):
-            raise _failed(_READ.match)
-
-    return judge
+    return IfTags(_tags(match or b"")) if none_match is None else IfTags(None, _tags(none_match))
 
 
 def delete_condition(headers: RequestHeaders, key: str) -> Condition | None:

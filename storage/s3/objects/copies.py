@@ -14,7 +14,6 @@ from storage.proxy.multipart.checksums import ChecksumAlgorithm
 from storage.s3.access.granting import Granting
 from storage.s3.attributes.headers import (
     checksum_elements,
-    checksum_system,
     quoted_etag,
     stored_checksums,
 )
@@ -109,11 +108,9 @@ class Copies:
         algorithm = held[0][0] if held else ChecksumAlgorithm.CRC64NVME
         async with source.body(0, record.size_bytes) as payload:
             body = StreamedBody(payload, algorithm if asked is None else asked[0])
-
-            def attributes() -> Attributes:
-                system = {**given.system, **acl, **status, **checksum_system(body.finish())}
-                return given._replace(system=system)
-
+            attributes = Attributes(
+                given.content_type, given.metadata, {**given.system, **acl, **status}
+            )
             upload = sealing.take(attributes, body, record.size_bytes)
             return await self._engine.put_object(
                 container,
@@ -121,7 +118,7 @@ class Copies:
                 upload.attributes,
                 upload.body,
                 size_bytes=upload.size_bytes,
-                condition=write_condition(headers, key),
+                condition=write_condition(headers),
                 versioned=versioning_of(container),
             )
 

@@ -8,7 +8,7 @@ from storage.model.dates import iso
 from storage.model.errors import ObjectMissingError, UnavailableError
 from storage.model.object import ObjectRecord
 from storage.model.row import STORAGE_CLASS
-from storage.proxy.engine import Attributes
+from storage.proxy.engine import Attributes, Trailer
 from storage.proxy.multipart.checksums import ChecksumAlgorithm, ChecksumPlan
 from storage.proxy.multipart.multipart import PartPage
 from storage.proxy.payloads.hashing import Hashes
@@ -73,7 +73,7 @@ class UploadedParts:
             body = PartBody(request, upload.plan)
             check_size(body.length_bytes, self._size_bytes_max)
             sealing = self._encryption.of_part(request, upload.attributes.system)
-            taken = sealing.take(body.attributes, body, body.length_bytes, body.etag)
+            taken = sealing.take(Attributes("", {}, {}), body, body.length_bytes, body.etag)
             record = await self._multipart.upload_part(
                 request.existing,
                 upload,
@@ -122,11 +122,7 @@ class UploadedParts:
         sealing = self._encryption.of_part(request, upload.attributes.system)
         async with source.body(*span) as payload:
             body = StreamedBody(payload, _algorithm(upload.plan))
-
-            def attributes() -> Attributes:
-                return Attributes("", {}, checksum_system(body.finish()))
-
-            taken = sealing.take(attributes, body, size_bytes)
+            taken = sealing.take(Attributes("", {}, {}), body, size_bytes)
             return await self._multipart.upload_part(
                 request.existing,
                 upload,
@@ -201,8 +197,8 @@ class PartBody:
             self._planned.update(data)
         return data
 
-    def attributes(self) -> Attributes:
-        """Check the part after its end, and return the attributes to store with it.
+    def trailer(self) -> Trailer:
+        """Check the part after its end, and return the checksum to store with it.
 
         Raises:
             S3Error: BadDigest or InvalidRequest.
@@ -213,7 +209,7 @@ class PartBody:
             self.headers = [(name, checksum.text.encode("ascii"))]
         if self._planned is not None:
             checksum = Checksum(ChecksumAlgorithm.CRC64NVME, self._planned.digest())
-        return Attributes("", {}, checksum_system(checksum))
+        return Trailer(checksum_system(checksum))
 
 
 def _algorithm(plan: ChecksumPlan | None) -> ChecksumAlgorithm:

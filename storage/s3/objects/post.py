@@ -7,12 +7,11 @@ from urllib.parse import parse_qsl, quote, urlencode, urlsplit, urlunsplit
 
 from atoll.world import wall_s
 from storage.model.object import ObjectRecord
-from storage.proxy.engine import Attributes
 from storage.s3.access.authentication import find_key
 from storage.s3.access.authorization import Resource
 from storage.s3.access.granting import Granting
 from storage.s3.addressing import Address
-from storage.s3.attributes.headers import checksum_system, quoted_etag
+from storage.s3.attributes.headers import quoted_etag
 from storage.s3.attributes.new import new_attributes
 from storage.s3.attributes.tags import TAGS, format_stored, parse_xml
 from storage.s3.attributes.versions import versioning_of
@@ -79,11 +78,7 @@ class Posts:
         given = given._replace(system={**given.system, **status})
         etag = form.file.expect(headers, policy)
         sealing = await self._encryption.of_new(request)
-
-        def attributes() -> Attributes:
-            return given._replace(system={**given.system, **checksum_system(form.file.finish())})
-
-        upload = sealing.take(attributes, form.file, None, etag)
+        upload = sealing.take(given, form.file, None, etag)
         record = await self._engine.put_object(
             request.existing,
             key,

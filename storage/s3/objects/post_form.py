@@ -15,9 +15,9 @@ from atoll.http.form import (
     PartEnds,
     form_boundary,
 )
-from storage.proxy.engine import Body
+from storage.proxy.engine import Body, Trailer
 from storage.proxy.multipart.checksums import ChecksumAlgorithm
-from storage.s3.checksums import Checksum
+from storage.s3.attributes.headers import checksum_system
 from storage.s3.errors import S3Error
 from storage.s3.integrity import BodyChecks
 from storage.s3.request import Request
@@ -117,7 +117,7 @@ class FormFile:
         if self._checks is not None:
             self._checks.update(data)
 
-    def finish(self) -> Checksum | None:
+    def trailer(self) -> Trailer:
         """Check the file after its end, and return the checksum to store with it.
 
         Raises:
@@ -125,7 +125,7 @@ class FormFile:
         """
         if self._policy is not None:
             self._policy.check_size(self._size_bytes)
-        return None if self._checks is None else self._checks.finish()
+        return Trailer({} if self._checks is None else checksum_system(self._checks.finish()))
 
 
 async def next_events(body: Body, reader: FormReader) -> list[Event]:

@@ -6,9 +6,10 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from storage.proxy.engine import Body
+from storage.proxy.engine import Body, Trailer
 from storage.proxy.multipart.checksums import ChecksumAlgorithm
 from storage.proxy.payloads.hashing import Hashes
+from storage.s3.attributes.headers import checksum_system
 from storage.s3.checksums import BY_HEADER, Checksum
 from storage.s3.errors import S3Error, too_large
 from storage.s3.integrity import BodyChecks
@@ -73,6 +74,10 @@ class CheckedBody:
         """
         return self._checks.finish(self._body.trailers)
 
+    def trailer(self) -> Trailer:
+        """Return the result of `finish` as the engine stores it."""
+        return Trailer(checksum_system(self.finish()))
+
 
 class StreamedBody:
     """The body of an upload that the store itself makes, such as a copy.
@@ -100,9 +105,9 @@ class StreamedBody:
             self._digest.update(data)
         return data
 
-    def finish(self) -> Checksum:
+    def trailer(self) -> Trailer:
         """Return the checksum of all bytes that were read."""
-        return Checksum(self._algorithm, self._digest.digest())
+        return Trailer(checksum_system(Checksum(self._algorithm, self._digest.digest())))
 
 
 def check_size(length_bytes: int | None, size_bytes_max: int) -> None:

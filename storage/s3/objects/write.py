@@ -8,7 +8,7 @@ from atoll.world import wall_s
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Attributes
 from storage.s3.access.granting import Granting
-from storage.s3.attributes.headers import checksum_headers, checksum_system, etag_header
+from storage.s3.attributes.headers import checksum_headers, etag_header
 from storage.s3.attributes.new import new_attributes
 from storage.s3.attributes.retention import asks_for_lock
 from storage.s3.attributes.versions import versioning_of, written_version
@@ -63,14 +63,12 @@ class Writes:
         given = new_attributes(headers, container, wall_s(self._clock))
         acl = await self._granting.for_object(request, container)
         status = await self._receiver.admit(request, "s3:ReplicateObject")
-        condition = newer_only(status) or write_condition(headers, key)
+        condition = newer_only(status) or write_condition(headers)
         status = status or await pending(self._configurations, container, key, given)
         sealing = await self._encryption.of_new(request)
-
-        def attributes() -> Attributes:
-            system = {**given.system, **acl, **status, **checksum_system(body.finish())}
-            return given._replace(system=system)
-
+        attributes = Attributes(
+            given.content_type, given.metadata, {**given.system, **acl, **status}
+        )
         upload = sealing.take(attributes, body, body.length_bytes, body.etag)
         record = await self._engine.put_object(
             container,

@@ -335,7 +335,7 @@ async def s3_api(
         principals = Principals(keys, users, directories, bytes(range(32)), memory.world)
         iam = IamApp(principals, directories, users, settings, memory.world)
         keyring = Keyring([bytes(range(32))], KMS_KEYS)
-        memory.store.unseal = keyring.unseal
+        memory.store.keys = keyring
         app = S3App(
             memory.store,
             multipart,

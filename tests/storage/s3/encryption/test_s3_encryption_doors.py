@@ -26,8 +26,8 @@ import atoll.log
 from atoll.config import LogSettings
 from atoll.log import Sink
 from storage.auth.static_users import StaticUsers
-from storage.model.errors import SealedError
 from storage.model.object import SEAL, STORED_SIZE
+from storage.proxy.payloads.sealed import NoKeys
 from storage.s3.configuration import Configurations
 from storage.s3.encryption.by_default import EncryptionByDefault
 from storage.s3.encryption.keyring import Keyring
@@ -215,11 +215,7 @@ async def test_a_store_without_keys_hands_out_nothing(s3: S3, client: Client) ->
     store = s3.memory.store
     container = await store.container("AUTH_test", BUCKET)
     assert container is not None
-
-    def refuse(record: object) -> object:
-        raise SealedError("no keys here")
-
-    store.unseal = refuse  # type: ignore[assignment]
+    store.keys = NoKeys()
     with pytest.raises(ApiError):
         await client.call("GetObject", **OBJECT)
 

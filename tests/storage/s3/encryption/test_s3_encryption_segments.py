@@ -93,7 +93,7 @@ def test_what_arrives_in_pieces_is_stored_as_if_it_came_at_once(
             pieces.append(piece)
         assert b"".join(pieces) == encrypted(data)
         assert await body.receive() == b""
-        assert body.finish().size_bytes == size
+        assert body.trailer().shown.size_bytes == size
         assert stored_size(size) == sum(map(len, pieces))
 
     trio.run(run)
@@ -191,7 +191,7 @@ async def test_the_announced_md5_is_checked() -> None:
     body = EncryptedBody(Source(b"data", 2), cipher(), world.threads, "0" * 32, shows_md5=False)
     await body.receive()
     with pytest.raises(EtagMismatchError):
-        body.finish()
+        body.trailer()
 
 
 def test_the_stored_form_is_as_it_was() -> None:

@@ -26,7 +26,7 @@ from replication_steps import (
 from s3_harness import S3, ApiError, Client
 from trio.testing import MockClock
 
-from storage.proxy.payloads.sealed import refuse
+from storage.proxy.payloads.sealed import NoKeys
 from storage.s3.events.errand import ErrandRefusedError
 from storage.s3.settings import check_remotes
 
@@ -200,7 +200,7 @@ async def test_what_does_not_open_stops_the_others_for_moments(
     s3: S3, tester: Client, autojump_clock: MockClock
 ) -> None:
     await replicate(tester, rule())
-    s3.memory.store.unseal = refuse
+    s3.memory.store.keys = NoKeys()
     await tester.call(
         "PutObject", Bucket="photos", Key="a", Body=b"1", ServerSideEncryption="AES256"
     )
