@@ -20,6 +20,7 @@ from zlib import crc32
 MODULES = (
     "atoll.access_log",
     "atoll.branch",
+    "atoll.cohort",
     "atoll.http.burst",
     "atoll.http.chunked",
     "atoll.http.connection",

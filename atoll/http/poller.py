@@ -16,6 +16,8 @@ from typing import Final
 
 import trio
 
+from atoll.cohort import join
+
 FEW_MAX: Final = 2
 _EVENTS: Final = select.EPOLLIN | select.EPOLLRDHUP | select.EPOLLET
 _ENDS: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
@@ -26,6 +28,7 @@ class Poller:
 
     def __init__(self, few_max: int = FEW_MAX) -> None:
         self._few_max = few_max
+        self._woken = 0
         self._epoll = select.epoll()
         self._tasks: dict[int, trio.lowlevel.Task] = {}
         self._watched: set[int] = set()
@@ -65,6 +68,7 @@ class Poller:
             trio.ClosedResourceError: the socket was forgotten.
         """
         if not self.is_crowded:
+            join(1)
             self._unregister(handle)
             await trio.lowlevel.wait_readable(handle)
             return
@@ -82,6 +86,7 @@ class Poller:
             return trio.lowlevel.Abort.SUCCEEDED
 
         await trio.lowlevel.wait_task_rescheduled(abort)
+        join(self._woken)
         if handle not in self._watched:
             raise trio.ClosedResourceError("the socket was closed")
 
@@ -90,7 +95,9 @@ class Poller:
         try:
             while True:
                 await trio.lowlevel.wait_readable(self._epoll.fileno())
-                for handle, events in self._epoll.poll(0):
+                ready = self._epoll.poll(0)
+                self._woken = len(ready)
+                for handle, events in ready:
                     if events & _ENDS:
                         self._ended.add(handle)
                     task = self._tasks.pop(handle, None)

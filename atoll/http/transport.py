@@ -20,8 +20,8 @@ from atoll.http.response import Parts
 TURN_BYTES: Final = 1024 * 1024
 """How many bytes may be moved without waiting before other tasks get their turn."""
 
-BURST_BYTES_MAX: Final = 64 * 1024
-"""The largest end of a response that may wait for a burst."""
+BURST_BYTES_MAX: Final = 68 * 1024
+"""The largest end of a response that may wait for a burst: 64 KiB and a head."""
 
 _TLS_PIECE_BYTES: Final = 64 * 1024
 _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)

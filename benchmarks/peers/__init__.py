@@ -8,12 +8,14 @@ Below each missed target stands a profile of the same load (`perf` on all cores;
 is idle or the kernel's own threads), and one of these reasons:
 
 - **The interpreter.** Most of a small read is Python's runtime, compiled or not. The profile is
-  flat, so only a second read path in C would change it.
+  flat, and a request's code does not fit the processor's caches. Many requests take their steps
+  together for that reason; more would need a second read path in C.
 - **Two processes.** A small write passes through Python in a worker and again in the disk process,
-  which logs it and updates the listing before the answer.
+  which logs it and updates the listing before the answer. The payload is written twice, to the
+  journal and to the index, whose checkpoints a single client waits for.
 - **Verified copies.** Each block is copied from the page cache, checked, and copied to the socket.
-- **Hashes and syncs.** A large write gets MD5, SHA-256, BLAKE3 and block checksums. Then its file,
-  the file's name and its record become durable, one after the other.
+- **Hashes and syncs.** A large write gets MD5, SHA-256, BLAKE3 and block checksums. Then the end of
+  its file, the file's name and its record become durable, one after the other.
 - **The client.** awscli hashes each part too, on the same cores.
 """
 
@@ -40,11 +42,11 @@ from benchmarks.s3.wire import exchange
 from benchmarks.signing import Signer
 
 ATOLL = "Atoll"
-TURNS = 3
+TURNS = 5
 
 
 def run(quick: bool) -> list[Row]:
-    """Measure; quickly means one turn in the place of three."""
+    """Measure; quickly means one turn in the place of five."""
     peers = install()
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory()))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from atoll.cohort import keep_step
 from atoll.http.asgi import Receive, Scope, Send
 from atoll.log import get_logger, request_id
 from atoll.world import World
@@ -161,8 +162,10 @@ class S3App:
             request.parameters = Parameters(request.query_string)
         operation, handler = self.routes.find(request)
         request.operation = operation
+        await keep_step()
         if operation.name not in _ANONYMOUS_OPERATIONS:
             await self._authentication.identify(request)
+        await keep_step()
         if handler is None:
             raise S3Error("NotImplemented")
         if operation.method not in _READING:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from atoll.cohort import keep_step
 from storage.model.container import ContainerRecord, Stage
 from storage.model.errors import EtagMismatchError, OutcomeUnknownError
 from storage.model.object import (
@@ -88,6 +89,7 @@ class Puts:
                 # Decide: the devices take record and row together, if the condition still holds.
                 if intake.inline is None:
                     return await self._decide_on_files(new, target, record, judge, charge, files)
+                await keep_step()
                 await charge.confirm(record.counted_size_bytes)
                 return await self._recorder.store(
                     target, record, judge, new.versioned, payload=intake.inline

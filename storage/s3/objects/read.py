@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from typing import Final, cast
 
+from atoll.cohort import keep_step
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, UnavailableError
 from storage.model.link import is_link
@@ -68,6 +69,7 @@ class Reads:
                 found = await self._engine.get_object(container, key, version)
             if found is None:
                 raise await self._finder.absent(request, version)
+            await keep_step()
             asked, opening = found
             if version is not None:
                 check_data(request, asked)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from atoll.cohort import keep_step
 from atoll.world import wall_s
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Attributes
@@ -70,6 +71,7 @@ class Writes:
             given.content_type, given.metadata, {**given.system, **acl, **status}
         )
         upload = sealing.take(attributes, body, body.length_bytes, body.etag)
+        await keep_step()
         record = await self._engine.put_object(
             container,
             key,
@@ -82,6 +84,7 @@ class Writes:
         )
         expiration = await self._expiration.headers(container, record)
         told = written_headers(request, record)
+        await keep_step()
         return Response(200, [*told, *sealing.headers, *expiration])
 
 
