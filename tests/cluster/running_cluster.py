@@ -85,9 +85,9 @@ class RunningNode(RunningCloud):
         finally:
             self.signal_all(signal.SIGCONT, pids)
 
-    def pull(self) -> None:
+    def pull(self, pids: list[int] | None = None) -> None:
         """End the node and take its data folder away."""
-        self.kill_node()
+        self.signal_all(signal.SIGKILL, pids)
         away = self.folder.root.with_name(f"away-{self.starts}-{time.monotonic_ns()}")
         self.folder.root.rename(away)
         shutil.rmtree(away)

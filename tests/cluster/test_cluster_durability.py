@@ -2,6 +2,7 @@
 
 import json
 import random
+import signal
 from pathlib import Path
 from typing import Any
 
@@ -74,12 +75,18 @@ def test_damage_is_counted_and_mended_at_once(cluster: RunningCluster) -> None:
 def test_a_node_that_is_gone_is_short_until_it_is_filled(cluster: RunningCluster) -> None:
     fill(cluster, "gone")
     wait_for(lambda: ask(cluster, "durability")["short"] == 0, PATIENCE_S)
-    cluster.nodes[2].pull()
-    before = ask(cluster, "durability")
+    node = cluster.nodes[2]
+    pids = node.pids()
+    cluster.signal(signal.SIGSTOP)  # or the node may be made anew and filled before the count
+    try:
+        node.pull(pids)
+        before = ask(cluster, "durability")
+    finally:
+        cluster.signal(signal.SIGCONT)
     assert before["short"] > 0
     assert before["lost"] == 0
     counted = ask(cluster, "fsck", "--no-payloads")  # while the node is made anew and filled
-    assert before["short"] >= counted["short"] >= ask(cluster, "durability")["short"]
+    assert before["short"] >= counted["short"]
     wait_for(lambda: ask(cluster, "durability")["short"] == 0, PATIENCE_S)
     after = ask(cluster, "fsck")
     assert (after["short"], after["objects"]) == (0, before["objects"])

@@ -82,6 +82,7 @@ class Run:
         self.parts = {1: FIRST, 2: SMALL}
         self.under_way: dict[int, bytes] = {}
         self.is_completed = False
+        self.whole = AGAIN + SMALL + LAST
 
     async def main(self) -> None:
         async with AsyncExitStack() as stack:
@@ -150,7 +151,7 @@ class Run:
 
     async def check(self, store: Store, multipart: Multipart, bucket: ContainerRecord) -> None:
         """See that all that was acknowledged is there, and nothing by half; then complete."""
-        whole = AGAIN + SMALL + LAST
+        whole = self.whole
         found = await read(store, bucket)
         assert found in ((whole,) if self.is_completed else (OLD, whole))
         if hasattr(self, "named"):
@@ -162,9 +163,9 @@ class Run:
         for number, data in self.parts.items():
             assert sizes[number] in (len(data), len(self.under_way.get(number, data)))
         choice = {1: {3000: FIRST, 4000: AGAIN}, 2: {1000: SMALL}, 3: {2000: LAST}}
-        wanted = b"".join(choice[number][size] for number, size in sizes.items())
+        self.whole = b"".join(choice[number][size] for number, size in sizes.items())
         await self.complete(multipart, bucket)
-        assert await read(store, bucket) == wanted
+        assert await read(store, bucket) == self.whole
 
     async def clean_up(self, store: Store, multipart: Multipart, bucket: ContainerRecord) -> None:
         if await store.object(bucket, "k") is not None:
