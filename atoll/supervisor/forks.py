@@ -19,7 +19,7 @@ import signal
 import socket
 import sys
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from subprocess import PIPE
@@ -32,6 +32,8 @@ from atoll.registry import USERS, load, load_registry
 from atoll.supervisor.log_file import STANDARD_STREAMS
 from atoll.world import Disk, unix_address
 
+PARTING_S_MAX = 5.0
+"""A child gets so long to close the server's sockets: who kills a role shuts down all it has."""
 ORDER_SIZE_BYTES_MAX = 64 * 1024
 DESCRIPTORS_MAX = 64
 BACKLOG = 256
@@ -182,7 +184,8 @@ class _Forks:
                 sock.close()
             self._become(json.loads(data), descriptors)
         theirs.close()
-        with ours:  # who kills a role shuts its sockets down, so it must have none of these by then
+        ours.settimeout(PARTING_S_MAX)
+        with ours, suppress(TimeoutError):  # a child that is stopped must not hold up all others
             ours.recv(1)
         for descriptor in descriptors:
             os.close(descriptor)
