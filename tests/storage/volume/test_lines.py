@@ -1,5 +1,6 @@
 """A flush that native code answers is on two devices, whatever happens to the lines."""
 
+import os
 import socket
 import threading
 from collections import Counter
@@ -96,7 +97,8 @@ async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault):
     assert seen[b"an append failed its check"] == (fault == "flip")
 
 
-async def test_a_line_needs_a_ticket_and_a_copy_that_is_not_fenced(tmp_path):
+@pytest.mark.parametrize("reason", ["fenced", "a sync failed"])
+async def test_a_line_needs_a_ticket_and_a_copy_that_can_be_synced(tmp_path, reason):
     files = SegmentFiles(WORLD, tmp_path, LAYOUT, 0)
     server = line.LineServer(WORLD.random)
     ticket = server.invite(await files.create("copy", 0, 0))
@@ -111,11 +113,17 @@ async def test_a_line_needs_a_ticket_and_a_copy_that_is_not_fenced(tmp_path):
         await first.greet(ticket)
         with pytest.raises(UnreachableError, match="ticket is not known"):
             await second.greet(ticket)
-        files.fence("copy")
+        if reason == "fenced":
+            files.fence("copy")
+        else:  # it takes writes, but no sync
+            os.dup2(
+                null := os.open(os.devnull, os.O_RDWR), files.writable("copy").file.descriptor()
+            )
+            os.close(null)
         body = line.HEAD.pack(b"", 0, 1, 0, 0)[4:] + bytes(ENTRY_BYTES)
         first.state.check = crc32c(body)
         await first.stream.send(first.state.check.to_bytes(4, "little") + body)
-        with pytest.raises(UnreachableError, match="fenced"):
+        with pytest.raises(UnreachableError, match=reason):
             await first.settle()
         for one in (first, second):
             await one.stream.aclose()
