@@ -8,6 +8,7 @@ from itertools import chain
 from typing import Any
 
 from atoll.cluster import read_cluster
+from atoll.control.agents import host_name
 from atoll.errors import RefusedError
 from atoll.web import Call, CatalogEntry, Json, Problem, Route, Service, ServiceContext
 from identity.service.identity import Identity
@@ -104,7 +105,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Net]:
         identity,
         lack_of_networks(context.data, context.world),
     )
-    await begin(net)
+    await begin(net, host_name(context.config))
     yield net
 
 

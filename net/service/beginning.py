@@ -19,6 +19,7 @@ from identity.names import DEMO
 from net import model
 from net.names import FIRST_PORT, PRIVATE, PUBLIC, ROUTER
 from net.service import floating, groups, networks, ports, routers, subnets
+from net.service.hosts import agents
 from net.service.net import ITSELF, Net
 from net.service.owners import AWAITED
 from net.service.work import Work
@@ -29,21 +30,23 @@ _LENGTH = 24
 _ROUTES = Path("/proc/net/route")
 
 
-async def begin(net: Net) -> None:
-    """Make the first networks, unless there were any, or cannot be."""
+async def begin(net: Net, host: str) -> None:
+    """Make the first networks, unless there were any, or cannot be; `host` is this machine."""
     if not net.lack:
-        await net.write(ITSELF, make_first, free_range(net.cloud, used_ranges()))
+        await net.write(ITSELF, make_first, host, free_range(net.cloud, used_ranges()))
 
 
-def make_first(work: Work, outside: IPv4Network) -> None:
+def make_first(work: Work, host: str, outside: IPv4Network) -> None:
     """Make the first networks, if nothing was ever made.
 
     Args:
         work: the transaction.
+        host: this machine.
         outside: range of the external network.
     """
     if work.next_revision() > 1:
         return
+    agents.enrol(work, host)  # or the way outside would be on whichever host asks first
     public = networks.create(
         work, {"name": PUBLIC, "project_id": "", "is_external": True, "is_default": True}
     )

@@ -10,6 +10,7 @@ from neutron import Listener, Neutron, address
 
 from net import model
 from net.service import guests
+from net.service.beginning import begin
 from net.service.hosts.answering import FAILOVER_SILENCE_S
 from net.service.net import ITSELF
 
@@ -66,6 +67,19 @@ async def test_a_network_follows_its_port_from_host_to_host(cloud: Neutron) -> N
         ITSELF, lambda work: [work.count(one) for one in (model.gone_ports, model.deliveries)]
     )
     assert left == [0, 1], "tombstones that were carried out are forgotten"
+
+
+async def test_the_way_outside_is_where_the_cloud_began_whoever_asks_first(cloud: Neutron) -> None:
+    await begin(cloud.net, "h2")
+    hosts = await join(cloud, {}, {})
+    (public,) = await cloud.admin.get("networks?name=public")
+    await cloud.admin.make("port", network_id=public["id"])
+
+    assert "h2" in await having(hosts, public["id"])
+    ways = [
+        one.name for one in hosts if any(getattr(it, "uplinks", ()) for it in one.things.values())
+    ]
+    assert ways == ["h2"]
 
 
 async def test_routers_leave_a_host_that_is_silent_and_unreachable(cloud: Neutron) -> None:

@@ -25,6 +25,16 @@ _HEARD_STEP_S = 15  # an idle cloud writes no more often
 _TYPES = {"ovs": "Open vSwitch agent", "openvswitch": "Open vSwitch agent"}
 
 
+def enrol(work: Work, name: str) -> None:
+    """Give a host its place after all others, unless it has one."""
+    if not work.count(HOSTS, name=name):
+        ordinal = max(work.column(select(HOSTS.c.ordinal)), default=0) + 1
+        times = {"created_at": work.now(), "started_at": work.now(), "heard_s": int(work.now_s)}
+        work.execute(
+            insert(HOSTS), [{"id": work.new_id(), "name": name, "ordinal": ordinal, **times}]
+        )
+
+
 def greet(work: Work, name: str, about: Mapping[str, Any]) -> list[str]:
     """Take note that a host asks; return the addresses of the hosts that it is to watch."""
     facts = {
@@ -163,12 +173,7 @@ def _blame_ports(work: Work, name: str, before: set[str], now: set[str]) -> None
 
 def _heard(work: Work, name: str) -> Ref:
     """Return a host that was just heard of, maybe for the first time."""
-    if not work.count(HOSTS, name=name):
-        ordinal = max(work.column(select(HOSTS.c.ordinal)), default=0) + 1
-        times = {"created_at": work.now(), "started_at": work.now()}
-        work.execute(
-            insert(HOSTS), [{"id": work.new_id(), "name": name, "ordinal": ordinal, **times}]
-        )
+    enrol(work, name)
     (row,) = work.where(HOSTS, name=name)
     if abs(work.now_s - row["heard_s"]) >= _HEARD_STEP_S:
         _store(work, row, {"heard_s": int(work.now_s)})
