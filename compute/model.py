@@ -15,6 +15,7 @@ from sqlalchemy import (
     Float,
     ForeignKey,
     Integer,
+    LargeBinary,
     MetaData,
     String,
     Table,
@@ -335,5 +336,13 @@ progress = Table(
     Column("revision", BigInteger, nullable=False),
 )
 """One row: the revision of the last change of all."""
+
+bundle_keys = Table(
+    "bundle_key",
+    METADATA,
+    Column("id", Integer, primary_key=True),
+    Column("sealed", LargeBinary, nullable=False),
+)
+"""At most one row: the private key that decrypts the keys of bundles."""
 
 SCHEMA = Schema("compute", METADATA, "compute.migrations")

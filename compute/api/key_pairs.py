@@ -106,6 +106,14 @@ async def get_authority(compute: Compute, call: Call[None]) -> Json:
     return {"certificate": {"data": data, "private_key": None}}
 
 
+async def get_bundle_certificate(compute: Compute, call: Call[None]) -> Json:
+    """Show the certificate for which bundles of images are encrypted."""
+    call.allow()
+    key = (await compute.bundle_key.get()).public_key()
+    data = Authority(compute.cloud, compute.authority_key).certify_for_bundles(key)
+    return {"certificate": {"data": data, "private_key": None}}
+
+
 _ALL, _ONE, _NEW = "os-keypairs", "os-keypairs/{keypair_name}", enclosed("keypair", NewKeyPair)
 ROUTES = (
     route("GET", _ALL, list_key_pairs, "list_key_pairs", listing=Query(also=("user_id",))),
@@ -113,4 +121,5 @@ ROUTES = (
     route("GET", _ONE, get_key_pair, "get_key_pair"),
     route("DELETE", _ONE, delete_key_pair, "delete_key_pair", 204),
     route("GET", "os-certificates/root", get_authority, "get_certificate"),
+    route("GET", "os-certificates/bundles", get_bundle_certificate, "get_certificate"),
 )

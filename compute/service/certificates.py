@@ -1,4 +1,4 @@
-"""The certificate authority that signs key pairs of the type x509.
+"""The certificate authority that signs key pairs of the type x509, and the key for bundles.
 
 Its key follows from the cloud's secret, so every control process has it and none stores it.
 """
@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 LIFE = timedelta(days=3650)
+_OWN_LIFE = datetime(2026, 1, 1, tzinfo=UTC), datetime(2126, 1, 1, tzinfo=UTC)
 _PRINCIPAL = x509.ObjectIdentifier("1.3.6.1.4.1.311.20.2.3")
 """The user principal name, by which WinRM maps a certificate to an account."""
 _UTF8_STRING = 0x0C
@@ -29,9 +30,13 @@ class Authority:
 
     def certificate(self) -> str:
         """Return its own certificate, as PEM."""
-        life = datetime(2026, 1, 1, tzinfo=UTC), datetime(2126, 1, 1, tzinfo=UTC)
-        own = x509.CertificateBuilder(self._name, self._name, self._key.public_key(), 1, *life)
+        own = x509.CertificateBuilder(self._name, self._name, self._key.public_key(), 1, *_OWN_LIFE)
         return self._sign(own.add_extension(x509.BasicConstraints(True, 0), critical=True))
+
+    def certify_for_bundles(self, key: rsa.RSAPublicKey) -> str:
+        """Return the certificate of the cloud's key for bundles, as PEM."""
+        subject = _name("Atoll bundles")
+        return self._sign(x509.CertificateBuilder(self._name, subject, key, 2, *_OWN_LIFE))
 
     def issue(self, user_id: str, now_s: int) -> tuple[str, str]:
         """Return a new private key and its client certificate, as PEM."""

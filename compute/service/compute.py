@@ -11,11 +11,13 @@ from blake3 import blake3
 from sqlalchemy import Connection, select
 
 from atoll.bus import Body
+from atoll.sealer import Sealer
 from atoll.web import ServiceContext
 from compute import model
 from compute.networks import Networks, Port
 from compute.report import Report
 from compute.service import documents
+from compute.service.bundle_key import BundleKey
 from compute.service.fleet import hearing
 from compute.service.fleet.hosts import Contact
 from compute.service.quotas import QUOTAS
@@ -57,6 +59,7 @@ class Compute:
         cloud: its id.
         metadata_key: signs the tokens with which guests ask for metadata.
         authority_key: signs the certificates of key pairs.
+        bundle_key: decrypts the keys of bundles.
         neighbours: the services that servers are made with.
         operations: of all services, for work in a user's name.
         settings: of the operator.
@@ -67,10 +70,12 @@ class Compute:
     def __init__(
         self, context: ServiceContext, cloud: str, secret: bytes, neighbours: Neighbours
     ) -> None:
-        """Have servers; all keys are derived from the cloud's secret."""
+        """Have servers; all keys are derived from the cloud's secret, or sealed with it."""
         self.cloud = cloud
         self.metadata_key = _derive(secret, "tokens with which guests ask for metadata")
         self.authority_key = _derive(secret, "certificate authority of key pairs")
+        sealer = Sealer(secret, "atoll 2026 key of bundles", context.world.random)
+        self.bundle_key = BundleKey(context.database, sealer, context.world.threads)
         self.neighbours = neighbours
         self.operations = context.operations
         self.settings = context.config[ComputeSettings]

@@ -1,0 +1,22 @@
+"""The cloud has a key for bundles."""
+
+import sqlalchemy as sa
+from alembic import op
+
+revision = "0005"
+down_revision = "0004"
+
+
+def upgrade() -> None:
+    """Make its table."""
+    op.create_table(
+        "bundle_key",
+        sa.Column("id", sa.Integer(), nullable=False),
+        sa.Column("sealed", sa.LargeBinary(), nullable=False),
+        sa.PrimaryKeyConstraint("id", name=op.f("pk_bundle_key")),
+    )
+
+
+def downgrade() -> None:
+    """Remove it."""
+    op.drop_table("bundle_key")
