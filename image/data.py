@@ -13,14 +13,14 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import partial
 from typing import Final, TypeAlias
 
 import trio
 from sqlalchemy import Connection
 
-from atoll.failures import Failure, UnavailableError
+from atoll.failures import Failure, TooLargeError, UnavailableError
 from atoll.jobs.asking import Jobs
 from atoll.jobs.job import Order
 from atoll.log import get_logger
@@ -29,6 +29,7 @@ from atoll.reconciler import Report
 from atoll.sql import Database, DatabaseError, Ref
 from atoll.together import together
 from atoll.world import World, wall_s
+from image.jobs.bundle import Bundle
 from image.jobs.intake import check_size
 from image.service import images, locations, quotas, uploads
 from image.service.images import IMAGES, SAVING, UPLOADING, Asker
@@ -105,6 +106,13 @@ class Data:
         """Take in a disk from a bucket of the asker's project; see `receive`."""
         path = (asker.project_id, bucket, name)
         await self._receive_disk(asker, image_id, self.jobs.run, object=path)
+
+    async def copy_bundle(self, asker: Asker, image_id: str, bucket: str, bundle: Bundle) -> None:
+        """Take in a disk from a bundle in a bucket of the asker's project; see `receive`."""
+        if bundle.size_bytes > (size_bytes_max := self.settings.unpacked_bytes_max):
+            raise TooLargeError(f"The bundle unpacks to more than {size_bytes_max} bytes.")
+        told = {"bundle": (asker.project_id, bucket, asdict(bundle)), "size": bundle.size_bytes}
+        await self._receive_disk(asker, image_id, self.jobs.run, **told)
 
     async def assemble(
         self, asker: Asker, image_id: str, size_bytes: int, store_part: StorePart

@@ -73,7 +73,7 @@ class ImageSettings:
         2**40, "No image may be larger, nor the disk that it stands for.", low=1, high=2**43
     )
     unpacked_bytes_max: int = setting(
-        64 * 2**30, "A compressed image or an OVA may unpack to no more.", low=1, high=2**43
+        64 * 2**30, "A compressed image, OVA or bundle may unpack to no more.", low=1, high=2**43
     )
     staged_keep_s: int = setting(
         7 * 86_400, "How long parts and staged bytes wait for more, or for their import.", low=60

@@ -1,4 +1,4 @@
-"""Copies objects from projects' buckets into images.
+"""Copies disks and bundles from projects' buckets into images.
 
 What is yet to be copied is in the table of facts, so a copy that a crash interrupts begins anew.
 """
@@ -12,21 +12,29 @@ from uuid import UUID
 
 from sqlalchemy import Connection
 
-from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError, UnavailableError
+from atoll.failures import (
+    ConflictError,
+    Failure,
+    InvalidError,
+    NotFoundError,
+    TooLargeError,
+    UnavailableError,
+)
 from atoll.log import get_logger
-from atoll.object_store import Account as Buckets
 from atoll.reconciler import Report
-from compute.ec2 import records
+from compute.ec2 import manifests, records
 from compute.ec2.account import Account, Ec2
 from compute.ec2.errors import Refusal
 from compute.ec2.records import Fact
 from image import service
 from image.content import HEAD_SIZE_BYTES, look_into
+from image.jobs.bundle import Bundle
 from image.service import QUEUED, SAVING, Asker
 
 DUTY: Final = "copy_images"
 INTERVAL_S: Final = 60.0
 PROBLEM_LENGTH_MAX: Final = 255
+INTERRUPTED: Final = "The registration was interrupted; register the image again."
 
 log = get_logger(part="ec2")
 
@@ -37,31 +45,60 @@ async def begin_copy(account: Account, bucket: str, name: str, told: Mapping[str
     Args:
         account: whose bucket it is.
         bucket: with the object.
-        name: of the object.
+        name: of the object: a disk, or the manifest of a bundle.
         told: attributes of the image.
 
     Raises:
         Refusal: there is no such object, or it is no image that can be used.
     """
-    ec2 = account.ec2
-    disk_format = await _look(ec2.store.project(account.project_id), bucket, name)
+    ec2, project_id = account.ec2, account.project_id
+    disk_format = await _look(ec2, project_id, bucket, name)
     image_id = str(UUID(bytes=ec2.world.random.randbytes(16), version=4))
     formats = {"disk_format": disk_format, "container_format": "bare"}
     new = {"id": image_id, **formats, **told}
-    await ec2.images.database.write(service.create, account.asker, new, ec2.images.now())
-    await account.note(Fact.SOURCE, {image_id: f"{bucket}/{name}"})
+
+    def wait_for_copy(connection: Connection) -> None:
+        records.forget(connection, [image_id], Fact.PROBLEM)
+        records.note(connection, project_id, Fact.SOURCE, {image_id: f"{bucket}/{name}"})
+
+    # Images are in another database. A crash between the two must leave none pending for ever.
+    await account.note(Fact.PROBLEM, {image_id: INTERRUPTED})
+    try:
+        await ec2.images.database.write(service.create, account.asker, new, ec2.images.now())
+    except (InvalidError, TooLargeError):
+        await ec2.database.write(records.forget, [image_id], Fact.PROBLEM)
+        raise
+    await ec2.database.write(wait_for_copy)
     ec2.duties.trigger(f"ec2.{DUTY}")
     return image_id
 
 
-async def _look(buckets: Buckets, bucket: str, name: str) -> str:
-    """Return the disk format of an object, by its first bytes."""
+async def _look(ec2: Ec2, project_id: str, bucket: str, name: str) -> str | None:
+    """Return the disk format of an object, by its first bytes. A bundle's shows only later."""
+    if manifests.is_manifest(name):
+        await _bundle(ec2, project_id, bucket, name)
+        return None
+    head = await _head(ec2, project_id, bucket, name, HEAD_SIZE_BYTES)
+    try:
+        return look_into(head).disk_format or "raw"
+    except InvalidError as error:
+        raise Refusal("InvalidManifest", str(error)) from error
+
+
+async def _bundle(ec2: Ec2, project_id: str, bucket: str, name: str) -> Bundle:
+    """Read a manifest; its keys are stored nowhere else, so each attempt does."""
+    data = await _head(ec2, project_id, bucket, name, manifests.SIZE_BYTES_MAX + 1)
+    key = await ec2.compute.bundle_key.get()
+    return await ec2.world.threads.run(manifests.read_manifest, data, name, key)
+
+
+async def _head(ec2: Ec2, project_id: str, bucket: str, name: str, size_bytes_max: int) -> bytes:
+    buckets = ec2.store.project(project_id)
     try:
         async with buckets.read(bucket, name) as opened:
-            size_bytes = min(opened.about.size_bytes, HEAD_SIZE_BYTES)
+            size_bytes = min(opened.about.size_bytes, size_bytes_max)
         async with buckets.read(bucket, name, 0, size_bytes) as opened:
-            head = b"".join([bytes(chunk) async for chunk in opened.chunks])
-        return look_into(head).disk_format or "raw"
+            return b"".join([bytes(chunk) async for chunk in opened.chunks])
     except NotFoundError as error:
         told = f"There is no object {bucket}/{name} in the project's buckets."
         raise Refusal("InvalidManifest", told) from error
@@ -95,7 +132,11 @@ async def _copy(ec2: Ec2, project_id: str, image_id: str, place: str) -> str:
         return "waiting"
     if status == QUEUED:
         try:
-            await ec2.images.data.copy_object(asker, image_id, bucket, name)
+            if manifests.is_manifest(name):
+                bundle = await _bundle(ec2, project_id, bucket, name)
+                await ec2.images.data.copy_bundle(asker, image_id, bucket, bundle)
+            else:
+                await ec2.images.data.copy_object(asker, image_id, bucket, name)
         except (ConflictError, UnavailableError):
             raise
         except Failure as failure:

@@ -1,4 +1,4 @@
-"""Images. A new one is made of an instance, or of an object in a bucket (`image_copies`)."""
+"""Images. A new one is made of an instance, an object or a bundle (`image_copies`)."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ class RegisterImage(Tagged):
 
 
 async def register_image(account: Account, asked: RegisterImage) -> Answer:
-    """Create an image of an object in a bucket of the project. It is copied in the background."""
+    """Create an image of an object or a bundle in the project's buckets, in the background."""
     tags = tags_for(IMAGE, asked.tag_specification)
     bucket, _, name = asked.image_location.removeprefix("s3://").partition("/")
     if not bucket or not name:

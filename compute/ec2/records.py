@@ -25,7 +25,7 @@ class Fact(StrEnum):
     DEVICE = "device"
     """The device that a volume was attached as."""
     SOURCE = "source"
-    """The object that an image is to be a copy of: "bucket/object"."""
+    """The disk or the manifest that an image is to be made of: "bucket/object"."""
     PROBLEM = "problem"
     """Why an image could not be copied."""
     TOKEN = "token"  # noqa: S105 - a client's name for its request

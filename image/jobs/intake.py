@@ -98,7 +98,7 @@ class Intake:
         first = await anext(chunks)
         if unpacked_bytes_max and is_wrapped(first):
             threads = self.threads.limited(1)  # it is held as long as the bytes come
-            file = _Blocking(Splitter(chunks, first))
+            file = Blocking(Splitter(chunks, first))
             self.content = await threads.run(unwrap, file, _drop, unpacked_bytes_max)
             return
         look_into(first)  # what can be refused at once need not be sent to its end
@@ -134,7 +134,7 @@ def check_sums(found: Mapping[str, str], expected: Mapping[str, str]) -> None:
             raise InvalidError(f"The checksum is wrong: {name} is {found[name]}, not {value}.")
 
 
-class _Blocking:
+class Blocking:
     """Bytes of the event loop, as a thread reads them."""
 
     def __init__(self, splitter: Splitter) -> None:
@@ -142,6 +142,7 @@ class _Blocking:
         self._held = memoryview(b"")
 
     def read(self, size: int, /) -> bytes:
+        """Return at most so many bytes; none at the end."""
         if not self._held:
             self._held = memoryview(trio.from_thread.run(self._splitter.read, PIECE_SIZE_BYTES))
         piece, self._held = self._held[:size], self._held[size:]

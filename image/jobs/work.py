@@ -9,6 +9,7 @@ from typing import Final
 from atoll.edited import decode_text
 from atoll.failures import InvalidError
 from atoll.jobs.job import Order, Peer, Sink, Site
+from image.jobs.bundle import Bundle, read_bundle
 from image.jobs.form import Form
 from image.jobs.intake import Consumer, Intake, check_sums
 from image.jobs.reading import read_stored
@@ -23,10 +24,10 @@ async def take(site: Site, order: Order, peer: Peer | None = None) -> Order:
     """Take in an image; return its `size`, `sums`, `content` and `file_name`.
 
     The bytes come from the peer, from `url` with `credentials`, from `object` (a project, a bucket
-    and a name), or from `stored` (see `read_stored`). The order has `size_max`, and may have:
-    `target`, a store and a name to write to; `size`, as announced; `algorithms` to hash with;
-    `expected` hashes; `unpacked_max`, to have them inspected; and `form`, the Content-Type of a
-    form that they come in.
+    and a name), from `bundle` (a project, a bucket and a `Bundle`), or from `stored` (see
+    `read_stored`). The order has `size_max`, and may have: `target`, a store and a name to write
+    to; `size`, as announced; `algorithms` to hash with; `expected` hashes; `unpacked_max`, to have
+    them inspected; and `form`, the Content-Type of a form that they come in.
     """
     size_bytes, expected = order.get("size"), order.get("expected", {})
     intake = Intake(site.world.threads, order["size_max"], size_bytes)
@@ -76,6 +77,10 @@ async def _bring(site: Site, order: Order, sink: Sink) -> None:
         async with site.store.project(project_id).read(bucket, name) as opened:
             async for chunk in opened.chunks:
                 await sink(chunk)
+    elif "bundle" in order:
+        project_id, bucket, told = order["bundle"]
+        buckets = site.store.project(project_id)
+        await read_bundle(site.world.threads, buckets, bucket, Bundle(**told), sink)
     else:
         await read_stored(site, order["stored"], 0, order["stored"]["size"], sink)
 

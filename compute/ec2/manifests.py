@@ -1,0 +1,124 @@
+"""Reads the manifest of a bundle, as euca-bundle-image and ec2-bundle-image write it (2007-10-10).
+
+No message may tell anything about what the cloud's key has decrypted, but that it was no key.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from typing import Final
+
+from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
+from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
+
+from atoll.edited import decode_text
+from atoll.object_store import PARTS_MAX
+from compute.ec2.errors import Refusal, unsupported
+from image.jobs.bundle import Bundle
+from storage.s3.xml import Element, XmlError, parse
+
+SIZE_BYTES_MAX: Final = 4 * 2**20
+_DECLARATION: Final = re.compile(r"\A\s*<\?xml\s[^>]*>")
+_NUMBER, _SHA1, _BYTES = r"[0-9]{1,18}", r"[0-9a-fA-F]{40}", r"([0-9a-fA-F]{2}){1,2048}"
+_FILE_NAME: Final = r"[^/]{1,255}"
+
+
+def is_manifest(name: str) -> bool:
+    """Tell by its name whether an object is a manifest, and not a disk."""
+    return name.lower().endswith(".xml")
+
+
+def read_manifest(data: bytes, name: str, key: RSAPrivateKey) -> Bundle:
+    """Return the bundle that a manifest describes. It blocks.
+
+    Args:
+        data: the manifest.
+        name: of its object; the parts lie beside it.
+        key: the cloud's.
+
+    Raises:
+        Refusal: it is damaged, is for another cloud, or describes what cannot boot here.
+    """
+    if len(data) > SIZE_BYTES_MAX:
+        raise _wrong(f"has more than {SIZE_BYTES_MAX} bytes")
+    try:
+        # An editor that saves another encoding leaves the declaration as it was.
+        text = _DECLARATION.sub("", decode_text(data))
+        root = parse(text.encode(errors="replace"), "manifest")
+    except (XmlError, ValueError) as error:
+        raise _wrong(f"is cut off, or is no manifest in XML: {str(error)[:100]}") from error
+    image = _child(root, "image")
+    _check_boots(image, root.find("machine_configuration") or Element("", {}))
+    return Bundle(
+        size_bytes=int(_value(image, "size", _NUMBER)),
+        sha1=_digest(image),
+        parts=_parts(_child(image, "parts"), name[: name.rfind("/") + 1]),
+        key=_secret(image, "ec2_encrypted_key", key),
+        iv=_secret(image, "ec2_encrypted_iv", key),
+    )
+
+
+def _check_boots(image: Element, machine: Element) -> None:
+    kind = (image.value("type") or "machine").strip()
+    if kind != "machine":
+        raise unsupported(f"A bundle of the type {kind[:20]}")
+    for name in ("kernel_id", "ramdisk_id"):
+        if (machine.value(name) or "").strip():
+            raise unsupported(f"A bundle with a {name}, whose disk does not boot by itself,")
+    architecture = (machine.value("architecture") or "x86_64").strip()
+    if architecture != "x86_64":
+        raise unsupported(f"A bundle for the architecture {architecture[:20]}")
+
+
+def _parts(listed: Element, folder: str) -> list[tuple[str, str]]:
+    found = listed.all("part")
+    if not 0 < len(found) <= PARTS_MAX:
+        raise _wrong(f"must have 1 to {PARTS_MAX} parts")
+    by_index = {one.attributes.get("index", "").strip(): one for one in found}
+    indexes = [str(index) for index in range(len(found))]
+    count = listed.attributes.get("count", "").strip()
+    if count != str(len(found)) or by_index.keys() != set(indexes):
+        raise _wrong("does not list each of the parts that it counts once")
+    ordered = [by_index[index] for index in indexes]
+    return [(folder + _value(one, "filename", _FILE_NAME), _digest(one)) for one in ordered]
+
+
+def _digest(parent: Element) -> str:
+    _check_algorithm(_child(parent, "digest"), "SHA1")
+    return _value(parent, "digest", _SHA1).lower()
+
+
+def _secret(image: Element, name: str, key: RSAPrivateKey) -> str:
+    """Return a key or an IV, which is encrypted as 32 hexadecimal digits.
+
+    Wrong padding and wrong digits look the same, or the cloud would be Bleichenbacher's oracle.
+    """
+    _check_algorithm(_child(image, name), "AES-128-CBC")
+    encrypted, plain = bytes.fromhex(_value(image, name, _BYTES)), b""
+    with suppress(ValueError):
+        plain = key.decrypt(encrypted, PKCS1v15())
+    if not re.fullmatch(rb"[0-9a-fA-F]{32}", plain):
+        raise _wrong("has keys that are not for this cloud's certificate; bundle with --ec2cert")
+    return plain.decode()
+
+
+def _check_algorithm(element: Element, known: str) -> None:
+    if (said := element.attributes.get("algorithm", known).strip()).upper() != known:
+        raise _wrong(f"has the algorithm {said[:20]} in <{element.name}>, not {known}")
+
+
+def _child(parent: Element, name: str) -> Element:
+    if len(found := parent.all(name)) != 1:
+        raise _wrong(f"must have one <{name}> in <{parent.name}>")
+    return found[0]
+
+
+def _value(parent: Element, name: str, pattern: str) -> str:
+    if not re.fullmatch(pattern, text := _child(parent, name).text.strip()):
+        raise _wrong(f"has an invalid <{name}> in <{parent.name}>: {text[:60]!r}")
+    return text
+
+
+def _wrong(what: str) -> Refusal:
+    return Refusal("InvalidManifest", f"The manifest {what}.")
