@@ -85,6 +85,18 @@ async def test_a_role_that_is_killed_at_once_leaves_the_others_alone(tmp_path, m
             channel.close()
 
 
+async def test_a_child_that_stops_at_once_holds_up_no_order_for_ever(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import os, signal\n"
+        "os.register_at_fork(after_in_child=lambda: signal.raise_signal(signal.SIGSTOP))"
+    )
+    async with forks(tmp_path, monkeypatch) as where:
+        process, channel = await begin(where, tmp_path, "keeper")
+        process.kill()
+        assert await process.wait() == -signal.SIGKILL
+        channel.close()
+
+
 async def test_nobody_to_fork_is_told_at_once(tmp_path: Path) -> None:
     order = Order("disk", "disk-0", 0, tmp_path, "toy_cloud", 0, 0)
     with pytest.raises(OSError, match="No such file"):

@@ -67,7 +67,7 @@ class Cloud:
     def start_at(self, terminal: int, *prefix: str) -> subprocess.Popen[bytes]:
         """Start `atoll up` in the foreground of a terminal, behind a command such as nohup."""
         return subprocess.Popen(
-            [*prefix, *ATOLL, *self._up_arguments(())],
+            ["env", "--default-signal=HUP", *prefix, *ATOLL, *self._up_arguments(())],
             env=self._environment,
             stdin=terminal,
             stdout=subprocess.DEVNULL,
