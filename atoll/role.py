@@ -26,7 +26,7 @@ from atoll.errors import OperatorError, RefusedError, explain
 from atoll.freed_memory import keep_freed_memory
 from atoll.large_pages import use_large_pages
 from atoll.metrics import Publisher
-from atoll.metrics.table import PROCESS_CPU, PROCESS_MEMORY
+from atoll.metrics.table import PROCESS_COLLECTED, PROCESS_CPU, PROCESS_MEMORY
 from atoll.registry import load, load_registry
 from atoll.roles import EXIT_REFUSED, RoleContext
 from atoll.supervisor.channel import Channel, encode_message
@@ -246,6 +246,7 @@ class RoleProcess:
         await context.is_ready.wait()
         cpu = context.metrics.counter(PROCESS_CPU)
         memory = context.metrics.gauge(PROCESS_MEMORY)
+        collected = context.metrics.counter(PROCESS_COLLECTED)
         try:  # in a thread, because importing prometheus-client is slow
             publisher = await trio.to_thread.run_sync(
                 Publisher, context.metrics, DataFolder(context.data).metrics, context.name
@@ -256,6 +257,7 @@ class RoleProcess:
         while True:
             usage = resource.getrusage(resource.RUSAGE_SELF)
             cpu[context.name,] = usage.ru_utime + usage.ru_stime
+            collected[context.name,] = sum(one["collected"] for one in gc.get_stats())
             try:
                 memory[context.name,] = _resident_bytes()
                 publisher.publish()

@@ -93,7 +93,8 @@ class Exchange:
         return Ending.LINGER
 
     def report(self) -> None:
-        """Call `on_response` with the outcome."""
+        """Call `on_response` with the outcome; this ends the exchange."""
+        self._scope.pop("explain", None)  # it refers back to the scope, so nothing would be freed
         if self._service.on_response is not None:
             framer = self._framer
             self._service.on_response(

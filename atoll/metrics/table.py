@@ -67,6 +67,12 @@ PROCESS_CPU = Metric(
 PROCESS_MEMORY = Metric(
     "atoll_process_resident_bytes", "gauge", "Memory that the process occupies.", ("name",)
 )
+PROCESS_COLLECTED = Metric(
+    "atoll_process_collected_objects_total",
+    "counter",
+    "Objects in cycles that Python's collector had to free. Plain requests leave none.",
+    ("name",),
+)
 CONTROL_REQUESTS = Metric(
     "atoll_control_requests_total",
     "counter",
@@ -85,6 +91,7 @@ METRICS = (
     ROLE_DEATHS,
     PROCESS_CPU,
     PROCESS_MEMORY,
+    PROCESS_COLLECTED,
     CONTROL_REQUESTS,
     CONTROL_REQUEST_SECONDS,
 )

@@ -120,17 +120,23 @@ def put_row(txn: Transaction, ask: PutRow) -> Decision:
     is_mistaken = is_account and held is not None and txn.is_future(held.timestamp)
     if held is not None and held.timestamp >= ask.row.timestamp and not is_mistaken:
         return Decision(Outcome(Status.ACCEPTED, held.timestamp))
+    return Decision(ACCEPTED, lambda: _store_row(txn, ask, owner, name, held))
 
-    def effect() -> None:
-        _replace_row(txn, owner, ask.owner_hash, ask.owner_id, name, held, ask.row)
-        write_row(txn.batch, ask.owner_id, name, ask.row)
-        txn.saw(ask.row.timestamp)
-        if ask.row.deleted:
-            reclaim_row(txn, owner, ask.owner_id, ask.name, ask.row.timestamp)
-        if isinstance(owner, ContainerRecord):
-            owe_report(txn, owner, ask.account_hash, ask.owner_hash, ask.row.timestamp)
 
-    return Decision(ACCEPTED, effect)
+def _store_row(
+    txn: Transaction,
+    ask: PutRow,
+    owner: ContainerRecord | AccountRecord,
+    name: bytes,
+    held: Row | None,
+) -> None:
+    _replace_row(txn, owner, ask.owner_hash, ask.owner_id, name, held, ask.row)
+    write_row(txn.batch, ask.owner_id, name, ask.row)
+    txn.saw(ask.row.timestamp)
+    if ask.row.deleted:
+        reclaim_row(txn, owner, ask.owner_id, ask.name, ask.row.timestamp)
+    if isinstance(owner, ContainerRecord):
+        owe_report(txn, owner, ask.account_hash, ask.owner_hash, ask.row.timestamp)
 
 
 def reclaim_row(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from typing import Final
 
 import trio
@@ -13,7 +13,7 @@ from atoll.control.addresses import enabled_services
 from atoll.control.home import has_home
 from atoll.data_folder import DataFolder
 from atoll.hosting import host
-from atoll.http import App, Message, Receive, Scope, Send
+from atoll.http import Message, Receive, Scope, Send
 from atoll.jobs.job import Site
 from atoll.jobs.serving import serve_jobs
 from atoll.log import Sink, get_logger, logs_json
@@ -60,7 +60,7 @@ async def main(context: RoleContext) -> None:
     front_sockets, node_listeners = context.sockets[:1], map(SocketListener, context.sockets[1:])
     await fail_deadly(context)
     async with open_node(world, context.data, config, context.index) as node:
-        front = _counted(Doors(context, node), node.epochs)
+        front = _Counted(Doors(context, node), node.epochs)
         spool = Spool(world, StorageFolder(context.data).access_logs, context.index, server.workers)
         access_logs = Gatherer(world, node.store, config[S3Settings].region, spool)
         served = ServedRequests(node.store, f"{node.identity.node_id}-{context.index}")
@@ -86,31 +86,42 @@ METERING: Final = "metering"
 _READING: Final = frozenset(("GET", "HEAD"))
 
 
-def _counted(doors: Doors, epochs: Epochs) -> App:
-    """Register each request with the epoch of the rings that it began with.
+class _Counted:
+    """Registers each request with the epoch of the rings that it began with.
 
     A read is unregistered when its response begins. From then on it only reads payloads, which
     never change. So a download that takes hours does not delay a change of the rings.
     """
 
-    async def answer(scope: Scope, receive: Receive, send: Send) -> None:
-        epoch: int | None = epochs.begin()
-        for_reader.set(scope.get("method") in _READING)
+    def __init__(self, doors: Doors, epochs: Epochs) -> None:
+        self._doors = doors
+        self._epochs = epochs
 
-        async def send_read(message: Message) -> None:
-            nonlocal epoch
-            if epoch is not None:
-                epochs.end(epoch)
-                epoch = None
-            await send(message)
-
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        method, entry = scope.get("method"), _Entry(self._epochs, send)
+        for_reader.set(method in _READING)
         try:
-            await doors.app(scope, receive, send_read if scope.get("method") == "GET" else send)
+            await self._doors.app(scope, receive, entry.send_read if method == "GET" else send)
         finally:
-            if epoch is not None:
-                epochs.end(epoch)
+            entry.end()
 
-    return answer
+
+class _Entry:
+    """The registration of one request."""
+
+    def __init__(self, epochs: Epochs, send: Send) -> None:
+        self._epochs = epochs
+        self._send = send
+        self._epoch: int | None = epochs.begin()
+
+    def send_read(self, message: Message) -> Awaitable[None]:
+        self.end()
+        return self._send(message)
+
+    def end(self) -> None:
+        if self._epoch is not None:
+            self._epochs.end(self._epoch)
+            self._epoch = None
 
 
 def _site(context: RoleContext, node: Node) -> Site:
