@@ -2,7 +2,8 @@
 
 Each runs on one node with one copy and uses all cores; `benchmarks/peers/stores.py` has the flags.
 Reads are judged against the fastest peer, writes against the fastest that syncs before it answers,
-as Atoll does. MinIO syncs a PUT but no DELETE, SeaweedFS neither, Swift both.
+as Atoll does. MinIO syncs a PUT but no DELETE, SeaweedFS neither, Swift both. Atoll writes
+large objects past the page cache, so their first GET has a row of its own.
 
 Below each missed target stands a profile of the same load (`perf` on all cores; what is not named
 is idle or the kernel's own threads), and one of these reasons:
@@ -67,7 +68,7 @@ def run(quick: bool) -> list[Row]:
         for work in WORKS:
             judged, *others = _compare(work, clients, peers, 1 if quick else TURNS)
             rows += [judged, *others]
-            if not judged["ok"]:
+            if judged["ok"] is False:
                 with suppress(NotInstalledError, CalledProcessError):  # perf is absent or forbidden
                     rows.append(_profile(work, clients[ATOLL], folder / "samples"))
     return rows

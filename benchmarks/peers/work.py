@@ -31,6 +31,7 @@ SIZES = SMALL, MEDIUM, LARGE, HUGE = (
     Size("1 MiB", MIB, 50, 600),
     Size("64 MiB", 64 * MIB, 2, 32),
 )
+FRESH = Size("64 MiB for the first time", 64 * MIB, 0, 8)
 IN_PARTS = Size("1 GiB in parts by awscli", 1024 * MIB, 0, 1)
 
 
@@ -40,7 +41,7 @@ class Work(NamedTuple):
     method: str
     size: Size
     connections: int
-    target: float
+    target: float | None
 
     @property
     def limit(self) -> str:
@@ -57,7 +58,7 @@ class Work(NamedTuple):
 
     def do(self, client: Client, turn: int, under: Sequence[str] = ()) -> Answered:
         """Prepare, run the load that counts under a command such as a profiler, and tidy up."""
-        if self.method in ("GET", "HEAD"):
+        if self.method in ("GET", "HEAD") and self.size is not FRESH:
             heads = client.sign(self.method, self.size.stored_names())
             client.send(heads, self.connections, duration_s=DURATION_S / 4)  # warms its caches
             heads *= READS_MAX // len(heads)
@@ -66,18 +67,20 @@ class Work(NamedTuple):
         prefix = f"{self.method}-{size_bytes}-{self.connections}-{turn}"
         names = [f"{prefix}-{number}" for number in range(self.size.written)]
         if self.size is IN_PARTS:
-            put = client.copy(names[0], size_bytes, under)
+            answered = client.copy(names[0], size_bytes, under)
         else:
             connections = self.connections if self.method == "PUT" else 32
             heads = client.sign("PUT", names, size_bytes)
-            put = client.send(heads, connections, size_bytes, DURATION_S, under)
-        written = names[: put.requests]
+            answered = client.send(heads, connections, size_bytes, DURATION_S, under)
+        written = names[: answered.requests]
         if self.method == "DELETE":
             heads = client.sign("DELETE", written)
             return client.send(heads, self.connections, duration_s=DURATION_S, under=under)
+        if self.method == "GET":
+            answered = client.send(client.sign("GET", written), self.connections, under=under)
         if size_bytes >= MIB:
             client.send(client.sign("DELETE", written), 8)  # or the disk would fill
-        return put
+        return answered
 
 
 _TARGETS = {  # at 1 and at 32 connections
@@ -98,5 +101,6 @@ WORKS = (
         for (method, size), targets in _TARGETS.items()
         for connections, target in zip((1, 32), targets, strict=True)
     ),
+    Work("GET", FRESH, 1, None),
     Work("PUT", IN_PARTS, 10, 1.2),
 )
