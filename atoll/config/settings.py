@@ -93,6 +93,11 @@ class DeviceSettings:
         low=0,
         high=MIB,
     )
+    direct_writes: bool = setting(
+        True,
+        "Whether large uploads go to the disk past the page cache. That takes less CPU and leaves "
+        "the cache to readers, but an object's first read waits for the disk.",
+    )
     reserve_size_bytes: int = setting(
         64 * MIB,
         "Space kept back on each device so that a full one can still delete.",

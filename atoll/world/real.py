@@ -55,7 +55,8 @@ _KINDS: dict[int | None, type[DiskError]] = {
 }
 
 
-def _disk_error(operation: str, path: Path, error: OSError) -> DiskError:
+def disk_error(operation: str, path: Path, error: OSError) -> DiskError:
+    """Return the error of a disk for one of the system."""
     kind = _KINDS.get(error.errno, DiskError)
     return kind(operation, path, error.strerror or str(error))
 
@@ -87,7 +88,7 @@ class RealFile:
             while view:
                 view = view[os.write(self._fd, view) :]
         except OSError as error:
-            raise _disk_error("write", self._path, error) from error
+            raise disk_error("write", self._path, error) from error
 
     def flush_soon(self) -> None:
         """Begin a sync; while another is under way, only the write-back (sync_file_range(2))."""
@@ -102,7 +103,7 @@ class RealFile:
                 self._early.finish()
             os.fdatasync(self._fd)
         except OSError as error:
-            raise _disk_error("sync", self._path, error) from error
+            raise disk_error("sync", self._path, error) from error
 
     def link(self, path: Path) -> None:
         """Give an unnamed file its name."""
@@ -113,7 +114,7 @@ class RealFile:
         except FileExistsError:
             raise
         except OSError as error:
-            raise _disk_error("link", path, error) from error
+            raise disk_error("link", path, error) from error
 
     def read_into(self, buffer: Buffer, offset: int, *, wait: bool = True) -> int:
         """Fill the buffer from the offset."""
@@ -131,7 +132,7 @@ class RealFile:
         except OSError as error:
             if not wait and error.errno == errno.EOPNOTSUPP:  # no NOWAIT in this file system
                 raise BlockingIOError from error
-            raise _disk_error("read", self._path, error) from error
+            raise disk_error("read", self._path, error) from error
         return done
 
     def size(self) -> int:
@@ -165,7 +166,7 @@ class RealBlockFile(RealFile):
                 if count:
                     views[0] = views[0][count:]
         except OSError as error:
-            raise _disk_error("write", self._path, error) from error
+            raise disk_error("write", self._path, error) from error
 
     def free(self, offset: int, size_bytes: int) -> None:
         """Punch a hole."""
@@ -173,7 +174,7 @@ class RealBlockFile(RealFile):
         if _libc.fallocate(self._fd, mode, offset, size_bytes):
             number = ctypes.get_errno()
             if number != errno.EOPNOTSUPP:
-                raise _disk_error("free", self._path, OSError(number, os.strerror(number)))
+                raise disk_error("free", self._path, OSError(number, os.strerror(number)))
 
     def held_bytes(self) -> int:
         """Return the room that the file system counts."""
@@ -187,6 +188,8 @@ class RealBlockFile(RealFile):
 class RealDisk:
     """The file system."""
 
+    new_file: type[RealFile] = RealFile
+
     def make_folder(self, path: Path, inner: Sequence[str] = ()) -> None:
         """Make the folder, its parents and folders in it, durably."""
         missing = [folder for folder in (path, *path.parents) if not folder.exists()]
@@ -195,7 +198,7 @@ class RealDisk:
             for name in inner:
                 (path / name).mkdir(exist_ok=True, mode=0o700)
         except OSError as error:
-            raise _disk_error("make", path, error) from error
+            raise disk_error("make", path, error) from error
         for folder in missing:
             self.sync_folder(folder.parent)
         if inner or missing:  # ext4 without a journal does not write a folder with its parent
@@ -208,15 +211,15 @@ class RealDisk:
         except FileNotFoundError:
             return []
         except OSError as error:
-            raise _disk_error("list", folder, error) from error
+            raise disk_error("list", folder, error) from error
 
     def create(self, folder: Path) -> RealFile:
         """Open a new unnamed file."""
         try:
             fd = os.open(folder, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, 0o600)
         except OSError as error:
-            raise _disk_error("create in", folder, error) from error
-        return RealFile(fd, folder)
+            raise disk_error("create in", folder, error) from error
+        return self.new_file(fd, folder)
 
     def open(self, path: Path) -> RealFile:
         """Open a file for reading."""
@@ -225,19 +228,19 @@ class RealDisk:
         except FileNotFoundError:
             raise
         except OSError as error:
-            raise _disk_error("open", path, error) from error
+            raise disk_error("open", path, error) from error
 
     def create_blocks(self, folder: Path, size_bytes: int) -> BlockFile:
         """Open a new unnamed file, and reserve its room."""
         try:
             fd = os.open(folder, os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600)
         except OSError as error:
-            raise _disk_error("create in", folder, error) from error
+            raise disk_error("create in", folder, error) from error
         try:
             os.posix_fallocate(fd, 0, size_bytes)
         except OSError as error:
             os.close(fd)
-            raise _disk_error("reserve room in", folder, error) from error
+            raise disk_error("reserve room in", folder, error) from error
         return RealBlockFile(fd, folder)
 
     def open_blocks(self, path: Path) -> BlockFile:
@@ -247,7 +250,7 @@ class RealDisk:
         except FileNotFoundError:
             raise
         except OSError as error:
-            raise _disk_error("open", path, error) from error
+            raise disk_error("open", path, error) from error
 
     def unlink(self, path: Path) -> None:
         """Remove a file."""
@@ -256,7 +259,7 @@ class RealDisk:
         except FileNotFoundError:
             return
         except OSError as error:
-            raise _disk_error("unlink", path, error) from error
+            raise disk_error("unlink", path, error) from error
 
     def rename(self, source: Path, target: Path) -> None:
         """Move a file."""
@@ -265,7 +268,7 @@ class RealDisk:
         except FileNotFoundError:
             raise
         except OSError as error:
-            raise _disk_error("rename", source, error) from error
+            raise disk_error("rename", source, error) from error
 
     def sync_folder(self, folder: Path) -> None:
         """Make the folder's entries durable."""
@@ -276,7 +279,7 @@ class RealDisk:
             finally:
                 os.close(fd)
         except OSError as error:
-            raise _disk_error("sync", folder, error) from error
+            raise disk_error("sync", folder, error) from error
 
     def replace(self, path: Path, data: bytes) -> None:
         """Replace a small file: write and sync a file beside it, then rename it."""
@@ -291,7 +294,7 @@ class RealDisk:
                 file.close()
             os.rename(fresh, path)
         except OSError as error:
-            raise _disk_error("replace", path, error) from error
+            raise disk_error("replace", path, error) from error
         self.sync_folder(path.parent)
 
     def total_bytes(self, path: Path) -> int:
@@ -314,7 +317,7 @@ def _measure(path: Path) -> os.statvfs_result:
     try:
         return os.statvfs(path)
     except OSError as error:
-        raise _disk_error("measure", path, error) from error
+        raise disk_error("measure", path, error) from error
 
 
 class SocketStream:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping
+from dataclasses import replace
 from typing import Final
 
 import trio
 
 from atoll.access_log import AccessLog
-from atoll.config import LogSettings, MetricsSettings, ServerSettings
+from atoll.config import DeviceSettings, LogSettings, MetricsSettings, ServerSettings
 from atoll.control.addresses import enabled_services
 from atoll.control.home import has_home
 from atoll.data_folder import DataFolder
@@ -21,6 +22,7 @@ from atoll.node_tls import NodesSettings
 from atoll.registry import SERVICES
 from atoll.roles import RoleContext
 from atoll.world import Listener
+from atoll.world.direct import DirectDisk
 from atoll.world.real import SocketListener
 from storage.data_folder import StorageFolder
 from storage.device.probe import fail_deadly
@@ -59,7 +61,8 @@ async def main(context: RoleContext) -> None:
     server = config[ServerSettings]
     front_sockets, node_listeners = context.sockets[:1], map(SocketListener, context.sockets[1:])
     await fail_deadly(context)
-    async with open_node(world, context.data, config, context.index) as node:
+    disk = DirectDisk() if config[DeviceSettings].direct_writes else world.disk
+    async with open_node(replace(world, disk=disk), context.data, config, context.index) as node:
         front = _Counted(Doors(context, node), node.epochs)
         spool = Spool(world, StorageFolder(context.data).access_logs, context.index, server.workers)
         access_logs = Gatherer(world, node.store, config[S3Settings].region, spool)

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from atoll.world import Disk, DiskError, DiskFullError, real_world
+from atoll.world.direct import DirectDisk
 from atoll.world.simulated import MemoryDisk
 
 
@@ -55,10 +56,12 @@ class Place:
     root: Path
 
 
-@pytest.fixture(params=["real", "memory", "faulty"])
+@pytest.fixture(params=["real", "direct", "memory", "faulty"])
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
     if request.param == "real":
         yield Place(real_world().disk, tmp_path / "disk")
+    elif request.param == "direct":
+        yield Place(DirectDisk(), tmp_path / "disk")
     else:
         disk = MemoryDisk() if request.param == "memory" else faulty_disk()
         yield Place(disk, Path("/disk"))

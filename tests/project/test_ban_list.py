@@ -126,7 +126,7 @@ BANS = (
     Ban(
         "threading",
         "trio.to_thread.run_sync with a limiter",
-        ("atoll/world/early_sync.py", "net/agent/inside.py"),
+        ("atoll/world/direct.py", "atoll/world/early_sync.py", "net/agent/inside.py"),
     ),
     Ban("concurrent", "trio.to_thread.run_sync with a limiter"),
     Ban("pickle", "msgpack with a magic and a version"),

@@ -7,10 +7,11 @@ import subprocess
 import pytest
 
 from atoll.world import real_world
+from atoll.world.direct import DirectDisk
 from storage.device.payload import PayloadFolder
 
 WRITE_ID = bytes(range(12))
-DATA = os.urandom(200_000)
+DATA = os.urandom(600_001)
 
 
 def run(*command, check=True):
@@ -30,9 +31,10 @@ def mounted(request, tmp_path):
     run("umount", folder)
 
 
-def test_a_published_payload_survives(mounted, tmp_path):
+@pytest.mark.parametrize("disk", [real_world().disk, DirectDisk()], ids=["cached", "direct"])
+def test_a_published_payload_survives(disk, mounted, tmp_path):
     device, folder = mounted
-    payloads = PayloadFolder(real_world().disk, folder)
+    payloads = PayloadFolder(disk, folder)
     payloads.format()
     run("sync", "--file-system", folder)
     writer = payloads.create(WRITE_ID)

@@ -1,0 +1,116 @@
+"""A disk whose new files take large writes past the page cache (O_DIRECT, see open(2)).
+
+Uploads are synced at once and seldom read soon. In the cache they cost new pages and their
+write-back, and push out the index and what clients read.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import mmap
+import os
+import threading
+from pathlib import Path
+from typing import Final
+
+from typing_extensions import Buffer
+
+from atoll.world.real import RealDisk, RealFile, disk_error
+
+DIRECT_BYTES_MIN: Final = 256 * 1024
+"""Smaller writes go through the cache, which joins them."""
+ALIGNMENT_BYTES: Final = max(4096, mmap.PAGESIZE)
+BUFFER_BYTES: Final = 2 * 1024 * 1024
+
+
+class _Aligned(threading.local):
+    """Memory that the kernel takes for direct writes; a thread has it until it ends."""
+
+    def __init__(self) -> None:
+        self.buffer = memoryview(mmap.mmap(-1, BUFFER_BYTES, mmap.MAP_PRIVATE))
+
+
+_aligned: Final = _Aligned()
+
+
+class DirectFile(RealFile):
+    """A new file. While it has no name, the bytes after its last whole block may wait in memory."""
+
+    __slots__ = ("_is_direct", "_may_be_direct", "_waiting", "_written_bytes")
+
+    def __init__(self, fd: int, path: Path) -> None:
+        super().__init__(fd, path)
+        self._may_be_direct = True
+        self._is_direct = False
+        self._waiting = b""
+        self._written_bytes = 0
+
+    def write(self, data: Buffer, /) -> None:
+        """Append all of the data."""
+        view = memoryview(data).cast("B")
+        if len(view) >= DIRECT_BYTES_MIN and self._may_be_direct:
+            if gap := -self._written_bytes % ALIGNMENT_BYTES:
+                self._write_cached(view[:gap])
+                view = view[gap:]
+            while view and self._may_be_direct:
+                view = self._write_direct(view)
+        if view:
+            self._write_cached(view)
+
+    def _write_direct(self, view: memoryview) -> memoryview:
+        """Write what waits and as much as the buffer takes; return the rest."""
+        buffer, start = _aligned.buffer, len(self._waiting)
+        end = min(start + len(view), len(buffer))
+        buffer[:start], buffer[start:end] = self._waiting, view[: end - start]
+        done, whole = 0, end - end % ALIGNMENT_BYTES
+        try:
+            self._switch(is_direct=True)
+            while done < whole:
+                done += os.write(self._fd, buffer[done:whole])
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise disk_error("write", self._path, error) from error
+            self._may_be_direct = False  # not on this file system, or not with this alignment
+        self._written_bytes += done
+        self._waiting = bytes(buffer[done:end])
+        return view[end - start :]
+
+    def _write_cached(self, data: bytes | memoryview = b"") -> None:
+        """Write what waits, and then the data."""
+        self._switch(is_direct=False)
+        for piece in (self._waiting, data):
+            super().write(piece)
+            self._waiting = b""
+            self._written_bytes += len(piece)
+
+    def _switch(self, *, is_direct: bool) -> None:
+        if is_direct != self._is_direct:
+            fcntl.fcntl(self._fd, fcntl.F_SETFL, os.O_DIRECT if is_direct else 0)
+            self._is_direct = is_direct
+
+    def flush_soon(self) -> None:
+        """Begin a sync, unless the disk has the bytes already."""
+        if not (self._is_direct and self._may_be_direct):
+            super().flush_soon()
+
+    def sync(self) -> None:
+        """Make all writes durable."""
+        self._write_cached()
+        super().sync()
+
+    def link(self, path: Path) -> None:
+        """Give the file its name. Others can read it from now on, so no byte waits any more."""
+        self._write_cached()
+        self._may_be_direct = False
+        super().link(path)
+
+    def size(self) -> int:
+        """Return the size in bytes."""
+        return super().size() + len(self._waiting)
+
+
+class DirectDisk(RealDisk):
+    """The file system, for a process that takes in uploads."""
+
+    new_file = DirectFile

@@ -1,0 +1,93 @@
+"""Files that are written past the page cache have the same bytes as others."""
+
+import errno
+import fcntl
+import os
+import random
+from contextlib import closing
+
+import pytest
+
+from atoll.world import DiskFullError
+from atoll.world.direct import BUFFER_BYTES, DIRECT_BYTES_MIN, DirectDisk
+
+SIZES = (0, 1, 4095, 4096, DIRECT_BYTES_MIN - 1, DIRECT_BYTES_MIN, 300_001, BUFFER_BYTES + 5)
+real_write, real_fcntl = os.write, fcntl.fcntl
+
+
+def is_direct(descriptor):
+    return bool(real_fcntl(descriptor, fcntl.F_GETFL) & os.O_DIRECT)
+
+
+def refuse_flag(descriptor, command, flags):
+    if flags:
+        raise OSError(errno.EINVAL, "as on a file system without direct writes")
+    return real_fcntl(descriptor, command, flags)
+
+
+def write_little(descriptor, data):
+    return real_write(descriptor, data[:65536])
+
+
+def write_one_block(descriptor, data):
+    if is_direct(descriptor) and os.fstat(descriptor).st_size:
+        raise OSError(errno.EINVAL, "as on a disk with larger blocks")
+    return real_write(descriptor, data[:4096] if is_direct(descriptor) else data)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "oddity",
+    [
+        (),
+        (fcntl, "fcntl", refuse_flag),
+        (os, "write", write_little),
+        (os, "write", write_one_block),
+    ],
+    ids=["plain", "unsupported", "short writes", "refused midway"],
+)
+def test_any_pieces_make_the_same_file(oddity, tmp_path, monkeypatch):
+    if oddity:
+        monkeypatch.setattr(*oddity)
+    rng = random.Random(1)
+    for number in range(20):
+        pieces = [rng.randbytes(size) for size in rng.choices(SIZES, k=5)]
+        path, linked_at = tmp_path / str(number), rng.randrange(len(pieces))
+        with closing(DirectDisk().create(tmp_path)) as file:
+            for at, piece in enumerate(pieces):
+                file.write(piece)
+                assert file.size() == sum(map(len, pieces[: at + 1]))
+                if at == linked_at:
+                    file.link(path)
+        assert path.read_bytes() == b"".join(pieces)
+
+
+def test_large_pieces_pass_the_cache_and_a_sync_covers_their_ends(tmp_path, monkeypatch):
+    try:
+        os.close(os.open(tmp_path / "trial", os.O_WRONLY | os.O_CREAT | os.O_DIRECT))
+    except OSError:
+        pytest.skip("this file system has no direct writes")
+    written, synced = {True: 0, False: 0}, []
+
+    def write(descriptor, data):
+        written[is_direct(descriptor)] += len(data)
+        return real_write(descriptor, data)
+
+    with closing(DirectDisk().create(tmp_path)) as file, monkeypatch.context() as patch:
+        patch.setattr(os, "write", write)
+        patch.setattr(os, "fdatasync", lambda fd: synced.append(os.fstat(fd).st_size))
+        for _ in range(3):
+            file.write(bytes(2**20 + 1))
+        file.sync()
+    assert synced == [3 * 2**20 + 3]
+    assert written == {True: 3 * 2**20, False: 3}
+
+
+def test_a_full_disk_is_told(tmp_path, monkeypatch):
+    def write(_descriptor, _data):
+        raise OSError(errno.ENOSPC, "full")
+
+    with closing(DirectDisk().create(tmp_path)) as file, monkeypatch.context() as patch:
+        patch.setattr(os, "write", write)
+        with pytest.raises(DiskFullError):
+            file.write(bytes(2**20))
