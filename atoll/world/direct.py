@@ -21,7 +21,8 @@ from atoll.world.real import RealDisk, RealFile, disk_error
 DIRECT_BYTES_MIN: Final = 256 * 1024
 """Smaller writes go through the cache, which joins them."""
 ALIGNMENT_BYTES: Final = max(4096, mmap.PAGESIZE)
-BUFFER_BYTES: Final = 2 * 1024 * 1024
+BUFFER_BYTES: Final = 512 * 1024
+"""Each thread that writes has one, so larger pieces take several writes."""
 
 
 class _Aligned(threading.local):
