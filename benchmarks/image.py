@@ -122,11 +122,14 @@ def _cloud(*flags: str) -> Iterator[tuple[User, Cloud]]:
 
 
 def _transfers(user: User, cloud: Cloud, size_mib: int, **names: str) -> list[Row]:
-    swift, images = cloud.create("bench") + "image", [user.new_image() for _ in range(2)]
+    container, images = cloud.create("bench"), [user.new_image() for _ in range(2)]
 
     def measure(name: str, method: str) -> Row:
         transfer, paths = partial(user.transfer, method, size_mib), iter(images)
-        turns = compare(len(images), lambda: transfer(next(paths)), partial(transfer, swift, cloud))
+        objects = (f"{container}{number}" for number in range(len(images) + 1))  # each read once
+        turns = compare(
+            len(images), lambda: transfer(next(paths)), lambda: transfer(next(objects), cloud)
+        )
         return ratio_row(f"{name} of {size_mib} MiB, MiB/s, against Swift", turns, at_least=0.8)
 
     rows = [measure(name, method) for method, name in names.items()]
