@@ -95,8 +95,8 @@ class DeviceSettings:
     )
     direct_writes: bool = setting(
         True,
-        "Whether large uploads go to the disk past the page cache. That takes less CPU and leaves "
-        "the cache to readers, but an object's first read waits for the disk.",
+        "Whether a worker with many large uploads writes them past the page cache. That takes less "
+        "CPU and leaves the cache to readers, but their first read waits for the disk.",
     )
     reserve_size_bytes: int = setting(
         64 * MIB,

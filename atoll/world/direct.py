@@ -1,7 +1,7 @@
-"""A disk whose new files take large writes past the page cache (O_DIRECT, see open(2)).
+"""A disk that takes a crowd of new files past the page cache (O_DIRECT, see open(2)).
 
-Uploads are synced at once and seldom read soon. In the cache they cost new pages and their
-write-back, and push out the index and what clients read.
+A process with many uploads is short of CPU time, which new pages and their write-back cost. And so
+many would push the index out of the cache. A few stay in it: their first read is far quicker there.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from typing_extensions import Buffer
 
 from atoll.world.real import RealDisk, RealFile, disk_error
 
+CROWD_MIN: Final = 8
 DIRECT_BYTES_MIN: Final = 256 * 1024
 """Smaller writes go through the cache, which joins them."""
 ALIGNMENT_BYTES: Final = max(4096, mmap.PAGESIZE)
@@ -38,10 +39,20 @@ _aligned: Final = _Aligned()
 class DirectFile(RealFile):
     """A new file. While it has no name, the bytes after its last whole block may wait in memory."""
 
-    __slots__ = ("_is_direct", "_may_be_direct", "_waiting", "_written_bytes")
+    __slots__ = (
+        "_crowd",
+        "_crowd_min",
+        "_is_direct",
+        "_may_be_direct",
+        "_waiting",
+        "_written_bytes",
+    )
 
-    def __init__(self, fd: int, path: Path) -> None:
+    def __init__(self, fd: int, path: Path, crowd: set[DirectFile], crowd_min: int) -> None:
         super().__init__(fd, path)
+        crowd.add(self)
+        self._crowd = crowd
+        self._crowd_min = crowd_min
         self._may_be_direct = True
         self._is_direct = False
         self._waiting = b""
@@ -50,7 +61,8 @@ class DirectFile(RealFile):
     def write(self, data: Buffer, /) -> None:
         """Append all of the data."""
         view = memoryview(data).cast("B")
-        if len(view) >= DIRECT_BYTES_MIN and self._may_be_direct:
+        is_worth_it = len(view) >= DIRECT_BYTES_MIN and len(self._crowd) >= self._crowd_min
+        if is_worth_it and self._may_be_direct:
             if gap := -self._written_bytes % ALIGNMENT_BYTES:
                 self._write_cached(view[:gap])
                 view = view[gap:]
@@ -110,8 +122,22 @@ class DirectFile(RealFile):
         """Return the size in bytes."""
         return super().size() + len(self._waiting)
 
+    def close(self) -> None:
+        """Close the descriptor."""
+        self._crowd.discard(self)
+        super().close()
+
 
 class DirectDisk(RealDisk):
-    """The file system, for a process that takes in uploads."""
+    """The file system, for a process that takes in uploads.
 
-    new_file = DirectFile
+    Args:
+        crowd_min: while fewer new files are open, they are written as on any disk.
+    """
+
+    def __init__(self, crowd_min: int = CROWD_MIN) -> None:
+        self._crowd_min = crowd_min
+        self._crowd: set[DirectFile] = set()
+
+    def _new_file(self, fd: int, folder: Path) -> RealFile:
+        return DirectFile(fd, folder, self._crowd, self._crowd_min)

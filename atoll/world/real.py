@@ -188,8 +188,6 @@ class RealBlockFile(RealFile):
 class RealDisk:
     """The file system."""
 
-    new_file: type[RealFile] = RealFile
-
     def make_folder(self, path: Path, inner: Sequence[str] = ()) -> None:
         """Make the folder, its parents and folders in it, durably."""
         missing = [folder for folder in (path, *path.parents) if not folder.exists()]
@@ -219,7 +217,10 @@ class RealDisk:
             fd = os.open(folder, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, 0o600)
         except OSError as error:
             raise disk_error("create in", folder, error) from error
-        return self.new_file(fd, folder)
+        return self._new_file(fd, folder)
+
+    def _new_file(self, fd: int, folder: Path) -> RealFile:
+        return RealFile(fd, folder)
 
     def open(self, path: Path) -> RealFile:
         """Open a file for reading."""

@@ -3,7 +3,7 @@
 Each runs on one node with one copy and uses all cores; `benchmarks/peers/stores.py` has the flags.
 Reads are judged against the fastest peer, writes against the fastest that syncs before it answers,
 as Atoll does. MinIO syncs a PUT but no DELETE, SeaweedFS neither, Swift both. Atoll writes
-large objects past the page cache, so their first GET has a row of its own.
+many large objects at once past the page cache, so first GETs have rows of their own.
 
 Below each missed target stands a profile of the same load (`perf` on all cores; what is not named
 is idle or the kernel's own threads), and one of these reasons:

@@ -31,7 +31,7 @@ SIZES = SMALL, MEDIUM, LARGE, HUGE = (
     Size("1 MiB", MIB, 50, 600),
     Size("64 MiB", 64 * MIB, 2, 32),
 )
-FRESH = Size("64 MiB for the first time", 64 * MIB, 0, 8)
+FRESH = Size("64 MiB for the first time", 64 * MIB, 0, 32)
 IN_PARTS = Size("1 GiB in parts by awscli", 1024 * MIB, 0, 1)
 
 
@@ -69,7 +69,7 @@ class Work(NamedTuple):
         if self.size is IN_PARTS:
             answered = client.copy(names[0], size_bytes, under)
         else:
-            connections = self.connections if self.method == "PUT" else 32
+            connections = 32 if self.method == "DELETE" else self.connections
             heads = client.sign("PUT", names, size_bytes)
             answered = client.send(heads, connections, size_bytes, DURATION_S, under)
         written = names[: answered.requests]
@@ -101,6 +101,6 @@ WORKS = (
         for (method, size), targets in _TARGETS.items()
         for connections, target in zip((1, 32), targets, strict=True)
     ),
-    Work("GET", FRESH, 1, None),
+    *(Work("GET", FRESH, connections, None) for connections in (1, 32)),
     Work("PUT", IN_PARTS, 10, 1.2),
 )

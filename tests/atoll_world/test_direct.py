@@ -53,7 +53,7 @@ def test_any_pieces_make_the_same_file(oddity, tmp_path, monkeypatch):
     for number in range(20):
         pieces = [rng.randbytes(size) for size in rng.choices(SIZES, k=5)]
         path, linked_at = tmp_path / str(number), rng.randrange(len(pieces))
-        with closing(DirectDisk().create(tmp_path)) as file:
+        with closing(DirectDisk(crowd_min=1).create(tmp_path)) as file:
             for at, piece in enumerate(pieces):
                 file.write(piece)
                 assert file.size() == sum(map(len, pieces[: at + 1]))
@@ -62,7 +62,7 @@ def test_any_pieces_make_the_same_file(oddity, tmp_path, monkeypatch):
         assert path.read_bytes() == b"".join(pieces)
 
 
-def test_large_pieces_pass_the_cache_and_a_sync_covers_their_ends(tmp_path, monkeypatch):
+def test_a_crowd_passes_the_cache_and_a_sync_covers_the_ends(tmp_path, monkeypatch):
     try:
         os.close(os.open(tmp_path / "trial", os.O_WRONLY | os.O_CREAT | os.O_DIRECT))
     except OSError:
@@ -73,21 +73,25 @@ def test_large_pieces_pass_the_cache_and_a_sync_covers_their_ends(tmp_path, monk
         written[is_direct(descriptor)] += len(data)
         return real_write(descriptor, data)
 
-    with closing(DirectDisk().create(tmp_path)) as file, monkeypatch.context() as patch:
+    disk, piece = DirectDisk(crowd_min=2), bytes(2**20 + 1)
+    with closing(disk.create(tmp_path)) as file, monkeypatch.context() as patch:
         patch.setattr(os, "write", write)
         patch.setattr(os, "fdatasync", lambda fd: synced.append(os.fstat(fd).st_size))
-        for _ in range(3):
-            file.write(bytes(2**20 + 1))
-        file.sync()
-    assert synced == [3 * 2**20 + 3]
-    assert written == {True: 3 * 2**20, False: 3}
+        with closing(disk.create(tmp_path)):
+            for _ in range(3):
+                file.write(piece)
+            file.sync()
+        assert synced == [3 * len(piece)]
+        assert written == {True: 3 * 2**20, False: 3}
+        file.write(piece)
+        assert written == {True: 3 * 2**20, False: 3 + len(piece)}, "it is alone again"
 
 
 def test_a_full_disk_is_told(tmp_path, monkeypatch):
     def write(_descriptor, _data):
         raise OSError(errno.ENOSPC, "full")
 
-    with closing(DirectDisk().create(tmp_path)) as file, monkeypatch.context() as patch:
+    with closing(DirectDisk(crowd_min=1).create(tmp_path)) as file, monkeypatch.context() as patch:
         patch.setattr(os, "write", write)
         with pytest.raises(DiskFullError):
             file.write(bytes(2**20))

@@ -61,7 +61,7 @@ def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
     if request.param == "real":
         yield Place(real_world().disk, tmp_path / "disk")
     elif request.param == "direct":
-        yield Place(DirectDisk(), tmp_path / "disk")
+        yield Place(DirectDisk(crowd_min=1), tmp_path / "disk")
     else:
         disk = MemoryDisk() if request.param == "memory" else faulty_disk()
         yield Place(disk, Path("/disk"))

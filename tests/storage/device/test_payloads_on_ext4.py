@@ -31,7 +31,9 @@ def mounted(request, tmp_path):
     run("umount", folder)
 
 
-@pytest.mark.parametrize("disk", [real_world().disk, DirectDisk()], ids=["cached", "direct"])
+@pytest.mark.parametrize(
+    "disk", [real_world().disk, DirectDisk(crowd_min=1)], ids=["cached", "direct"]
+)
 def test_a_published_payload_survives(disk, mounted, tmp_path):
     device, folder = mounted
     payloads = PayloadFolder(disk, folder)
