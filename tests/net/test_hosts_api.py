@@ -71,6 +71,7 @@ async def test_a_network_follows_its_port_from_host_to_host(cloud: Neutron) -> N
 
 async def test_the_way_outside_is_where_the_cloud_began_whoever_asks_first(cloud: Neutron) -> None:
     await begin(cloud.net, "h2")
+    assert [one["alive"] for one in await cloud.admin.get("agents")] == [False]
     hosts = await join(cloud, {}, {})
     (public,) = await cloud.admin.get("networks?name=public")
     await cloud.admin.make("port", network_id=public["id"])

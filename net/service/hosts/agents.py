@@ -29,7 +29,7 @@ def enrol(work: Work, name: str) -> None:
     """Give a host its place after all others, unless it has one."""
     if not work.count(HOSTS, name=name):
         ordinal = max(work.column(select(HOSTS.c.ordinal)), default=0) + 1
-        times = {"created_at": work.now(), "started_at": work.now(), "heard_s": int(work.now_s)}
+        times = {"created_at": work.now(), "started_at": work.now()}
         work.execute(
             insert(HOSTS), [{"id": work.new_id(), "name": name, "ordinal": ordinal, **times}]
         )
