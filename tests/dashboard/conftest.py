@@ -20,9 +20,8 @@ from walking import Walk, chromium
 
 
 @pytest.fixture
-async def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DashboardCloud]:
-    """A cloud without images, whether or not the first one is built here."""
-    monkeypatch.setattr("compute.beginning.first_image", lambda: tmp_path / "none.qcow2")
+async def cloud(tmp_path: Path) -> AsyncIterator[DashboardCloud]:
+    """A cloud without images."""
     async with dashboard_cloud(tmp_path) as cloud:
         yield cloud
 

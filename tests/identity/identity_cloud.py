@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 from asgi_client import Answer, ask
 from memory_store import memory_store
@@ -143,6 +144,15 @@ def accounts_of(engine: Engine) -> Accounts:
 
 
 @asynccontextmanager
+async def _without_guest_image(data: Path, services: Mapping[str, object]) -> AsyncIterator[None]:
+    """Keep compute from uploading build/tiny.qcow2, which takes longer than most tests."""
+    with ExitStack() as stack:
+        if "compute" in services:
+            stack.enter_context(patch("compute.beginning.first_image", lambda: data / "no.qcow2"))
+        yield
+
+
+@asynccontextmanager
 async def open_cloud(
     data: Path, settings: Mapping[str, object] | None = None, **others: Service[Any]
 ) -> AsyncIterator[IdentityCloud]:
@@ -156,6 +166,7 @@ async def open_cloud(
     config = config.replace("the test", {**QUICK, **(settings or {})})
     context = RoleContext(config=config, data=data, world=world, name="control")
     async with (
+        _without_guest_image(data, others),
         open_chassis(context) as shared,
         engine_in_memory() as engine,
         open_services(
