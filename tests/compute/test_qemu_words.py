@@ -1,4 +1,4 @@
-"""What is said to QEMU, and what it says, without any QEMU."""
+"""QEMU's command line and device names, without any QEMU."""
 
 import json
 from pathlib import Path
@@ -13,36 +13,10 @@ from compute.driver.qemu import users as users_module
 from compute.driver.qemu.command_line import command_line
 from compute.driver.qemu.devices import device_id, device_name, disk_node, explain
 from compute.driver.qemu.folder import Spec
-from compute.driver.qemu.qmp import Answer, Dialogue, Event, GarbledError, Greeting
 from compute.driver.qemu.users import GuestUsers
 from compute.wanted import Disk, Document, dump, parse
 
-GREETING = {"QMP": {"version": {"qemu": {"major": 7, "minor": 2, "micro": 22}}}}
-SAID = [
-    GREETING,
-    {"return": {}, "id": 1},
-    {"event": "STOP", "timestamp": {}},
-    {"error": {"class": "GenericError", "desc": "no such disk"}, "id": 2},
-]
-HEARD = [Greeting((7, 2, 22)), Answer(1, {}), Event("STOP", {}), Answer(2, None, "no such disk")]
 FDS = {"qmp": 3, "qmp2": 4, "serial": 5, "console.log": 6, "pid": 7, "log": 8}
-
-
-@given(st.lists(st.integers(1, 60), min_size=1))
-def test_what_qemu_says_may_come_in_any_pieces(sizes: list[int]) -> None:
-    said = b"".join(json.dumps(line).encode() + b"\r\n" for line in SAID)
-    dialogue, heard, at, number = Dialogue(), [], 0, 0
-    while at < len(said):
-        size = sizes[number % len(sizes)]
-        heard += dialogue.hear(said[at : at + size])
-        at, number = at + size, number + 1
-    assert heard == HEARD
-
-
-@pytest.mark.parametrize("line", [b"HTTP/1.1 400 Bad Request\r\n", b"[1]\n", b"{}\n", b"7\n"])
-def test_what_is_no_qmp_is_refused(line: bytes) -> None:
-    with pytest.raises(GarbledError):
-        list(Dialogue().hear(line))
 
 
 @given(st.uuids())

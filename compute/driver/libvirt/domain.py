@@ -15,12 +15,12 @@ from typing import Any
 import libvirt
 import libvirt_qemu
 
+from atoll.qmp import RefusedError
 from compute.driver.interface import Found, Phase, Tap
 from compute.driver.libvirt.description import ALIAS, TARGETS, disk_xml, targets_of
 from compute.driver.qemu.devices import device_id, device_name, port_device
 from compute.driver.qemu.folder import Spec
 from compute.driver.qemu.machine import PHASES
-from compute.driver.qemu.monitor import RefusedError
 from compute.wanted import Disk
 
 _SLOTS = frozenset(range(32))

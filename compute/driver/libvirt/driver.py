@@ -11,6 +11,7 @@ import libvirt
 import trio
 
 from atoll.errors import OperatorError
+from atoll.qmp import RefusedError
 from atoll.world import DiskError, Stream, World
 from compute.driver.interface import (
     NO_AGENT,
@@ -27,7 +28,6 @@ from compute.driver.libvirt.description import ALIAS, domain_xml, serial_socket
 from compute.driver.qemu.diagnostics import diagnose
 from compute.driver.qemu.folder import DRIVE, GuestFolder, Spec
 from compute.driver.qemu.machine import LOOK_DEADLINE_S
-from compute.driver.qemu.monitor import RefusedError
 from compute.driver.qemu.program import Program, examine
 from compute.driver.qemu.users import GuestUsers
 from compute.driver.stationary import Stationary

@@ -13,6 +13,7 @@ import trio
 from pydantic import ValidationError
 
 from atoll.errors import OperatorError
+from atoll.qmp import LostError, RefusedError
 from atoll.world import DiskError, Stream, World
 from compute.driver.interface import (
     NO_AGENT,
@@ -42,7 +43,6 @@ from compute.driver.qemu.folder import (
 )
 from compute.driver.qemu.guest_agent import set_password
 from compute.driver.qemu.machine import LOOK_DEADLINE_S, QUIT_DEADLINE_S, Machine
-from compute.driver.qemu.monitor import LostError, RefusedError
 from compute.driver.qemu.process import LOOK_S, UnkillableError, ended, kill, launch
 from compute.driver.qemu.program import Program, examine
 from compute.driver.qemu.saved import SavedState
@@ -265,7 +265,7 @@ class QemuDriver:
         """Return what a guest has used."""
         with _blaming(guest_id):
             machine = await self._reach(guest_id)
-            return await diagnose(machine.monitor.ask)
+            return await diagnose(machine.monitor.execute)
 
     async def set_password(self, guest_id: str, user: str, password: str) -> None:
         """Have the agent in a guest set a user's password."""
@@ -277,7 +277,7 @@ class QemuDriver:
     async def interrupt(self, guest_id: str) -> None:
         """Send a guest a non-maskable interrupt."""
         with _blaming(guest_id):
-            await (await self._reach(guest_id)).monitor.ask("inject-nmi")
+            await (await self._reach(guest_id)).monitor.execute("inject-nmi")
 
     async def _launch(
         self,

@@ -9,7 +9,7 @@ from base64 import b64encode
 
 import trio
 
-from compute.driver.qemu.monitor import LostError, Monitor, RefusedError
+from atoll.qmp import LostError, Monitor, RefusedError
 
 _PING_DEADLINE_S = 5.0
 _REASON_LENGTH_MAX = 200
@@ -21,14 +21,14 @@ async def set_password(connection: trio.socket.SocketType, user: str, password: 
     Raises:
         RefusedError: there is no agent, or it does not do so.
     """
-    agent, reason = Monitor(connection, lambda _: None), ""
+    agent, reason = Monitor(connection), ""
     asked = {"username": user, "password": b64encode(password.encode()).decode(), "crypted": False}
     async with trio.open_nursery() as nursery:
         nursery.start_soon(agent.run)
         try:
             # Without this, the password would wait in the channel for an agent that starts later.
-            await agent.ask("guest-ping", deadline_s=_PING_DEADLINE_S)
-            await agent.ask("guest-set-user-password", asked)
+            await agent.execute("guest-ping", deadline_s=_PING_DEADLINE_S)
+            await agent.execute("guest-set-user-password", asked)
         except LostError:
             reason = "its guest agent does not answer"
         except RefusedError as error:

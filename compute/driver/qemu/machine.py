@@ -10,6 +10,7 @@ from typing import Any
 
 import trio
 
+from atoll.qmp import Event, LostError, Monitor, RefusedError
 from compute.driver.interface import Found, Phase, Progress, Tap
 from compute.driver.qemu.devices import (
     DIMMS_MAX,
@@ -22,8 +23,6 @@ from compute.driver.qemu.devices import (
 )
 from compute.driver.qemu.folder import Spec
 from compute.driver.qemu.growing import measure
-from compute.driver.qemu.monitor import LostError, Monitor, RefusedError
-from compute.driver.qemu.qmp import Event
 from compute.wanted import Disk
 
 LOOK_DEADLINE_S = 3.0
@@ -47,7 +46,7 @@ _PLUGGED = "/machine/peripheral"
 
 
 class Machine:
-    """A guest's running process. Its methods raise what `Monitor.ask` does.
+    """A guest's running process. Its methods raise what `Monitor.execute` does.
 
     Attributes:
         monitor: the connection to it.
@@ -73,7 +72,7 @@ class Machine:
     @property
     def is_over(self) -> bool:
         """Whether it has ended."""
-        return self.monitor.is_over
+        return self.monitor.is_closed
 
     @property
     def spec(self) -> Spec:
@@ -89,7 +88,7 @@ class Machine:
 
     async def begin(self) -> None:
         """Wait until it takes commands."""
-        await self.monitor.begin()
+        await self.monitor.negotiate()
 
     async def look(self) -> Found:
         """Return how it is."""
@@ -102,8 +101,8 @@ class Machine:
         return self._found(Phase.SILENT, reason)
 
     async def _look(self) -> Found:
-        await self.monitor.begin()
-        status = (await self.monitor.ask("query-status"))["status"]
+        await self.monitor.negotiate()
+        status = (await self.monitor.execute("query-status"))["status"]
         phase = PHASES.get(status, Phase.RUNNING)
         reason = f"its processors stopped for good ({status})" if phase is Phase.BROKEN else ""
         whole, sizes_bytes = frozenset(await self._plugged()), await self._nodes()
@@ -131,7 +130,7 @@ class Machine:
         return self._spec.found(phase, reason) if self._spec else Found(phase=phase, reason=reason)
 
     async def _progress(self) -> Progress | None:
-        ram = (await self.monitor.ask("query-migrate")).get("ram")
+        ram = (await self.monitor.execute("query-migrate")).get("ram")
         if ram is None:
             return None
         return Progress(
@@ -142,16 +141,16 @@ class Machine:
 
     async def resume(self) -> None:
         """Let its processors run. One that came from another host tells its networks so."""
-        await self.monitor.ask("cont")
+        await self.monitor.execute("cont")
         if self._spec and self._spec.guest.migration:
-            await self.monitor.ask("announce-self", _ANNOUNCEMENTS)
+            await self.monitor.execute("announce-self", _ANNOUNCEMENTS)
 
     async def open_screen(self) -> trio.socket.SocketType:
         """Return a connection to its VNC server, which listens nowhere."""
         name = f"screen{next(self._screens)}"
-        ours = await self.monitor.hand_socket(name)
+        ours = await self.monitor.share_socket(name)
         try:
-            await self.monitor.ask("add_client", {"protocol": "vnc", "fdname": name})
+            await self.monitor.execute("add_client", {"protocol": "vnc", "fdname": name})
         except BaseException:
             ours.close()
             raise
@@ -159,16 +158,16 @@ class Machine:
 
     async def pause(self) -> None:
         """Stop its processors."""
-        await self.monitor.ask("stop")
+        await self.monitor.execute("stop")
 
     async def press_power(self) -> None:
         """Press its power button."""
-        await self.monitor.ask("system_powerdown")
+        await self.monitor.execute("system_powerdown")
 
     async def quit(self) -> None:
         """Have it end now, its disks closed in good order."""
         with suppress(LostError, RefusedError):
-            await self.monitor.ask("quit", deadline_s=QUIT_DEADLINE_S)
+            await self.monitor.execute("quit", deadline_s=QUIT_DEADLINE_S)
 
     async def plug_disk(self, disk: Disk) -> None:
         """Plug a disk in, also one that is half there."""
@@ -177,8 +176,8 @@ class Machine:
             return
         await self._drop_node(name)
         try:
-            await self.monitor.ask("blockdev-add", disk_node(disk, self._folders))
-            await self.monitor.ask("device_add", disk_device(disk))
+            await self.monitor.execute("blockdev-add", disk_node(disk, self._folders))
+            await self.monitor.execute("device_add", disk_device(disk))
         except RefusedError as error:
             await self._drop_node(name)
             raise RefusedError(explain(str(error), self._folders)) from error
@@ -189,10 +188,10 @@ class Machine:
         if port_id in await self._plugged():
             return
         await self._drop_netdev(name)
-        await self.monitor.ask("getfd", {"fdname": name}, fds=(tap.fd,))
-        await self.monitor.ask("netdev_add", {"type": "tap", "id": name, "fd": name})
+        await self.monitor.execute("getfd", {"fdname": name}, fds=(tap.fd,))
+        await self.monitor.execute("netdev_add", {"type": "tap", "id": name, "fd": name})
         try:
-            await self.monitor.ask("device_add", port_device(port_id, tap))
+            await self.monitor.execute("device_add", port_device(port_id, tap))
         except RefusedError:
             await self._drop_netdev(name)
             raise
@@ -207,27 +206,27 @@ class Machine:
         if "net" in kind:
             await self._drop_netdev(name)  # no frame passes from now on, and the tap is free
         with suppress(RefusedError):  # it was asked already, and not long ago
-            await self.monitor.ask("device_del", {"id": name})
+            await self.monitor.execute("device_del", {"id": name})
 
     async def _plugged(self) -> Mapping[str, str]:
         """Return the kinds of the disks and ports that the guest has, by their ids."""
-        entries: list[dict[str, Any]] = await self.monitor.ask("qom-list", {"path": _PLUGGED})
+        entries: list[dict[str, Any]] = await self.monitor.execute("qom-list", {"path": _PLUGGED})
         found = ((device_id(entry["name"]), entry["type"]) for entry in entries)
         return {id_: kind for id_, kind in found if id_ is not None}
 
     async def _nodes(self) -> dict[str, int]:
         """Return the sizes of the disks that are open, whether the guest has them or not."""
-        nodes = await self.monitor.ask("query-named-block-nodes", {"flat": True})
+        nodes = await self.monitor.execute("query-named-block-nodes", {"flat": True})
         found = ((device_id(node["node-name"]), node["image"]["virtual-size"]) for node in nodes)
         return {id_: size_bytes for id_, size_bytes in found if id_ is not None}
 
     async def _drop_node(self, name: str) -> None:
         with suppress(RefusedError):  # there is none
-            await self.monitor.ask("blockdev-del", {"node-name": name})
+            await self.monitor.execute("blockdev-del", {"node-name": name})
 
     async def _drop_netdev(self, name: str) -> None:
         with suppress(RefusedError):  # there is none
-            await self.monitor.ask("netdev_del", {"id": name})
+            await self.monitor.execute("netdev_del", {"id": name})
 
     def _hear(self, event: Event) -> None:
         if event.name == "MIGRATION":

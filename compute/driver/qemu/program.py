@@ -12,8 +12,8 @@ import trio
 
 from atoll.errors import OperatorError
 from atoll.log import get_logger
+from atoll.qmp import Codec, Greeting, Response
 from compute.driver.qemu.folder import Accelerator
-from compute.driver.qemu.qmp import Answer, Dialogue, Greeting
 from compute.driver.qemu.users import KVM, GuestUsers
 from compute.lack import PROGRAM
 from compute.settings import ComputeSettings
@@ -59,9 +59,9 @@ async def examine(settings: ComputeSettings, users: GuestUsers) -> Program:
     Raises:
         OperatorError: it is not installed, or does not work.
     """
-    dialogue = Dialogue()
+    codec = Codec()
     questions = ("qmp_capabilities", "query-machines", "quit")
-    asked = b"".join(dialogue.ask(question, {})[1] for question in questions)
+    asked = b"".join(codec.encode(question, {})[1] for question in questions)
     command = (PROGRAM, "-machine", "none", "-nodefaults", "-display", "none", "-qmp", "stdio")
     try:
         with trio.fail_after(DEADLINE_S):
@@ -70,9 +70,9 @@ async def examine(settings: ComputeSettings, users: GuestUsers) -> Program:
         raise OperatorError(MISSING) from error
     except trio.TooSlowError as error:
         raise OperatorError(f"{PROGRAM} does not answer") from error
-    said = list(dialogue.hear(done.stdout))
+    said = list(codec.decode(done.stdout))
     version = next((one.version for one in said if isinstance(one, Greeting)), None)
-    machines = next((one.value for one in said if isinstance(one, Answer) and one.value), ())
+    machines = next((one.value for one in said if isinstance(one, Response) and one.value), ())
     machine = next((one["name"] for one in machines if one.get("alias") == "pc"), None)
     if version is None or machine is None:
         raise OperatorError(f"{PROGRAM} does not say what it is")

@@ -10,10 +10,10 @@ from dataclasses import replace
 
 import trio
 
+from atoll.qmp import COMMAND_DEADLINE_S, LostError, Monitor, RefusedError
 from compute.driver.qemu.devices import device_id, slot_key
 from compute.driver.qemu.folder import Spec
 from compute.driver.qemu.growing import measure
-from compute.driver.qemu.monitor import COMMAND_DEADLINE_S, LostError, Monitor, RefusedError
 from compute.driver.qemu.process import LOOK_S
 from compute.streams import Buffered, SocketEnd, pour
 from compute.wanted import Guest
@@ -26,11 +26,11 @@ _CAPABILITIES = ("events", "auto-converge")  # which slows a guest that writes f
 async def present_spec(monitor: Monitor, spec: Spec) -> Spec:
     """Return what a process must be started with to have the hardware that a guest has now."""
     slots = {}
-    for device in (await monitor.ask("query-pci"))[0]["devices"]:
+    for device in (await monitor.execute("query-pci"))[0]["devices"]:
         if key := device_id(device["qdev_id"]):
             if device["class_info"].get("desc") != "Ethernet controller":
                 serial = {"path": f"/machine/peripheral/{device['qdev_id']}", "property": "serial"}
-                key = await monitor.ask("qom-get", serial) or key
+                key = await monitor.execute("qom-get", serial) or key
             slots[key] = device["slot"]
     vcpus, dimms_mib = await measure(monitor, spec)
     return replace(spec, guest=replace(spec.guest, vcpus=vcpus), dimms_mib=dimms_mib, slots=slots)
@@ -60,12 +60,12 @@ async def emit(monitor: Monitor, stream: Buffered) -> None:
         LostError: QEMU has gone.
     """
     capabilities = [{"capability": name, "state": True} for name in _CAPABILITIES]
-    await monitor.ask("migrate-set-capabilities", {"capabilities": capabilities})
-    await monitor.ask("migrate-set-parameters", _PARAMETERS)
-    with await monitor.hand_socket("state") as ours:
-        await monitor.ask("migrate", {"uri": "fd:state"})
+    await monitor.execute("migrate-set-capabilities", {"capabilities": capabilities})
+    await monitor.execute("migrate-set-parameters", _PARAMETERS)
+    with await monitor.share_socket("state") as ours:
+        await monitor.execute("migrate", {"uri": "fd:state"})
         await pour(SocketEnd(ours), stream, SILENCE_S_MAX)
-    outcome = await monitor.ask("query-migrate")
+    outcome = await monitor.execute("query-migrate")
     if outcome["status"] != "completed":
         raise RefusedError(outcome.get("error-desc", "its memory could not be sent"))
 
@@ -77,7 +77,7 @@ async def loaded(monitor: Monitor) -> None:
         LostError: it could not, and ended.
     """
     with trio.move_on_after(COMMAND_DEADLINE_S):
-        while (await monitor.ask("query-status"))["status"] == "inmigrate":
+        while (await monitor.execute("query-status"))["status"] == "inmigrate":
             await trio.sleep(LOOK_S)
         return
     raise LostError("it does not take its memory")

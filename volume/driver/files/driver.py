@@ -20,11 +20,11 @@ from weakref import WeakValueDictionary
 
 import trio
 
+from atoll.qmp import QmpError
 from atoll.world import DiskError, World
 from storage.volume.model import Limits
 from volume.driver.blocks import Blocks, create_file, open_file
 from volume.driver.files.export import Export, sockets_folder
-from volume.driver.files.monitor import MonitorError
 from volume.driver.files.program import run
 from volume.driver.interface import DriverError, check_fit
 from volume.wanted import Open, Room
@@ -280,5 +280,5 @@ def _told() -> Iterator[None]:
         yield
     except FileNotFoundError as error:
         raise DriverError(f"There is no file {error.filename}.") from error
-    except (OSError, DiskError, MonitorError) as error:
+    except (OSError, DiskError, QmpError) as error:
         raise DriverError(str(error)) from error

@@ -22,9 +22,9 @@ from urllib.parse import quote
 
 import trio
 
+from atoll.qmp import Monitor, RefusedError, open_monitor
 from atoll.world import World, read_file
 from storage.volume.model import Limits
-from volume.driver.files.monitor import Monitor, MonitorError, open_monitor
 from volume.driver.files.program import run
 from volume.driver.interface import DriverError
 from volume.wanted import Open
@@ -58,7 +58,6 @@ class Export:
         self._folder = folder
         self._socket = sockets_folder(folder.parent) / self.id
         self.uri = f"nbd+unix:///{self.id}?socket={quote(str(self._socket))}"
-        self._world = world
         self._files = world.disk
 
     def disk_id(self) -> str:
@@ -134,22 +133,22 @@ class Export:
         On cancel, and on failure: the file holds anything.
 
         Raises:
-            MonitorError: it fails.
+            QmpError: it fails.
         """
-        async with open_monitor(self._world.network, str(self._folder / "qmp")) as monitor:
+        async with open_monitor(self._folder / "qmp") as monitor:
             await _clear(monitor)
             try:
                 node = {"driver": "file", "node-name": _TARGET, "filename": str(target)}
-                await monitor.do("blockdev-add", **node, discard="unmap")
+                await monitor.execute("blockdev-add", {**node, "discard": "unmap"})
                 job = {"job-id": _JOB, "device": _NODE, "target": _TARGET, "sync": "full"}
-                await monitor.do("blockdev-backup", **job, **{"auto-dismiss": False})
-                while (found := (await monitor.do("query-jobs"))[0])["status"] != "concluded":
+                await monitor.execute("blockdev-backup", {**job, "auto-dismiss": False})
+                while (found := (await monitor.execute("query-jobs"))[0])["status"] != "concluded":
                     await trio.sleep(LOOK_S)
             finally:
                 with trio.CancelScope(shield=True, deadline=trio.current_time() + STOP_DEADLINE_S):
                     await _clear(monitor)
             if "error" in found:
-                raise MonitorError(found["error"])
+                raise RefusedError(found["error"])
 
     def _command(self, disk: Path) -> list[str]:
         socket = Path(os.path.relpath(self._socket, self._folder))  # short enough for an address
@@ -192,13 +191,14 @@ class Export:
 
 async def _clear(monitor: Monitor) -> None:
     """Have no copying under way, also none that somebody began who is gone."""
-    while jobs := await monitor.do("query-jobs"):
+    while jobs := await monitor.execute("query-jobs"):
         is_over = jobs[0]["status"] == "concluded"
-        await monitor.do("job-dismiss" if is_over else "job-cancel", id=_JOB)
+        await monitor.execute("job-dismiss" if is_over else "job-cancel", {"id": _JOB})
         if not is_over:
             await trio.sleep(LOOK_S)
-    if any(node["node-name"] == _TARGET for node in await monitor.do("query-named-block-nodes")):
-        await monitor.do("blockdev-del", **{"node-name": _TARGET})
+    nodes = await monitor.execute("query-named-block-nodes")
+    if any(node["node-name"] == _TARGET for node in nodes):
+        await monitor.execute("blockdev-del", {"node-name": _TARGET})
 
 
 def _throttles(limits: Limits) -> tuple[list[str], str]:
