@@ -15,6 +15,8 @@ from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import ConfigDict, Field, TypeAdapter
 
+from atoll.agent import liveness
+
 CONTROL, CHANGED = "compute", "compute.changed"
 """Where agents tell how their hosts are and hear what is wanted, and the topic that wakes them."""
 DRIVES = "compute.drives"
@@ -23,8 +25,8 @@ DEVICES_MAX = 24
 """Disks and interfaces of one guest: as many as have a place on its bus."""
 MEMORY_STEP_MIB = 128
 """The memory of a running guest grows by multiples of this: Linux takes no smaller blocks."""
-FENCE_S = 4.0
-"""So long after its root disk was taken from a silent host, a guest is frozen there."""
+FENCE_S = liveness.FENCE_S
+"""Guest drivers import it from here."""
 
 _STRICT = ConfigDict(extra="forbid")
 

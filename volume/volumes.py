@@ -16,6 +16,7 @@ from typing import Any, Protocol
 
 import trio
 
+from atoll.agent import liveness
 from atoll.failures import Failure, UnavailableError
 from atoll.reconciler import Report as DutyReport
 from atoll.web import ServiceContext
@@ -156,7 +157,7 @@ class Volumes(Tables):
 
     async def end_states(self) -> DutyReport:
         """End what lasts too long."""
-        could_hear = wall_ms(self._world.clock) - self._opened_ms > backends.SILENCE_MS_MAX
+        could_hear = wall_ms(self._world.clock) - self._opened_ms > liveness.VOLUME.down_ms
         connected = await self._connected()
 
         def work(transaction: Work) -> DutyReport:

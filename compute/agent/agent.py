@@ -13,7 +13,9 @@ from dataclasses import dataclass, replace
 
 import trio
 
-from atoll.bus import Bus, Message
+from atoll.agent import liveness
+from atoll.agent.loop import SyncLoop
+from atoll.bus import Bus
 from atoll.failures import Failure
 from atoll.log import get_logger
 from compute.agent.answers import Answers
@@ -26,7 +28,6 @@ from compute.driver.interface import Driver, DriverError, Found, Phase
 from compute.report import Report
 from compute.wanted import CHANGED
 
-LOOK_INTERVAL_S = 10.0
 REPEAT_S = 1.0
 """After which a guest is asked again for what it has not done yet."""
 STABLE_S = 60.0
@@ -106,35 +107,34 @@ class Agent:
         self._driver = driver
         self._door = door
         self._steps = Steps(cloud, driver, take_tap, bus)
-        self._moves = Moves(driver, self._steps, door, self._wake)
+        self._loop = SyncLoop(bus, name, group=f"compute.{name}", topic=CHANGED)
+        self._moves = Moves(driver, self._steps, door, self._loop.wake)
         self._following = following
         self._bus = bus
         self._cases: dict[str, _Case] = {}
         self._found: Mapping[str, Found] = {}
-        self._woken = trio.Event()
         self._looking = trio.Lock()
 
     async def run(self) -> None:
         """Look after guests for ever. On cancel: they go on as they are."""
-        own = f"compute.{self._name}"
         async with trio.open_nursery() as nursery:
             if self._door:
                 await nursery.start(self._door.serve)
             answers = Answers(self._driver, self._door, lambda id_: id_ in self._found, nursery)
-            await nursery.start(self._bus.serve, own, answers.answer)
-            await nursery.start(self._bus.listen, own, CHANGED, self._hear)
-            while True:
-                self._woken = trio.Event()
+            await nursery.start(self._bus.serve, f"compute.{self._name}", answers.answer)
+            await nursery.start(self._loop.listen)
+
+            async def sync(_was_woken: bool) -> float:
                 async with self._looking:
-                    delay_s = await self._look(nursery)
-                with trio.move_on_after(delay_s):
-                    await self._wait_change()
+                    return await self._look(nursery)
+
+            await self._loop.run(sync, local_change=self._driver.changed)
 
     @asynccontextmanager
     async def resting(self) -> AsyncIterator[None]:
         """Begin nothing until the end of the block. Reports go on: a silent host is evacuated."""
         async with self._looking, trio.open_nursery() as nursery:
-            self._wake()
+            self._loop.wake()
             nursery.start_soon(self._report_stopping)
             yield
             nursery.cancel_scope.cancel()
@@ -168,7 +168,7 @@ class Agent:
         self._found = await self._driver.find()
         if not await self._following.ask(await self._report()):
             return REPEAT_S
-        delay_s = LOOK_INTERVAL_S
+        delay_s = liveness.COMPUTE.report_s
         for id_, wish in list(self._following.wishes.items()):
             self._moves.steer(id_, wish.guest, nursery)
             delay_s = min(delay_s, REPEAT_S if id_ in busy else self._tend(id_, wish, nursery))
@@ -180,19 +180,19 @@ class Agent:
         if wish.guest is None and found is None:
             self._following.wishes.pop(guest_id)
             self._cases.pop(guest_id, None)
-            return LOOK_INTERVAL_S
+            return liveness.COMPUTE.report_s
         if case is None or case.revision != wish.revision:
             case = self._cases[guest_id] = _Case(wish.revision)
         if found is not None and not self._is_ours(found):
             case.problem = "what runs in its place was not started by this cloud"
-            return LOOK_INTERVAL_S
+            return liveness.COMPUTE.report_s
         if wish.guest and wish.guest.migration:
             self._moves.follow(wish.guest, wish.guest.migration, found, nursery)
             return REPEAT_S
         case.note(found)
         now = trio.current_time()
         if not (steps := plan(wish.guest, found, now - wish.since)):
-            return LOOK_INTERVAL_S
+            return liveness.COMPUTE.report_s
         if now < case.rests_until:
             return case.rests_until - now
         if found and found.phase is Phase.STALLED:  # it stalls again at once while its disk is away
@@ -211,7 +211,7 @@ class Agent:
         return Report(
             cloud=self._cloud,
             name=self._name,
-            epoch=self._following.epoch,
+            epoch=self._following.epoch.number,
             revision=self._following.revision,
             host=replace(host, address=self._door.address if self._door else ""),
             guests={id_: self._moves.told(id_, found) for id_, found in self._found.items()},
@@ -233,24 +233,4 @@ class Agent:
         finally:
             case.is_busy = False
         if not all(isinstance(step, PressPower | Unplug) for step in steps):
-            self._woken.set()  # else the guest takes its time, and the driver says when it is done
-
-    def _wake(self) -> None:
-        self._woken.set()
-
-    async def _hear(self, message: Message) -> None:
-        """Look again when control says that something changed here."""
-        if self._name in message.body["hosts"]:
-            self._woken.set()
-
-    async def _wait_change(self) -> None:
-        """Wait until control or the driver says that something changed."""
-        async with trio.open_nursery() as nursery:
-
-            async def watch() -> None:
-                await self._driver.changed()
-                self._woken.set()
-
-            nursery.start_soon(watch)
-            await self._woken.wait()
-            nursery.cancel_scope.cancel()
+            self._loop.wake()  # else the guest takes its time, and the driver says when it is done

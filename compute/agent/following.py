@@ -8,16 +8,14 @@ from pathlib import Path
 
 import trio
 
+from atoll.agent.epoch import Epoch
+from atoll.agent.liveness import CALL_DEADLINE_S
 from atoll.bus import Body, Bus
 from atoll.failures import Failure
 from atoll.log import get_logger
 from atoll.world import Disk as Files
-from atoll.world import read_file
 from compute.report import Report, dump
 from compute.wanted import CONTROL, Guest, parse
-
-CALL_DEADLINE_S = 10.0
-_NUMBER_SIZE_BYTES_MAX = 20
 
 log = get_logger()
 
@@ -41,7 +39,7 @@ class Following:
     """What control wants of one host, as far as we know.
 
     Attributes:
-        epoch: of control's tables; those of an older one are never followed again.
+        epoch: the highest that control has sent; an older one is refused.
         revision: of the last document that we know.
         wishes: by the guest's id. Where control says nothing of a guest, there is none.
     """
@@ -63,19 +61,13 @@ class Following:
             memory: the file that keeps it.
             heard: is called whenever we know all that control wants.
         """
-        self.epoch = 0
+        self.epoch = Epoch(files, memory)
         self.revision = 0
         self.wishes: dict[str, Wish] = {}
         self._cloud = cloud
         self._bus = bus
-        self._files = files
-        self._memory = memory
         self._heard = heard
         self._is_heard = True
-        try:
-            self.epoch = int(read_file(files, memory, _NUMBER_SIZE_BYTES_MAX))
-        except FileNotFoundError:
-            pass
 
     async def ask(self, report: Report) -> bool:
         """Tell how the host is, and take what changed of what is wanted.
@@ -85,10 +77,9 @@ class Following:
         """
         try:
             while True:
-                told = dump(replace(report, epoch=self.epoch, revision=self.revision))
+                told = dump(replace(report, epoch=self.epoch.number, revision=self.revision))
                 answer = await self._bus.call(CONTROL, told, deadline_s=CALL_DEADLINE_S)
-                if not self._take(answer):
-                    return False
+                self._take(answer)
                 if not answer["more"]:
                     self._is_heard = True
                     self._heard()
@@ -99,20 +90,15 @@ class Following:
             self._is_heard = False
             return False
 
-    def _take(self, answer: Body) -> bool:
-        """Take an answer; return whether it is one to go by."""
+    def _take(self, answer: Body) -> None:
+        """Apply a response; raises `ValueError` if it is stale or from another cloud."""
         epoch, until = int(answer["epoch"]), int(answer["until"])
-        if epoch < self.epoch:
-            log.error("control is older than what was followed", epoch=epoch, followed=self.epoch)
-            return False
         documents = [parse(body) for body in answer["documents"]]
         if any(one.cloud != self._cloud or one.epoch != epoch for one in documents):
             raise ValueError("a document of another cloud or time")
-        if epoch > self.epoch:  # control was restored, and may not know what it knew before
-            self._files.replace(self._memory, str(epoch).encode())
-            self.epoch, self.wishes = epoch, {}
+        if self.epoch.accept(epoch):  # control was restored, and may have forgotten some guests
+            self.wishes = {}
         now = trio.current_time()
         for document in documents:
             self.wishes[document.id] = Wish(document.guest, document.revision, now)
         self.revision = until
-        return True

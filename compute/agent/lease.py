@@ -8,14 +8,13 @@ from pathlib import Path
 
 import trio
 
+from atoll.agent import liveness
 from atoll.log import get_logger
 from atoll.supervisor.lock import holder
 from atoll.world import World, wall_s
 from compute.agent.place import guests_folder, watchdog_lock
 from compute.driver.qemu.process import launch
 
-LEASE_S = 20.0
-"""Longer than between two reports, and well short of when a host counts as down."""
 CHECK_INTERVAL_S = 5.0
 LOG_SIZE_BYTES_MAX = 2**20
 
@@ -38,9 +37,10 @@ class Lease:
     def is_valid(self) -> bool:
         """Return whether it has not run out."""
         try:
-            return abs(wall_s(self._world.clock) - self._file.stat().st_mtime) < LEASE_S
+            age_s = wall_s(self._world.clock) - self._file.stat().st_mtime
         except OSError:
             return False
+        return abs(age_s) < liveness.COMPUTE.lease_s
 
     async def enforce(self) -> None:
         """Have a watchdog whenever there are guests, for ever. On cancel: it goes on."""

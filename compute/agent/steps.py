@@ -9,9 +9,9 @@ from contextlib import ExitStack, asynccontextmanager
 
 import trio
 
+from atoll.agent.liveness import CALL_DEADLINE_S
 from atoll.bus import Bus
 from compute.agent import plan
-from compute.agent.following import CALL_DEADLINE_S
 from compute.driver.interface import Driver, Tap
 from compute.streams import Buffered
 from compute.wanted import DRIVES, Guest

@@ -10,6 +10,7 @@ import trio
 from blake3 import blake3
 from sqlalchemy import Connection, select
 
+from atoll.agent.revisions import Version
 from atoll.bus import Body
 from atoll.sealer import Sealer
 from atoll.web import ServiceContext
@@ -174,7 +175,7 @@ class Compute:
     async def hear(self, report: Report) -> Body:
         """Take note of what an agent tells, and return what it is to know."""
         epoch = self._context.epoch
-        known = report.revision if report.epoch == epoch else -1
+        known = Version(report.epoch, report.revision).resume_after(epoch, start=-1)
 
         def work(transaction: Work) -> Body:
             hearing.hear(transaction, report, self.settings, known)

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 
 from sqlalchemy import or_, select
 
+from atoll.agent.revisions import fill_page
+from atoll.bus import Body
 from compute import model
 from compute.service import migrations, servers
 from compute.service.fleet import hosts
@@ -24,15 +26,18 @@ def tell(work: Work, cloud: str, epoch: int, host: str, since: int) -> Ref:
     """Return the documents of a host that are newer than what it knows, oldest first."""
     last = int(work.connection.scalar(select(model.progress.c.revision)) or 0)
     newer = _newer(work, host, since) if since != last else []
-    documents = [
-        dump(
+    is_truncated = len(newer) == DOCUMENTS_MAX
+
+    def render(change: tuple[Ref, Guest | None]) -> Body:
+        row, guest = change
+        return dump(
             Document(cloud=cloud, epoch=epoch, revision=row["revision"], id=row["id"], guest=guest)
         )
-        for row, guest in newer
-    ]
-    has_more = len(newer) == DOCUMENTS_MAX
-    until = newer[-1][0]["revision"] if has_more else last
-    return {"epoch": epoch, "until": until, "documents": documents, "more": has_more}
+
+    changes = [(row["revision"], (row, guest)) for row, guest in newer]
+    page = fill_page(changes, render, since=since, latest=changes[-1][0] if is_truncated else last)
+    has_more = page.has_more or is_truncated
+    return {"epoch": epoch, "until": page.revision, "documents": page.documents, "more": has_more}
 
 
 def _newer(work: Work, host: str, since: int) -> Sequence[tuple[Ref, Guest | None]]:

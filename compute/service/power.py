@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from sqlalchemy import select
 
+from atoll.agent import liveness
 from atoll.failures import ConflictError
 from compute.errors import StateError
 from compute.service import actions, servers, states
@@ -124,7 +125,7 @@ def overdue(work: Work) -> list[Ref]:
         row
         for row in rows
         if work.now_ms - row["acted_ms"]
-        > (TASK_MS_MAX if hosts.is_heard(work, row["host"]) else hosts.SILENCE_MS_MAX)
+        > (TASK_MS_MAX if hosts.is_heard(work, row["host"]) else liveness.COMPUTE.down_ms)
     ]
 
 

@@ -6,12 +6,16 @@ is prepared, when the first document comes.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import trio
 
+from atoll.agent import liveness
+from atoll.agent.loop import SyncLoop
+from atoll.agent.revisions import Version
 from atoll.bus import Body, Bus, Message
 from atoll.errors import RefusedError
 from atoll.failures import Failure
@@ -36,13 +40,10 @@ CHANGED = "net.changed"
 GATHER_S = 0.1
 """Changes that come within this time are carried out together."""
 
-ASK_INTERVAL_S = 10.0
-"""After which control is asked though it said nothing: what it said may have died with it."""
-
 RETRY_S = 2.0
 """After which what went wrong is tried again, what is new is said again, and servers are asked."""
 
-_CALL_DEADLINE_S = 10.0
+_START = Version(epoch=-1, revision=0)
 
 log = get_logger()
 
@@ -80,13 +81,15 @@ class Agent:
         self._bus = bus
         self._world = world
         self._interval_s = interval_s
-        self._epoch, self._revision = -1, 0  # how far we have followed control
+        self._version = _START  # how far we have followed control
         self._refused: dict[str, str] = {}
         self._report = Report({}, {}, ())
         self._told: Mapping[str, int] = {}
         self._is_told = True
         self._answering = Answering(self._call)
-        self._woken, self._settled = trio.Event(), trio.Event()
+        self._loop = SyncLoop(bus, name, group=f"{CONTROL}.{name}", topic=CHANGED)
+        self._poll_at = self._check_at = -math.inf
+        self._settled = trio.Event()
         self._touching = trio.Lock()  # held by who changes the host
 
     async def run(self) -> None:
@@ -102,32 +105,32 @@ class Agent:
 
     async def _follow(self) -> None:
         async with trio.open_nursery() as nursery:
-            await nursery.start(self._listen)
+            await nursery.start(self._loop.listen)
             nursery.start_soon(self._answering.run)
             nursery.start_soon(self._watch.run)
             nursery.start_soon(self._guard)
             await nursery.start(self._bus.serve, f"{CONTROL}.{self._name}", self._probe)
-            check_at = ask_at = trio.current_time()
-            while True:
-                now, changed = trio.current_time(), set()
-                if self._woken.is_set() or now >= ask_at:
-                    self._woken, ask_at = trio.Event(), now + ASK_INTERVAL_S
-                    changed = await self._ask()
-                await self._settle(None if now >= check_at else changed)
-                if now >= check_at:
-                    check_at = trio.current_time() + self._interval_s
-                if not self._is_told:
-                    await self._tell()
-                soon = trio.current_time() + (RETRY_S if self._host else ASK_INTERVAL_S)
-                with trio.move_on_at(min(check_at, ask_at, soon)):
-                    await self._woken.wait()
-                    await trio.sleep(GATHER_S)
+            await self._loop.run(self._sync, debounce_s=GATHER_S)
+
+    async def _sync(self, was_woken: bool) -> float:
+        """Poll control and check the kernel as far as each is due; return the next delay."""
+        now, changed = trio.current_time(), set()
+        if was_woken or now >= self._poll_at:
+            self._poll_at = now + liveness.NET.report_s
+            changed = await self._ask()
+        await self._settle(None if now >= self._check_at else changed)
+        if now >= self._check_at:
+            self._check_at = trio.current_time() + self._interval_s
+        if not self._is_told:
+            await self._tell()
+        due_s = max(0.0, min(self._check_at, self._poll_at) - trio.current_time())
+        return min(due_s, RETRY_S) if self._host else due_s
 
     async def port(self, id_: str) -> Plugged:
         """Return a guest's port as soon as its rules stand. On cancel: nothing happens."""
         while self._host is None or (port := self._host.ports.get(id_)) is None:
             settled = self._settled
-            self._woken.set()  # control may have told others of it first
+            self._loop.wake()  # control may have told others of it first
             await settled.wait()
         return port
 
@@ -166,7 +169,7 @@ class Agent:
         async with self._touching:
             self._close()
             self._host = self._observer = None
-            self._epoch, self._revision = -1, 0
+            self._version = _START
             self._report, self._told = Report({}, {}, ()), {}
             self._answering.offer({})
             await self._world.threads.run(remove)
@@ -224,33 +227,22 @@ class Agent:
             **({"unknown": len(self._report.unknown)} if self._report.unknown else {}),
         }
 
-    async def _listen(self, task_status: trio.TaskStatus[None]) -> None:
-        """Look again when control says that something changed."""
-
-        async def wake(message: Message) -> None:
-            if self._name in message.body["hosts"]:
-                self._woken.set()
-
-        group = f"net.{self._name}"
-        await self._bus.listen(group, CHANGED, wake, task_status=task_status)
-
     async def _call(self, question: Body) -> Body:
         """Return what control answers this host."""
         told = {"host": self._name, **question}
-        return await self._bus.call(CONTROL, told, deadline_s=_CALL_DEADLINE_S)
+        return await self._bus.call(CONTROL, told, deadline_s=liveness.CALL_DEADLINE_S)
 
     async def _ask(self) -> set[str]:
         """Take the documents that changed; return of what."""
         changed: set[str] = set()
         try:
             while True:
-                since = {"epoch": self._epoch, "revision": self._revision}
-                answer = await self._call({"wanted": since, **self._about})
+                answer = await self._call({"wanted": self._version._asdict(), **self._about})
                 self._watch.follow(answer.get("watch", ()))
                 if answer["documents"]:
                     async with self._touching:
                         changed |= await self._take(answer["documents"])
-                self._epoch, self._revision = int(answer["epoch"]), int(answer["revision"])
+                self._version = Version(int(answer["epoch"]), int(answer["revision"]))
                 if not answer["more"]:
                     return changed
         except (Failure, KeyError, TypeError, ValueError) as error:
@@ -290,7 +282,7 @@ class Agent:
         report = self._report
         done = {id_: at for id_, at in report.done.items() if self._told.get(id_) != at}
         told = {
-            "epoch": self._epoch,
+            "epoch": self._version.epoch,
             "done": done,
             "problems": {**self._refused, **report.problems},
             "unknown": list(report.unknown),

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from atoll.agent.revisions import Version
 from atoll.log import get_logger
 from net import naming
 from net.agent.doors import Doors, open_doors
@@ -418,8 +419,4 @@ def with_forgotten(new: Network, old: Network) -> Network:
 
 
 def _check_age(document: Document, epoch: int, revision: int) -> None:
-    if (document.epoch, document.revision) < (epoch, revision):
-        raise ValueError(
-            f"revision {document.revision} of epoch {document.epoch} is older than what is there: "
-            f"{revision} of {epoch}"
-        )
+    Version(document.epoch, document.revision).check_replaces(Version(epoch, revision))

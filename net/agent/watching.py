@@ -13,12 +13,10 @@ from itertools import islice
 
 import trio
 
+from atoll.agent.liveness import HEARTBEAT_S, MISSED_PINGS_MAX
 from atoll.failures import Failure
 from net.agent.answering import Ask
 
-BEAT_S = 1.0
-MISSES_MAX = 3
-"""A host is unreachable when it left so many pings in a row unanswered."""
 WATCHED_MAX = 16
 
 ECHOES = {
@@ -57,17 +55,19 @@ class Watch:
                 nursery.start_soon(self._beat)
                 for address in self._misses:
                     nursery.start_soon(self._ping, address)
-                await trio.sleep(BEAT_S)
+                await trio.sleep(HEARTBEAT_S)
 
     async def _beat(self) -> None:
-        lost = [str(address) for address, misses in self._misses.items() if misses >= MISSES_MAX]
-        with suppress(Failure), trio.move_on_after(3 * BEAT_S):  # the next one may arrive
+        lost = [
+            str(address) for address, misses in self._misses.items() if misses >= MISSED_PINGS_MAX
+        ]
+        with suppress(Failure), trio.move_on_after(3 * HEARTBEAT_S):  # the next one may arrive
             await self._call({"beat": {"unreachable": lost}})
 
     async def _ping(self, address: IPv4Address | IPv6Address) -> None:
         family, protocol, echo = ECHOES[address.version]
         misses = self._misses.get(address, 0) + 1
-        with suppress(OSError), trio.move_on_after(BEAT_S):  # no route is no answer
+        with suppress(OSError), trio.move_on_after(HEARTBEAT_S):  # no route is no answer
             with trio.socket.socket(family, trio.socket.SOCK_RAW, protocol) as sock:
                 await sock.connect((str(address), 0))
                 await sock.send(echo)

@@ -11,8 +11,8 @@ import trio
 from controls import Control, agent
 from rigs import CLOUD, guest, new_id
 
+from atoll.agent import liveness
 from atoll.world import World, real_world
-from compute.agent.lease import LEASE_S
 from compute.agent.shutdown import shut_down
 from compute.agent.steps import STARTS_AT_ONCE
 from compute.driver.interface import Phase
@@ -251,7 +251,7 @@ async def test_guests_that_shut_down_with_their_host_are_still_wanted(
             await shut_down(driver, 30)
             assert 4 < trio.current_time() - began < 10, "it boots for 5 s, and then obeys"
             for _ in range(60):  # a silent host would be evacuated
-                await lone_control.told(lambda _report: True, LEASE_S)
+                await lone_control.told(lambda _report: True, liveness.COMPUTE.lease_s)
             assert (await driver.find())[one.id].phase is Phase.DEAD
         await lone_control.phase(one, Phase.RUNNING)
         await trio.sleep(10)

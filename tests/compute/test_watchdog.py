@@ -2,20 +2,18 @@
 
 import os
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trio
 from rigs import CLOUD, PATIENCE_S, QemuRig, guest
 
+from atoll.agent import liveness
 from atoll.world import real_world
 from compute.agent import watchdog
-from compute.agent.agent import LOOK_INTERVAL_S
-from compute.agent.following import CALL_DEADLINE_S
-from compute.agent.lease import LEASE_S, Lease
+from compute.agent.lease import Lease
 from compute.driver.interface import Phase
-from compute.service.fleet.hosts import SILENCE_MS_MAX
-from compute.wanted import FENCE_S
 
 
 @pytest.fixture
@@ -23,10 +21,6 @@ def rig(tmp_path: Path, tiny_image: Path) -> Iterator[QemuRig]:
     rig = QemuRig(tmp_path, tiny_image)
     yield rig
     rig.close()
-
-
-def test_control_waits_out_a_lease() -> None:
-    assert LOOK_INTERVAL_S < LEASE_S <= SILENCE_MS_MAX / 1000 - CALL_DEADLINE_S - FENCE_S
 
 
 @pytest.mark.sandbox
@@ -41,7 +35,7 @@ async def test_only_a_guest_without_lease_and_disk_is_frozen(
                 await trio.sleep(0.1)
 
     monkeypatch.setattr(watchdog, "ROUND_S", 0.25)
-    monkeypatch.setattr("compute.agent.lease.LEASE_S", 3600)
+    monkeypatch.setattr(liveness, "COMPUTE", replace(liveness.COMPUTE, lease_s=3600))
     lease, taken = Lease(tmp_path, real_world()), rig.new_disk()
     guests = guest(rig.new_disk()), guest(taken)
     async with rig.open("compute/guests") as driver:

@@ -8,10 +8,10 @@ import pytest
 import trio
 from neutron import Listener, Neutron, address
 
+from atoll.agent.liveness import FAILOVER_S
 from net import model
 from net.service import guests
 from net.service.beginning import begin
-from net.service.hosts.answering import FAILOVER_SILENCE_S
 from net.service.net import ITSELF
 
 pytestmark = pytest.mark.slow
@@ -96,7 +96,7 @@ async def test_routers_leave_a_host_that_is_silent_and_unreachable(cloud: Neutro
 
     cloud.net.heard["h1"] = math.inf
     await second.say(beat={"unreachable": ["192.0.2.1"]})
-    cloud.net.heard["h1"] = trio.current_time() - FAILOVER_SILENCE_S
+    cloud.net.heard["h1"] = trio.current_time() - FAILOVER_S
     await second.say(beat={"unreachable": []})
     assert await second.follow() == set(), "either sign alone moves nothing"
     await second.say(beat={"unreachable": ["192.0.2.1"]})

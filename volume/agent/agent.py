@@ -12,13 +12,16 @@ from uuid import UUID
 
 import trio
 
+from atoll.agent import liveness
+from atoll.agent.epoch import Epoch
+from atoll.agent.loop import SyncLoop
 from atoll.bus import Body, Bus, Message
 from atoll.errors import OperatorError
 from atoll.failures import Failure, InvalidError, UnavailableError
 from atoll.log import get_logger, log_level
 from atoll.object_store import ObjectStore
 from atoll.world import Disk as Files
-from atoll.world import DiskError, World, read_file, real_world
+from atoll.world import DiskError, World, real_world
 from image.stores.own import Part
 from volume import wanted
 from volume.agent.archives import Archives
@@ -27,17 +30,11 @@ from volume.driver.interface import Driver, DriverError
 from volume.settings import ZONE
 from volume.wanted import CHANGED, REPORTS, Answer, Order, Outcome, Report, Room, address_of, due
 
-CALL_DEADLINE_S = 10.0
 LOOK_S = 1.0
 """An export whose process has died is served again after so long; guests wait for 5 s."""
-REPORT_S = 4.0
-"""Control hears of the back end at least so often."""
-LEASE_S = 15.0
-"""Removing chunks stops so long after the last report, before control lets backups go on."""
 TASKS_MAX = 32
 COPIES_MAX = 2
 """So many images, and so many backups, are carried at a time."""
-_NUMBER_SIZE_BYTES_MAX = 20
 _EXPECTED = (DriverError, Failure, OperatorError, DiskError, OSError)
 
 log = get_logger()
@@ -77,7 +74,6 @@ class Agent:
         self._cloud, self._name = cloud, f"{host}@{driver.name}"
         self._zone, self._is_default = zone, is_default
         self._driver, self._bus = driver, bus
-        self._files, self._memory = files, memory
         world = world or real_world()
         self._imaging = Imaging(driver, bus, store, memory.with_suffix(".scratch"), world)
         self._archives = Archives(driver, store, world)
@@ -87,11 +83,8 @@ class Agent:
         self._outcomes: dict[str, Outcome] = {}
         self._troubles: dict[str, str] = {}
         self._room, self._measured_s = Room(size_bytes=0, free_bytes=0), float("-inf")
-        self._wake = trio.Event()
-        try:
-            self._epoch = int(read_file(files, memory, _NUMBER_SIZE_BYTES_MAX))
-        except FileNotFoundError:
-            self._epoch = 0
+        self._loop = SyncLoop(bus, self._name, group=address_of(self._name), topic=CHANGED)
+        self._epoch = Epoch(files, memory)
 
     def status(self) -> Mapping[str, object]:
         """Return how many orders are under way, and what is wrong."""
@@ -100,19 +93,21 @@ class Agent:
     async def run(self) -> None:
         """Look after the disks for ever. On cancel: they are served on."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._bus.listen, address_of(self._name), CHANGED, self._hear)
+            nursery.start_soon(self._loop.listen)
             nursery.start_soon(self._bus.serve, address_of(self._name), self._answer)
             nursery.start_soon(self._revive)
-            while True:
-                self._wake = trio.Event()
-                lease_s = trio.current_time() + LEASE_S
-                try:
-                    self._follow(await self._report(), lease_s, nursery)
-                    self._troubles.pop("report", None)
-                except (DriverError, Failure, ValueError) as error:
-                    self._complain("report", error)
-                with trio.move_on_after(LOOK_S if "report" in self._troubles else REPORT_S):
-                    await self._wake.wait()
+            await self._loop.run(lambda _was_woken: self._sync(nursery))
+
+    async def _sync(self, nursery: trio.Nursery) -> float:
+        """Report, and start the orders that are due; return the delay until the next report."""
+        lease_s = trio.current_time() + liveness.VOLUME.lease_s
+        try:
+            self._follow(await self._report(), lease_s, nursery)
+        except (DriverError, Failure, ValueError) as error:
+            self._complain("report", error)
+            return LOOK_S
+        self._troubles.pop("report", None)
+        return liveness.VOLUME.report_s
 
     async def _revive(self) -> None:
         while True:
@@ -130,11 +125,11 @@ class Agent:
 
     async def _report(self) -> Mapping[str, Order]:
         """Tell control how the back end is, and return the orders that are due."""
-        if trio.current_time() - self._measured_s >= REPORT_S:
+        if trio.current_time() - self._measured_s >= liveness.VOLUME.report_s:
             self._room, self._measured_s = await self._driver.room(), trio.current_time()
         report = Report(
             cloud=self._cloud,
-            epoch=self._epoch,
+            epoch=self._epoch.number,
             name=self._name,
             cluster=self._driver.name if self._driver.is_shared else "",
             zone=self._zone,
@@ -143,13 +138,11 @@ class Agent:
             outcomes=dict(self._outcomes),
         )
         body = report.model_dump(mode="json")
-        told = await self._bus.call(REPORTS, body, deadline_s=CALL_DEADLINE_S)
+        told = await self._bus.call(REPORTS, body, deadline_s=liveness.CALL_DEADLINE_S)
         answer = Answer.model_validate(told)
-        if answer.cloud != self._cloud or answer.epoch < self._epoch:
-            raise ValueError(f"control of {answer.cloud} in its epoch {answer.epoch}")
-        if answer.epoch > self._epoch:
-            self._files.replace(self._memory, str(answer.epoch).encode())
-            self._epoch = answer.epoch
+        if answer.cloud != self._cloud:
+            raise ValueError(f"the control process belongs to cloud {answer.cloud}")
+        self._epoch.accept(answer.epoch)
         for id_ in report.outcomes:
             del self._outcomes[id_]
         return answer.orders
@@ -190,7 +183,7 @@ class Agent:
             outcome = Outcome(order=order, problem=f"The agent failed: {error!r}")
         del self._running[id_]
         self._outcomes[id_] = outcome
-        self._wake.set()
+        self._loop.wake()
 
     async def _change(self, order: wanted.DiskOrder) -> str:
         driver = self._driver
@@ -245,7 +238,3 @@ class Agent:
         except _EXPECTED as error:
             raise UnavailableError(str(error)) from error
         raise InvalidError("This is no question for a back end.")
-
-    async def _hear(self, message: Message) -> None:
-        if self._name in message.body.get("hosts", ()):
-            self._wake.set()

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from sqlalchemy import select
 
+from atoll.agent import liveness
 from atoll.failures import ConflictError, InvalidError
 from volume.errors import MissingError, StateError
 from volume.model import attachments, volumes
@@ -280,7 +281,7 @@ def end_late(work: Work, connected: Mapping[str, bool | None]) -> int:
     askable = {id_ for name, _, id_ in late_exports(work) if backends.get(work, name).is_up}
     count = 0
     for one in work.late(attachments):
-        id_, may_wait = one["id"], work.now_ms < one["deadline_ms"] + backends.SILENCE_MS_MAX
+        id_, may_wait = one["id"], work.now_ms < one["deadline_ms"] + liveness.VOLUME.down_ms
         if may_wait and id_ in askable and connected.get(id_) is None:
             if id_ in connected:
                 _doubt(work, one)

@@ -8,6 +8,7 @@ from typing import Any
 
 from sqlalchemy import bindparam, func, select, update
 
+from atoll.agent import liveness
 from atoll.failures import InvalidError
 from volume.errors import MissingError
 from volume.model import hosts, volumes
@@ -15,8 +16,6 @@ from volume.scheduler import Backend, Request, choose
 from volume.service.work import Work
 from volume.wanted import GIB, Report
 
-SILENCE_MS_MAX = 20_000
-"""A back end that was not heard of for so long is down."""
 _ALL = select(hosts).order_by(hosts.c.name)
 _CHANGE = update(hosts).where(hosts.c.name == bindparam("backend"))
 _PROVISIONED = (
@@ -48,7 +47,8 @@ def known(work: Work) -> dict[str, Backend]:
     found = {}
     for row in work.rows(_ALL):
         del row["number"]
-        found[row["name"]] = Backend(**row, is_up=work.now_ms - row["heard_ms"] <= SILENCE_MS_MAX)
+        is_up = work.now_ms - row["heard_ms"] <= liveness.VOLUME.down_ms
+        found[row["name"]] = Backend(**row, is_up=is_up)
     return found
 
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 
 from sqlalchemy import Table
 
+from atoll.agent import liveness
 from atoll.sql import notify
 from volume import model
 from volume.scheduler import Backend
@@ -29,15 +30,13 @@ RETRY_MS = 5000
 """After which a cleanup that failed is tried again."""
 ORDERS_MAX = 1000
 """Of one answer."""
-FRESH_MS = 3900
-"""Just less than the time between the reports of an agent that nobody wakes."""
 _RESTING = ("available", "in-use", "maintenance", "error", "error_deleting")
 
 
 def answer(work: Work, report: Report) -> dict[str, Order] | None:
     """Do as `hear` without a write, if a report without outcomes has no news either."""
     known = backends.known(work).get(report.name)
-    if not known or not 0 <= work.now_ms - known.heard_ms < FRESH_MS:
+    if not known or not 0 <= work.now_ms - known.heard_ms < liveness.VOLUME.record_s * 1000:
         return None
     has_news = any(getattr(known, name) != one for name, one in backends.facts(report).items())
     own = _own(orders.ready(work), report.name)

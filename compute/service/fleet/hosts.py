@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from sqlalchemy import ColumnElement, select
 
+from atoll.agent import liveness
 from compute import model
 from compute.errors import MissingError
 from compute.service.work import Ref, Work
 
 HOSTS, TOMBSTONES = model.hosts, model.tombstones
 ZONE = "nova"
-SILENCE_MS_MAX = 35_000
-"""A host that was not heard of for so long counts as down. Agents report every 10 s."""
-GAP_MS_MAX = 20_000
+_OUTAGE_MS = liveness.OUTAGE_S * 1000
 
 
 class Contact:
@@ -24,18 +23,19 @@ class Contact:
 
     def note(self, now_ms: int) -> None:
         """Take in that some host was heard."""
-        if now_ms - self._last_ms > GAP_MS_MAX:
+        if now_ms - self._last_ms > _OUTAGE_MS:
             self._since_ms = now_ms
         self._last_ms = now_ms
 
     def is_steady(self, now_ms: int) -> bool:
         """Return whether hosts were heard all the time that it takes one to count as down."""
-        return now_ms - self._last_ms <= GAP_MS_MAX and now_ms - self._since_ms >= SILENCE_MS_MAX
+        is_current = now_ms - self._last_ms <= _OUTAGE_MS
+        return is_current and now_ms - self._since_ms >= liveness.COMPUTE.down_ms
 
 
 def is_up(work: Work) -> ColumnElement[bool]:
     """Return the condition of hosts that were heard of lately, and not declared down."""
-    return (HOSTS.c.heard_ms >= work.now_ms - SILENCE_MS_MAX) & ~HOSTS.c.is_forced_down
+    return (HOSTS.c.heard_ms >= work.now_ms - liveness.COMPUTE.down_ms) & ~HOSTS.c.is_forced_down
 
 
 def list_hosts(work: Work, *conditions: ColumnElement[bool]) -> list[Ref]:

@@ -12,6 +12,7 @@ from typing import Any
 
 from sqlalchemy import delete, insert, select, update
 
+from atoll.agent import liveness
 from net import model
 from net.errors import AgentNotFound, NotSchedulable
 from net.service.extensions import metering
@@ -21,7 +22,6 @@ from net.service.work import Ref, Work
 
 HOSTS = model.hosts
 WATCHED_MAX = 8
-_HEARD_STEP_S = 15  # an idle cloud writes no more often
 _TYPES = {"ovs": "Open vSwitch agent", "openvswitch": "Open vSwitch agent"}
 
 
@@ -175,7 +175,7 @@ def _heard(work: Work, name: str) -> Ref:
     """Return a host that was just heard of, maybe for the first time."""
     enrol(work, name)
     (row,) = work.where(HOSTS, name=name)
-    if abs(work.now_s - row["heard_s"]) >= _HEARD_STEP_S:
+    if abs(work.now_s - row["heard_s"]) >= liveness.NET.record_s:
         _store(work, row, {"heard_s": int(work.now_s)})
     return row
 

@@ -10,13 +10,12 @@ from collections.abc import Sequence
 
 import trio
 
+from atoll.agent import liveness
 from atoll.bus import Body, Message
 from atoll.log import get_logger
 from net.service.hosts import agents, delivery, scheduling
 from net.service.metadata import tell_guest
 from net.service.net import ITSELF, Net
-
-FAILOVER_SILENCE_S = 4.0
 
 log = get_logger()
 
@@ -44,6 +43,6 @@ async def _suspect(net: Net, addresses: Sequence[str], witness: str) -> None:
     now_s = trio.current_time()
     for name, host in (await net.read(ITSELF, scheduling.all_hosts)).items():
         is_suspect = host["address"] in addresses and not host["is_failed"]
-        if is_suspect and now_s - net.heard.setdefault(name, now_s) >= FAILOVER_SILENCE_S:
+        if is_suspect and now_s - net.heard.setdefault(name, now_s) >= liveness.FAILOVER_S:
             log.warning("a host has failed; others take its routers", host=name, witness=witness)
             await net.write(ITSELF, agents.fail, name)

@@ -9,17 +9,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pydantic_core import to_json
 from sqlalchemy import delete, func, insert, select, update
 
+from atoll.agent.revisions import Version, fill_page
+from atoll.bus import Body
 from net import model
 from net.service.hosts import scheduling
 from net.service.hosts.documents import thing_of
 from net.service.owners import DHCP
 from net.service.work import Ref, Work
 from net.wanted import Document, dump
-
-ANSWER_SIZE_BYTES_MAX = 4 * 2**20
 
 _SENT = model.deliveries
 _PLACING = {
@@ -58,7 +57,7 @@ def tell(work: Work, cloud: str, host: str, epoch: int, revision: int) -> Ref:
         epoch: that it knows.
         revision: up to which it knows all.
     """
-    since, size = revision if epoch == work.epoch else 0, 0
+    since = Version(epoch, revision).resume_after(work.epoch, start=0)
     answer: Ref = {"epoch": work.epoch, "revision": since, "documents": [], "more": False}
     found = work.where(model.hosts, name=host, is_used=True)
     if not found:
@@ -72,18 +71,20 @@ def tell(work: Work, cloud: str, host: str, epoch: int, revision: int) -> Ref:
             answer["documents"].append(
                 dump(Document(cloud=cloud, epoch=work.epoch, revision=0, id=id_, thing=None))
             )
-    newer = select(_SENT).where(_SENT.c.host == host, _SENT.c.revision > since)
-    for row in work.rows(newer.order_by(_SENT.c.revision)):
-        if size > ANSWER_SIZE_BYTES_MAX and row["revision"] > answer["revision"]:
-            return answer | {"more": True}
-        answer["revision"] = row["revision"]
+
+    def render(row: Ref) -> Body:
         thing = None if row["is_gone"] else thing_of(work, row["kind"], row["id"], found[0])
-        document = Document(
-            cloud=cloud, epoch=work.epoch, revision=row["revision"], id=row["id"], thing=thing
+        return dump(
+            Document(
+                cloud=cloud, epoch=work.epoch, revision=row["revision"], id=row["id"], thing=thing
+            )
         )
-        answer["documents"].append(dump(document))
-        size += len(to_json(answer["documents"][-1]))
-    return answer | {"revision": work.next_revision() - 1}
+
+    newer = select(_SENT).where(_SENT.c.host == host, _SENT.c.revision > since)
+    changes = [(row["revision"], row) for row in work.rows(newer.order_by(_SENT.c.revision))]
+    page = fill_page(changes, render, since=since, latest=work.next_revision() - 1)
+    answer["documents"] += page.documents
+    return answer | {"revision": page.revision, "more": page.has_more}
 
 
 def acknowledge(work: Work, host: str, done: Mapping[str, int]) -> None:

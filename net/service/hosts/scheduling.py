@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from sqlalchemy import Table, select, update
 
+from atoll.agent import liveness
 from net import model
 from net.errors import ZoneNotFound
 from net.service import addresses
@@ -18,9 +19,6 @@ from net.service.extensions import segments
 from net.service.kinds import grouped
 from net.service.owners import INTERFACE, LEGS, OURS, ZONE
 from net.service.work import Ref, Work
-
-SILENCE_S_MAX = 75
-"""An agent that was not heard of for so long counts as dead, as it does in Neutron."""
 
 _JOINED = (model.hosts.c.ordinal, model.hosts.c.created_at, model.hosts.c.id)
 
@@ -45,7 +43,7 @@ def bindings_on(host: str, first: str) -> tuple[str, ...]:
 
 def is_alive(work: Work, host: Ref) -> bool:
     """Return whether the agent of a host is heard of."""
-    return not host["is_failed"] and work.now_s - host["heard_s"] <= SILENCE_S_MAX
+    return not host["is_failed"] and work.now_s - host["heard_s"] <= liveness.NET.down_s
 
 
 def zones(work: Work) -> set[str]:
