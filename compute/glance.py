@@ -25,14 +25,14 @@ class Glance:
 
     async def get(self, project_id: str, image_id: str) -> Image:
         """Return an image that a project sees."""
-        return _image(await self._images.get(project_id, image_id))
+        return _image(await self._images.get(project_id, image_id), project_id)
 
     async def find(self, project_id: str, properties: Mapping[str, str]) -> Sequence[Image]:
         """Return the active images of a project's own that have some properties."""
         asker, page = Asker(project_id, is_admin=False), where(owner=project_id, status="active")
         query = service.Query(properties=properties)
         return [
-            _image(one)
+            _image(one, project_id)
             for one in await self._images.database.read(service.find, asker, page, query)
         ]
 
@@ -66,7 +66,7 @@ class Glance:
         await self._images.remove(project_id, image_id)
 
 
-def _image(found: Mapping[str, Any]) -> Image:
+def _image(found: Mapping[str, Any], project_id: str) -> Image:
     size_bytes = found["virtual_size"] or found["size"] or 0
     return Image(
         id=found["id"],
@@ -75,4 +75,5 @@ def _image(found: Mapping[str, Any]) -> Image:
         size_gib=max(found["min_disk"], -(-size_bytes // _GIB)),
         memory_mib_min=found["min_ram"],
         properties=properties_of(found),
+        is_foreign=found["owner"] != project_id,
     )

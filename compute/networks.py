@@ -44,6 +44,21 @@ class Owner:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Interfaces:
+    """The ports of a server, according to the compute service's own table.
+
+    Attributes:
+        server_id: of the server.
+        project_id: of the server's project.
+        port_ids: of its ports.
+    """
+
+    server_id: str
+    project_id: str
+    port_ids: Sequence[str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Address:
     """An address of a server.
 
@@ -74,7 +89,6 @@ class Port:
 
     Attributes:
         id: of the port.
-        server_id: whose it is.
         network_id: that it is in.
         network: the network's name.
         mac: address of the interface.
@@ -85,7 +99,6 @@ class Port:
     """
 
     id: str
-    server_id: str
     network_id: str
     network: str
     mac: str
@@ -145,23 +158,23 @@ class Networks(Protocol):
     async def auto_allocate(self, project_id: str) -> str:
         """Return the id of a network with a way out, made for a project that has none."""
 
-    async def bind_also(self, server_id: str, host: str) -> None:
+    async def bind_also(self, interfaces: Interfaces, host: str) -> None:
         """Have the ports of a server ready on a second host."""
 
-    async def activate(self, server_id: str, host: str) -> None:
+    async def activate(self, interfaces: Interfaces, host: str) -> None:
         """Have the packets of a server go to a host."""
 
-    async def unbind(self, server_id: str, host: str) -> None:
+    async def unbind(self, interfaces: Interfaces, host: str) -> None:
         """Have the ports of a server no longer on a host."""
 
-    async def add_address(self, server_id: str, network_id: str) -> None:
+    async def add_address(self, interfaces: Interfaces, network_id: str) -> None:
         """Give a server one more address in a network that it is in.
 
         Raises:
             Failure: it is not, or there is no address left.
         """
 
-    async def remove_address(self, server_id: str, address: str) -> None:
+    async def remove_address(self, interfaces: Interfaces, address: str) -> None:
         """Take an address from a server.
 
         Raises:
@@ -169,18 +182,18 @@ class Networks(Protocol):
         """
 
     async def ports(
-        self, server_ids: Collection[str], *, with_subnets: bool = False
-    ) -> Mapping[str, Sequence[Port]]:
-        """Return the ports of servers, by the server's id, in the order in which they came."""
+        self, port_ids: Collection[str], *, with_subnets: bool = False
+    ) -> Mapping[str, Port]:
+        """Return those of the ports that still exist, by their ids."""
 
-    async def join(self, project_id: str, server_id: str, group: str) -> None:
+    async def join(self, interfaces: Interfaces, group: str) -> None:
         """Put all ports of a server into a security group, by its name or id.
 
         Raises:
             Failure: there is no such group.
         """
 
-    async def leave(self, project_id: str, server_id: str, group: str) -> None:
+    async def leave(self, interfaces: Interfaces, group: str) -> None:
         """Take all ports of a server out of a security group, by its name or id.
 
         Raises:

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 from sqlalchemy import func, select
 
-from compute.networks import Address, Asked, Owner, Port
+from compute.networks import Address, Asked, Interfaces, Owner, Port
 from net import model
 from net.service import guests
-from net.service.guests import Holder
+from net.service.guests import Guest, Holder
 from net.service.net import ITSELF, Caller, Net
 from net.service.work import Ref, Work
 
@@ -92,49 +92,54 @@ class Neutron:
         caller = Caller(project_id, is_admin=False, quotas=quotas)
         return await self._net.write(caller, guests.auto_allocate)
 
-    async def bind_also(self, server_id: str, host: str) -> None:
+    async def bind_also(self, interfaces: Interfaces, host: str) -> None:
         """Have the ports of a server ready on a second host."""
-        await self._net.write(ITSELF, guests.bind_also, server_id, host)
+        await self._net.write(ITSELF, guests.bind_also, _guest(interfaces), host)
 
-    async def activate(self, server_id: str, host: str) -> None:
+    async def activate(self, interfaces: Interfaces, host: str) -> None:
         """Have the packets of a server go to a host."""
-        await self._net.write(ITSELF, guests.activate, server_id, host)
+        await self._net.write(ITSELF, guests.activate, _guest(interfaces), host)
 
-    async def unbind(self, server_id: str, host: str) -> None:
+    async def unbind(self, interfaces: Interfaces, host: str) -> None:
         """Have the ports of a server no longer on a host."""
-        await self._net.write(ITSELF, guests.unbind, server_id, host)
+        await self._net.write(ITSELF, guests.unbind, _guest(interfaces), host)
 
-    async def add_address(self, server_id: str, network_id: str) -> None:
+    async def add_address(self, interfaces: Interfaces, network_id: str) -> None:
         """Give a server one more address in a network that it is in."""
-        await self._net.write(ITSELF, guests.add_address, server_id, network_id)
+        await self._net.write(ITSELF, guests.add_address, _guest(interfaces), network_id)
 
-    async def remove_address(self, server_id: str, address: str) -> None:
+    async def remove_address(self, interfaces: Interfaces, address: str) -> None:
         """Take an address from a server."""
-        await self._net.write(ITSELF, guests.remove_address, server_id, address)
+        await self._net.write(ITSELF, guests.remove_address, _guest(interfaces), address)
 
     async def ports(
-        self, server_ids: Collection[str], *, with_subnets: bool = False
-    ) -> Mapping[str, Sequence[Port]]:
-        """Return the ports of servers, by the server's id."""
+        self, port_ids: Collection[str], *, with_subnets: bool = False
+    ) -> Mapping[str, Port]:
+        """Return those of the ports that still exist, by their ids."""
 
-        def work(transaction: Work) -> Mapping[str, Sequence[Port]]:
-            found: dict[str, list[Port]] = {}
-            for port in map(_port, guests.show(transaction, server_ids)):
-                shown = _with_subnets(transaction, port) if with_subnets else port
-                found.setdefault(port.server_id, []).append(shown)
-            return found
+        def work(transaction: Work) -> Mapping[str, Port]:
+            return {
+                port.id: _with_subnets(transaction, port) if with_subnets else port
+                for port in map(_port, guests.show(transaction, port_ids))
+            }
 
         return await self._net.read(ITSELF, work)
 
-    async def join(self, project_id: str, server_id: str, group: str) -> None:
+    async def join(self, interfaces: Interfaces, group: str) -> None:
         """Put all ports of a server into a security group."""
-        caller = Caller(project_id, is_admin=True)
-        await self._net.write(caller, guests.change_groups, server_id, join=group)
+        caller = Caller(interfaces.project_id, is_admin=True)
+        await self._net.write(caller, guests.change_groups, _guest(interfaces), join=group)
 
-    async def leave(self, project_id: str, server_id: str, group: str) -> None:
+    async def leave(self, interfaces: Interfaces, group: str) -> None:
         """Take all ports of a server out of a security group."""
-        caller = Caller(project_id, is_admin=True)
-        await self._net.write(caller, guests.change_groups, server_id, leave=group)
+        caller = Caller(interfaces.project_id, is_admin=True)
+        await self._net.write(caller, guests.change_groups, _guest(interfaces), leave=group)
+
+
+def _guest(interfaces: Interfaces) -> Guest:
+    return Guest(
+        id=interfaces.server_id, project_id=interfaces.project_id, port_ids=interfaces.port_ids
+    )
 
 
 def _port(row: Ref) -> Port:
@@ -142,7 +147,6 @@ def _port(row: Ref) -> Port:
     floating = [Address(ip=ip, is_floating=True) for ip in row["floating_ips"]]
     return Port(
         id=row["id"],
-        server_id=row["device_id"],
         network_id=row["network_id"],
         network=row["network"],
         mac=row["mac_address"],

@@ -20,6 +20,7 @@ class Image:
         size_gib: that a disk must have at least.
         memory_mib_min: that a server must have at least.
         properties: what else is said of it.
+        is_foreign: whether it belongs to another project than the one that asked for it.
     """
 
     id: str
@@ -28,6 +29,7 @@ class Image:
     size_gib: int
     memory_mib_min: int = 0
     properties: Mapping[str, Any] = field(default_factory=dict)
+    is_foreign: bool = False
 
     def for_guests(self) -> dict[str, Any]:
         """Return what a server keeps of the image, which may go before it."""

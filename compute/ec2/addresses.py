@@ -11,7 +11,7 @@ from compute.ec2.ids import ADDRESS, ASSOCIATION, INSTANCE, INTERFACE, Id, missi
 from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.networks import Port
-from compute.service import servers
+from compute.service import interfaces, servers
 from net.service import floating
 from net.service.floating import FLOATING_IPS
 from net.service.networks import NETWORKS
@@ -46,24 +46,25 @@ async def show_addresses(account: Account) -> list[Shown]:
     def work(transaction: Work) -> list[Ref]:
         return floating.show(transaction, FLOATING_IPS.list(transaction))
 
-    return [_show(account, row) for row in await account.read_net(work)]
+    rows = await account.read_net(work)
+    port_ids = [row["port_id"] for row in rows if row["port_id"]]
+    attached = await account.read_compute(interfaces.of_ports, account.project_id, port_ids)
+    return [_show(account, row, attached.get(row["port_id"])) for row in rows]
 
 
-def _show(account: Account, row: Ref) -> Shown:
+def _show(account: Account, row: Ref, interface: Ref | None) -> Shown:
     shown: dict[str, Any] = {
         "allocationId": Id(ADDRESS, row["id"]),
         "publicIp": row["floating_ip_address"],
         "domain": "vpc",
         "tagSet": {},
     }
-    port = row["port_details"]
-    if port is None:
+    if row["port_details"] is None:
         return shown
-    is_server = port["device_owner"].startswith("compute:")
     return {
         **shown,
         "associationId": Id(ASSOCIATION, row["id"]),
-        "instanceId": Id(INSTANCE, port["device_id"]) if is_server else "",
+        "instanceId": Id(INSTANCE, interface["server_id"]) if interface else "",
         "networkInterfaceId": Id(INTERFACE, row["port_id"]),
         "networkInterfaceOwnerId": account.id,
         "privateIpAddress": row["fixed_ip_address"],
@@ -192,7 +193,7 @@ async def _port_of(account: Account, instance_id: str) -> Port:
     """Return the first network interface of an instance."""
     server_id = await account.find(INSTANCE, instance_id)
     await account.read_compute(servers.find, server_id)
-    ports = (await account.ec2.compute.neighbours.networks.ports([server_id])).get(server_id)
+    ports = (await account.ec2.compute.ports([server_id])).get(server_id)
     if not ports:
         told = f"The instance {instance_id} has no network interface yet."
         raise Refusal("InvalidInstanceID", told)

@@ -94,10 +94,11 @@ async def modify_instance_attribute(account: Account, asked: ModifyInstanceAttri
     server_id = await account.find(INSTANCE, asked.instance_id)
     await account.read_compute(servers.find, server_id)
     groups = await account.find_all(GROUP, asked.group_id)
+    port_ids = (await account.ec2.compute.interfaces(server_id)).port_ids
 
     def work(transaction: Work) -> None:
         for row in PORTS.list(transaction):
-            if row["device_id"] == server_id:
+            if row["id"] in port_ids:
                 ports.change(transaction, row, {"security_groups": groups})
 
     if groups:

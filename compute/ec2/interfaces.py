@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from typing import Annotated, Any
 
@@ -25,6 +26,7 @@ from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.ec2.topology import Topology, topology
 from compute.networks import Asked as Wanted
+from compute.service import interfaces
 from compute.service.sagas.plugging import plug_in, unplug
 from net.service import ports
 from net.service.groups import GROUPS
@@ -72,14 +74,19 @@ async def _find(account: Account, here: Topology) -> list[Shown]:
         for one in await show_addresses(account)
         if "networkInterfaceId" in one
     }
+    port_ids = [row["id"] for row in rows]
+    attached = await account.read_compute(interfaces.of_ports, account.project_id, port_ids)
     indexes: dict[str, int] = {}
+    counts: Counter[str] = Counter()
+    for port_id, interface in attached.items():
+        indexes[port_id] = counts[interface["server_id"]]
+        counts[interface["server_id"]] += 1
     found: list[Shown] = []
     for row in sorted(rows, key=lambda row: (row["created_at"], row["id"])):
-        index = indexes.get(row["device_id"], 0)
-        indexes[row["device_id"]] = index + 1
         shown = _show(account, row, here, names)
-        if row["device_owner"].startswith("compute:"):
-            shown["attachment"] = _attachment(account, row, index)
+        if row["id"] in attached:
+            place = attached[row["id"]]["server_id"], indexes[row["id"]]
+            shown |= {"status": "in-use", "attachment": _attachment(account, row, *place)}
         if row["id"] in public:
             shown["association"] = public[row["id"]]
         found.append(shown)
@@ -114,10 +121,10 @@ def _show(account: Account, row: Ref, here: Topology, names: Mapping[str, str]) 
     }
 
 
-def _attachment(account: Account, row: Ref, index: int) -> Mapping[str, Any]:
+def _attachment(account: Account, row: Ref, server_id: str, index: int) -> Mapping[str, Any]:
     return {
         "attachmentId": Id(ATTACHMENT, row["id"]),
-        "instanceId": Id(INSTANCE, row["device_id"]),
+        "instanceId": Id(INSTANCE, server_id),
         "instanceOwnerId": account.id,
         "deviceIndex": index,
         "status": "attached",
@@ -232,10 +239,10 @@ class DetachNetworkInterface(Asked):
 async def detach_network_interface(account: Account, asked: DetachNetworkInterface) -> Answer:
     """Take a network interface from its instance."""
     port_id = await account.find(ATTACHMENT, asked.attachment_id)
-    row = await account.read_net(PORTS.see, port_id)
-    if not row["device_owner"].startswith("compute:"):
+    attached = await account.read_compute(interfaces.of_ports, account.project_id, [port_id])
+    if not attached:
         raise missing(ATTACHMENT, asked.attachment_id)
-    await account.write_compute(unplug, row["device_id"], port_id)
+    await account.write_compute(unplug, attached[port_id]["server_id"], port_id)
     return None
 
 

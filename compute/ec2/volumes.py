@@ -86,12 +86,15 @@ def moment(time: str) -> str:
 
 
 async def _attachments(account: Account, held: Iterable[Ref]) -> list[dict[str, Any]]:
-    """Return attachments as EC2 shows them. Those to other things than servers have no instance."""
+    """Return attachments as EC2 shows them.
+
+    Only those that the compute service made have an instance: a client may name any server.
+    """
     rows = list(held)
     disks = {
         disk["attachment_id"]: disk
         for disk in await account.read_compute(
-            servers.disks_of, *{row["server_id"] for row in rows if row["server_id"]}
+            servers.disks_of, *{row["server_id"] for row in rows if row["is_guarded"]}
         )
     }
     named = await account.facts_of((disk["id"] for disk in disks.values()), Fact.DEVICE)
@@ -99,7 +102,7 @@ async def _attachments(account: Account, held: Iterable[Ref]) -> list[dict[str, 
     return [
         {
             "volumeId": Id(VOLUME, row["volume_id"]),
-            "instanceId": Id(INSTANCE, row["server_id"]) if row["server_id"] else None,
+            "instanceId": Id(INSTANCE, row["server_id"]) if row["is_guarded"] else None,
             "device": devices.get(row["id"]) or row["device"],
             "status": "attached" if row["status"] == "attached" else "attaching",
             "attachTime": moment(row["attached_at"]) if row["attached_at"] else None,

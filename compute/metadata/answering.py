@@ -1,4 +1,4 @@
-"""Answers the guests of a cloud; the network's service says which of them asks.
+"""Answers the guests of a cloud; the network service says from which port a request comes.
 
 Whoever can make a guest fetch addresses must not get at this by that alone: a client may ask for a
 token first, and send it with each question (version 2 of EC2's instance metadata service).
@@ -23,6 +23,7 @@ from compute.metadata.drive import build_drive
 from compute.metadata.first_boot import FirstBoot
 from compute.service import servers
 from compute.service.compute import Compute
+from compute.service.interfaces import server_at
 from compute.service.work import ITSELF, Ref, Work
 from compute.wanted import DRIVES
 
@@ -56,7 +57,8 @@ AGENTS = {"compute.metadata": tell_guest, DRIVES: send_drive}
 
 async def _answer(compute: Compute, asked: Body) -> tuple[int, str, bytes]:
     path, headers = unquote(str(asked["target"]).partition("?")[0]), asked["headers"]
-    server_id, now_s = str(asked["server"]), compute.now_s()
+    where = str(asked["project"]), str(asked["port"])
+    server_id, now_s = await compute.read(ITSELF, server_at, *where), compute.now_s()
     if path == TOKEN_PATH:
         return _give_token(compute, server_id, asked, now_s)
     if TOKEN in headers and not _is_good(compute, server_id, str(headers[TOKEN]), now_s):
@@ -104,7 +106,7 @@ def _read(work: Work, server_id: str) -> tuple[Ref, list[Ref], list[Ref]]:
 async def _facts(compute: Compute, server_id: str) -> Facts:
     """Return what a guest is told of its server; raises `NotFoundError`."""
     server, disks, interfaces = await compute.read(ITSELF, _read, server_id)
-    found = await compute.neighbours.networks.ports([server_id], with_subnets=True)
+    found = await compute.ports([server_id], with_subnets=True)
     ports = {port.id: port for port in found.get(server_id, ())}
     interfaces = [one for one in interfaces if one["id"] in ports]
     devices = [

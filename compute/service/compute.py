@@ -8,16 +8,15 @@ from typing import Concatenate, ParamSpec, TypeVar
 
 import trio
 from blake3 import blake3
-from sqlalchemy import Connection, select
+from sqlalchemy import Connection
 
 from atoll.agent.revisions import Version
 from atoll.bus import Body
 from atoll.sealer import Sealer
 from atoll.web import ServiceContext
-from compute import model
-from compute.networks import Networks, Port
+from compute.networks import Interfaces, Networks, Port
 from compute.report import Report
-from compute.service import documents
+from compute.service import documents, interfaces
 from compute.service.bundle_key import BundleKey
 from compute.service.fleet import hearing
 from compute.service.fleet.hosts import Contact
@@ -144,15 +143,18 @@ class Compute:
         self, server_ids: Collection[str], *, with_subnets: bool = False
     ) -> Mapping[str, Sequence[Port]]:
         """Return the ports of servers, each server's in the order of its interfaces."""
-        found = await self.neighbours.networks.ports(server_ids, with_subnets=with_subnets)
-        table, several = model.interfaces, [id_ for id_, ports in found.items() if len(ports) > 1]
-        numbered = select(table.c.id, table.c.number).where(table.c.server_id.in_(several))
-        rows = await self.read(ITSELF, Work.rows, numbered) if several else []
-        order = {row["id"]: row["number"] for row in rows}
-        return {
-            id_: sorted(ports, key=lambda port: order.get(port.id, 0))
-            for id_, ports in found.items()
-        }
+        rows = await self.read(ITSELF, interfaces.of_servers, server_ids)
+        ids = [row["id"] for row in rows]
+        ports = await self.neighbours.networks.ports(ids, with_subnets=with_subnets) if ids else {}
+        found: dict[str, list[Port]] = {}
+        for row in rows:
+            if row["id"] in ports:
+                found.setdefault(row["server_id"], []).append(ports[row["id"]])
+        return found
+
+    async def interfaces(self, server_id: str) -> Interfaces:
+        """Return which ports a server has, for a request to the network service."""
+        return await self.read(ITSELF, interfaces.of_server, server_id)
 
     async def until(self, server_id: str, is_so: Callable[[Work], object]) -> None:
         """Wait until something is true of a server; cancel it at a deadline."""

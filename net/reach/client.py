@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import ssl
 from collections.abc import Mapping
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from ipaddress import ip_address
 from typing import Any
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 
 from atoll.errors import OperatorError
 from atoll.http.client import HttpClient, HttpFailedError
@@ -84,15 +84,24 @@ class Client:
         """Return the ports of a server, or one port."""
         if not name:
             raise OperatorError("a server or port cannot be found by an empty name")
-        found = await self._ports(id=name) or await self._ports(device_id=name)
+        found = await self._ports(id=name)
         if not found and "compute" in self._urls:
             servers = (await self._request(f"{self._urls['compute']}/servers"))["servers"]
-            for server in _unique(name, [one for one in servers if one["name"] == name]):
-                found = await self._ports(device_id=server["id"])
+            named = _unique(name, [one for one in servers if one["name"] == name])
+            with suppress(OperatorError):  # it is neither the name nor the id of a server
+                found = await self._attached(named[0]["id"] if named else name)
+        elif not found:
+            found = await self._ports(device_id=name)
         found = found or _unique(name, await self._ports(name=name))
         if not found:
             raise OperatorError(f"there is no port {name!r}, and no such server with a port")
         return found
+
+    async def _attached(self, server_id: str) -> list[dict[str, str]]:
+        """Return a server's ports. Their `device_id` would not do: any project can write it."""
+        url = f"{self._urls['compute']}/servers/{quote(server_id, safe='')}/os-interface"
+        found = (await self._request(url))["interfaceAttachments"]
+        return [{"port_id": one["port_id"]} for one in found]
 
     async def _ports(self, **query: str) -> list[dict[str, str]]:
         found = await self._request(

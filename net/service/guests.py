@@ -1,4 +1,8 @@
-"""Ports of guests, for the service that runs these; whatever changes them may be repeated."""
+"""Ports of guests, for the compute service; whatever changes them may be repeated.
+
+Tenants can write `device_id` and `device_owner`, so a guest's ports are never looked up by them.
+The compute service names the ports by their ids.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +20,7 @@ from net.service.groups import DEFAULT, ensure_default
 from net.service.hosts import bindings
 from net.service.kinds import grouped
 from net.service.networks import NETWORKS
+from net.service.owners import OURS, SUBPORT
 from net.service.ports import PORTS, groups_of, subnets_of
 from net.service.work import Ref, Work
 
@@ -35,6 +40,21 @@ class Holder:
     device_owner: str
     host: str
     dns_name: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Guest:
+    """A guest and its ports, as the compute service records them.
+
+    Attributes:
+        id: of the guest.
+        project_id: of the guest; ports of other projects are ignored.
+        port_ids: of its ports.
+    """
+
+    id: str
+    project_id: str
+    port_ids: Collection[str]
 
 
 def network_of_project(work: Work) -> str | None:
@@ -132,6 +152,8 @@ def plug(
     }
     found = work.where(model.ports, id=port_id)
     if found:
+        if found[0]["project_id"] != work.project_id:
+            raise PORTS.missing(port_id)
         if found[0]["device_id"] not in ("", holder.device_id):
             raise PortInUse(port_id, found[0]["network_id"], found[0]["device_id"])
         ports.change(work, found[0], {**held, "dns_name": found[0]["dns_name"] or held["dns_name"]})
@@ -146,7 +168,7 @@ def plug(
 
 def unplug(work: Work, port_id: str, *, deletes: bool) -> None:
     """Have a port be no guest's any more, or be no more; a trunk's parent always stays."""
-    for row in work.where(model.ports, id=port_id):
+    for row in _attachable(work, [port_id]):
         if deletes and not work.count(model.trunks, port_id=port_id):
             ports.remove(work, row)
         else:
@@ -154,21 +176,21 @@ def unplug(work: Work, port_id: str, *, deletes: bool) -> None:
             ports.change(work, row, dict.fromkeys(names, ""))
 
 
-def bind_also(work: Work, device_id: str, host: str) -> None:
+def bind_also(work: Work, guest: Guest, host: str) -> None:
     """Prepare the ports of a guest on the host that it is about to move to."""
-    for row in _of_devices(work, [device_id]):
+    for row in _of_guest(work, guest):
         bindings.add(work, row, host)
 
 
-def activate(work: Work, device_id: str, host: str) -> None:
+def activate(work: Work, guest: Guest, host: str) -> None:
     """Lead a guest's packets to a host; its ports stay on the old one until `unbind`."""
-    for row in _of_devices(work, [device_id]):
+    for row in _of_guest(work, guest):
         bindings.activate(work, row, host)
 
 
-def unbind(work: Work, device_id: str, host: str) -> None:
+def unbind(work: Work, guest: Guest, host: str) -> None:
     """Take the ports of a guest from a host."""
-    for row in _of_devices(work, [device_id]):
+    for row in _of_guest(work, guest):
         bindings.drop(work, row, host)
 
 
@@ -177,7 +199,7 @@ def auto_allocate(work: Work) -> str:
     return topology.allocate(work, work.project_id)
 
 
-def change_groups(work: Work, device_id: str, *, join: str = "", leave: str = "") -> None:
+def change_groups(work: Work, guest: Guest, *, join: str = "", leave: str = "") -> None:
     """Put all ports of a guest into a security group, or take them out of one.
 
     Raises:
@@ -185,11 +207,11 @@ def change_groups(work: Work, device_id: str, *, join: str = "", leave: str = ""
         ConflictError: the guest is not in the one that it is to leave.
     """
     group_id = find_group(work, join or leave)
-    rows = _of_devices(work, [device_id])
+    rows = _of_guest(work, guest)
     held = groups_of(work, [row["id"] for row in rows])
     if leave and not any(group_id in one for one in held.values()):
         raise ConflictError(
-            f"Security group {group_id} not associated with the instance {device_id}"
+            f"Security group {group_id} not associated with the instance {guest.id}"
         )
     for row in rows:
         wanted = {*held[row["id"]], group_id} if join else {*held[row["id"]]} - {group_id}
@@ -197,40 +219,40 @@ def change_groups(work: Work, device_id: str, *, join: str = "", leave: str = ""
             ports.change(work, row, {"security_groups": sorted(wanted)})
 
 
-def add_address(work: Work, device_id: str, network_id: str) -> None:
+def add_address(work: Work, guest: Guest, network_id: str) -> None:
     """Give a guest one more address in a network that it is in.
 
     Raises:
         NetFailure: there is no address left.
         InvalidError: the guest is not in the network.
     """
-    for row in _of_devices(work, [device_id]):
+    for row in _of_guest(work, guest):
         if row["network_id"] == network_id:
             held = addresses.held(work, row["id"])
             subnet = {"subnet_id": subnets_of(work, network_id)[0]["id"]}
             ports.change(work, row, {"fixed_ips": [*held, subnet]})
             return
-    raise InvalidError(f"Instance {device_id} is not in network {network_id}.")
+    raise InvalidError(f"Instance {guest.id} is not in network {network_id}.")
 
 
-def remove_address(work: Work, device_id: str, address: str) -> None:
+def remove_address(work: Work, guest: Guest, address: str) -> None:
     """Take an address from a guest.
 
     Raises:
         InvalidError: the guest does not have it.
     """
-    for row in _of_devices(work, [device_id]):
+    for row in _of_guest(work, guest):
         held = addresses.held(work, row["id"])
         kept = [one for one in held if one["ip_address"] != address]
         if len(kept) < len(held):
             ports.change(work, row, {"fixed_ips": kept})
             return
-    raise InvalidError(f"Unable to find a fixed address {address[:64]} on instance {device_id}.")
+    raise InvalidError(f"Unable to find a fixed address {address[:64]} on instance {guest.id}.")
 
 
-def show(work: Work, device_ids: Collection[str]) -> list[Ref]:
+def show(work: Work, port_ids: Collection[str]) -> list[Ref]:
     """Return the ports of guests with all that these want to know, oldest first."""
-    rows = _of_devices(work, device_ids)
+    rows = _attachable(work, port_ids)
     ids = [row["id"] for row in rows]
     fixed, groups = addresses.fixed_ips(work, ids), groups_of(work, ids)
     table = model.floating_ips
@@ -249,10 +271,19 @@ def show(work: Work, device_ids: Collection[str]) -> list[Ref]:
     ]
 
 
-def _of_devices(work: Work, device_ids: Collection[str]) -> list[Ref]:
+def _of_guest(work: Work, guest: Guest) -> list[Ref]:
+    rows = _attachable(work, guest.port_ids)
+    return [row for row in rows if row["project_id"] == guest.project_id]
+
+
+def _attachable(work: Work, port_ids: Collection[str]) -> list[Ref]:
+    """Return ports, oldest first, except those that a router, load balancer or trunk has taken.
+
+    That can happen to a guest's port after its owner has cleared `device_id`.
+    """
     table = model.ports
-    mine = table.c.device_id.in_(list(device_ids)) & table.c.device_owner.startswith("compute:")
-    return work.rows(select(table).where(mine).order_by(table.c.created_at, table.c.id))
+    is_free = table.c.device_owner.not_in((*OURS, SUBPORT))
+    return work.where(table, table.c.id.in_(list(port_ids)), is_free)
 
 
 def _names(work: Work, table: Table, ids: Iterable[str]) -> dict[str, str]:

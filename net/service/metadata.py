@@ -26,8 +26,9 @@ class Question(TypedDict):
     """What a guest asks.
 
     Attributes:
-        server: id that its port has as `device_id`.
-        port: by which it asks.
+        port: by which it asks. The compute service knows which server has it; the port's
+            `device_id` proves nothing, since tenants can write it.
+        project: of that port.
         address: of that port.
         method: of HTTP.
         target: path and query, as they were sent.
@@ -35,8 +36,8 @@ class Question(TypedDict):
         body: in base64.
     """
 
-    server: str
     port: str
+    project: str
     address: str
     method: str
     target: str
@@ -48,12 +49,12 @@ async def tell_guest(net: Net, asked: Mapping[str, Any]) -> Body:
     """Return the answer to a guest."""
     address = str(asked["address"])
     port = await net.read(ITSELF, port_at, str(asked["network"]), parse_address(address))
-    if port is None or not port["device_id"]:
+    if port is None:
         body = base64.b64encode(_UNKNOWN).decode()
         return {"status": 404, "kind": "text/plain", "body": body}
     question = Question(
-        server=port["device_id"],
         port=port["id"],
+        project=port["project_id"],
         address=address,
         method=str(asked["method"]),
         target=str(asked["target"]),

@@ -183,7 +183,9 @@ def _subject(person: Person) -> Mapping[str, str]:
 
 
 @asynccontextmanager
-async def aws_cloud(data: Path) -> AsyncIterator[AwsCloud]:
+async def aws_cloud(
+    data: Path, settings: Mapping[str, object] | None = None
+) -> AsyncIterator[AwsCloud]:
     """Have a cloud with one simulated host, and an image."""
     services = {
         "image": IMAGE,
@@ -192,7 +194,7 @@ async def aws_cloud(data: Path) -> AsyncIterator[AwsCloud]:
         "compute": COMPUTE,
         "ec2": EC2,
     }
-    async with open_cloud(data, **services) as cloud, trio.open_nursery() as nursery:
+    async with open_cloud(data, settings, **services) as cloud, trio.open_nursery() as nursery:
         net: Net = cloud.apps["network"].state
         world, disks = real_world(), SimulatedDisks()
         cluster = read_cluster(world.disk, data)

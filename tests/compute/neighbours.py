@@ -9,7 +9,7 @@ from typing import Any
 import trio
 
 from atoll.failures import ConflictError, InvalidError, NotFoundError, UnavailableError
-from compute.networks import Address, Asked, Owner, Port
+from compute.networks import Address, Asked, Interfaces, Owner, Port
 from compute.volumes import Attachment, Image, NewImage, Source
 
 
@@ -254,59 +254,56 @@ class Wires:
         elif port_id in self.ports:
             self.ports[port_id].owner = None
 
-    async def of_servers(
-        self, server_ids: Collection[str], *, with_subnets: bool = False
-    ) -> Mapping[str, Sequence[Port]]:
+    async def show(
+        self, port_ids: Collection[str], *, with_subnets: bool = False
+    ) -> Mapping[str, Port]:
         await trio.lowlevel.checkpoint()
-        found: dict[str, list[Port]] = {}
-        for id_, port in self.ports.items():
-            if port.owner is not None and port.owner.server_id in server_ids:
-                shown = Port(
-                    id=id_,
-                    server_id=port.owner.server_id,
-                    network_id=self.network_id,
-                    network="private",
-                    mac="fa:16:3e:00:00:01",
-                    status="ACTIVE",
-                    addresses=(Address(ip=port.ip, subnet_id="s"),),
-                    groups=port.groups,
-                )
-                found.setdefault(port.owner.server_id, []).append(shown)
-        return found
+        return {
+            id_: Port(
+                id=id_,
+                network_id=self.network_id,
+                network="private",
+                mac="fa:16:3e:00:00:01",
+                status="ACTIVE",
+                addresses=(Address(ip=port.ip, subnet_id="s"),),
+                groups=port.groups,
+            )
+            for id_, port in self.ports.items()
+            if id_ in port_ids
+        }
 
     async def used(self, _project_id: str) -> Mapping[str, int]:
         return {"floating_ips": 0, "security_groups": len(self.groups_known)}
 
-    async def bind_also(self, server_id: str, host: str) -> None:
-        for port in self._of(server_id):
+    async def bind_also(self, interfaces: Interfaces, host: str) -> None:
+        for port in self._of(interfaces):
             port.others.add(host)
 
-    async def activate(self, server_id: str, host: str) -> None:
-        for port in self._of(server_id):
+    async def activate(self, interfaces: Interfaces, host: str) -> None:
+        for port in self._of(interfaces):
             port.others = (port.others | {port.owner.host}) - {host, ""}
             port.owner = replace(port.owner, host=host)
 
-    async def unbind(self, server_id: str, host: str) -> None:
-        for port in self._of(server_id):
+    async def unbind(self, interfaces: Interfaces, host: str) -> None:
+        for port in self._of(interfaces):
             port.others.discard(host)
             if port.owner.host == host:
                 port.owner = replace(port.owner, host="")
 
-    async def join(self, _project_id: str, server_id: str, group: str) -> None:
+    async def join(self, interfaces: Interfaces, group: str) -> None:
         await trio.lowlevel.checkpoint()
         self._check_group(group)
-        for port in self._of(server_id):
+        for port in self._of(interfaces):
             port.groups[group] = group
 
-    async def leave(self, _project_id: str, server_id: str, group: str) -> None:
+    async def leave(self, interfaces: Interfaces, group: str) -> None:
         await trio.lowlevel.checkpoint()
         self._check_group(group)
-        for port in self._of(server_id):
+        for port in self._of(interfaces):
             port.groups.pop(group, None)
 
-    def _of(self, server_id: str) -> list[Plugged]:
-        found = self.ports.values()
-        return [port for port in found if port.owner and port.owner.server_id == server_id]
+    def _of(self, interfaces: Interfaces) -> list[Plugged]:
+        return [self.ports[id_] for id_ in interfaces.port_ids if id_ in self.ports]
 
     def _check_group(self, name: str) -> None:
         if name not in self.groups_known:
@@ -318,6 +315,6 @@ class Networks:
 
     def __init__(self, wires: Wires) -> None:
         self.check, self.plug, self.unplug = wires.check, wires.plug, wires.unplug
-        self.ports, self.used = wires.of_servers, wires.used
+        self.ports, self.used = wires.show, wires.used
         self.bind_also, self.activate, self.unbind = wires.bind_also, wires.activate, wires.unbind
         self.join, self.leave = wires.join, wires.leave

@@ -22,7 +22,6 @@ BLOB = b"\0\0\0\x0bssh-ed25519\0\0\0\x20" + bytes(32)
 KEY = f"ssh-ed25519 {b64encode(BLOB).decode()} me"
 PORT = Port(
     id="p",
-    server_id="s",
     network_id="n",
     network="private",
     mac="02:00:00:00:00:01",
@@ -114,14 +113,17 @@ class Guest:
 
     def __init__(self, cloud: Nova, server_id: str) -> None:
         self._cloud = cloud
-        self._server_id = server_id
+        self._port_id, self._project_id = "none", "none"
+        for port_id, port in cloud.wires.ports.items():
+            if port.owner.server_id == server_id:
+                self._port_id, self._project_id = port_id, port.owner.project_id
 
     async def ask(
         self, path: str, method: str = "GET", body: str = "", **headers: str
     ) -> tuple[int, str]:
         question: dict[str, Any] = {
-            "server": self._server_id,
-            "port": "p",
+            "port": self._port_id,
+            "project": self._project_id,
             "address": "10.0.0.10",
             "method": method,
             "target": path,
@@ -154,7 +156,9 @@ async def test_a_guest_is_told_who_it_is(tmp_path: Path) -> None:
         assert (await guest.ask("/latest/meta-data/hostname", token=token))[0] == 200
         assert (await guest.ask("/latest/meta-data/hostname", token=f"9{token}"))[0] == 401
         assert (await guest.ask("/latest/meta-data/hostname", token="none"))[0] == 401
-        other = Guest(cloud, await cloud.alice.create(**asked))
+        other_id = await cloud.alice.create(**asked)
+        await cloud.alice.becomes(other_id, "ACTIVE")
+        other = Guest(cloud, other_id)
         assert (await other.ask("/latest/meta-data/hostname", token=token))[0] == 401
         assert (await guest.ask("/latest/api/token", "PUT"))[0] == 400
         assert (await guest.ask("/latest/meta-data/hostname", "POST"))[0] == 405

@@ -14,7 +14,7 @@ from neutron import neutron
 from rigs import new_id
 
 from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
-from compute.networks import Asked, Owner
+from compute.networks import Asked, Interfaces, Owner
 from compute.neutron import Neutron
 
 
@@ -40,13 +40,17 @@ def owner(server_id: str = "") -> Owner:
     return Owner(server_id=server_id or new_id(), project_id="alice", host="host1", zone="nova")
 
 
+def of(server: Owner, *port_ids: str) -> Interfaces:
+    return Interfaces(server_id=server.server_id, project_id=server.project_id, port_ids=port_ids)
+
+
 async def test_a_server_has_a_port_of_its_own(wired: Wired) -> None:
     mine, port_id = owner(), new_id()
     (asked,) = await wired.networks.check("alice", None, ())
     assert asked == Asked(network_id=wired.network_id)
     for _ in range(2):
         await wired.networks.plug(port_id, mine, asked, ())
-    (port,) = (await wired.networks.ports([mine.server_id]))[mine.server_id]
+    (port,) = (await wired.networks.ports([port_id])).values()
     assert (port.id, port.network) == (port_id, "inside")
     assert [one.ip for one in port.addresses] == ["10.1.0.3"]
     assert list(port.groups.values()) == ["default"]
@@ -74,18 +78,19 @@ async def test_a_port_that_was_there_stays(wired: Wired) -> None:
 async def test_security_groups_are_joined_by_name(wired: Wired) -> None:
     group, mine = await wired.cloud.alice.make("security_group", name="web"), owner()
     asked = Asked(network_id=wired.network_id, address="10.1.0.77")
-    await wired.networks.plug(new_id(), mine, asked, ["web"])
-    (port,) = (await wired.networks.ports([mine.server_id]))[mine.server_id]
+    port_id = new_id()
+    await wired.networks.plug(port_id, mine, asked, ["web"])
+    (port,) = (await wired.networks.ports([port_id])).values()
     assert port.groups == {group["id"]: "web"}
     assert port.addresses[0].ip == "10.1.0.77"
-    await wired.networks.join("alice", mine.server_id, "default")
-    (port,) = (await wired.networks.ports([mine.server_id]))[mine.server_id]
+    await wired.networks.join(of(mine, port_id), "default")
+    (port,) = (await wired.networks.ports([port_id])).values()
     assert sorted(port.groups.values()) == ["default", "web"]
-    await wired.networks.leave("alice", mine.server_id, group["id"])
+    await wired.networks.leave(of(mine, port_id), group["id"])
     with pytest.raises(ConflictError, match="not associated with the instance"):
-        await wired.networks.leave("alice", mine.server_id, "web")
+        await wired.networks.leave(of(mine, port_id), "web")
     with pytest.raises(NotFoundError):
-        await wired.networks.join("alice", mine.server_id, "none")
+        await wired.networks.join(of(mine, port_id), "none")
 
 
 async def test_what_cannot_be_is_refused_before(wired: Wired) -> None:
@@ -111,13 +116,13 @@ async def test_what_cannot_be_is_refused_before(wired: Wired) -> None:
 async def test_a_server_gets_one_more_address_and_loses_it(wired: Wired) -> None:
     mine, port_id, networks = owner(), new_id(), wired.networks
     await networks.plug(port_id, mine, Asked(network_id=wired.network_id), ())
-    await networks.add_address(mine.server_id, wired.network_id)
-    (port,) = (await networks.ports([mine.server_id]))[mine.server_id]
+    await networks.add_address(of(mine, port_id), wired.network_id)
+    (port,) = (await networks.ports([port_id])).values()
     first, second = (one.ip for one in port.addresses)
-    await networks.remove_address(mine.server_id, first)
-    (port,) = (await networks.ports([mine.server_id]))[mine.server_id]
+    await networks.remove_address(of(mine, port_id), first)
+    (port,) = (await networks.ports([port_id])).values()
     assert [one.ip for one in port.addresses] == [second]
     with pytest.raises(InvalidError, match="Unable to find a fixed address"):
-        await networks.remove_address(mine.server_id, first)
+        await networks.remove_address(of(mine, port_id), first)
     with pytest.raises(InvalidError, match="is not in network"):
-        await networks.add_address(mine.server_id, new_id())
+        await networks.add_address(of(mine, port_id), new_id())

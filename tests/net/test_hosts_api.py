@@ -52,8 +52,9 @@ async def test_a_network_follows_its_port_from_host_to_host(cloud: Neutron) -> N
     assert [(await host.port(port)).is_here for host in (old, new)] == [True, True]
     assert old.things[network].segment.peers == (ip_address("192.0.2.3"),)
     await cloud.admin.put(f"{path}/bindings/h3/activate")
+    guest = guests.Guest(id="s", project_id=port["project_id"], port_ids=[port["id"]])
     for step, host in ((guests.activate, "h3"), (guests.unbind, "h2")) * 2:
-        await cloud.net.write(ITSELF, step, "s", host)
+        await cloud.net.write(ITSELF, step, guest, host)
     assert await having(hosts, network) == ["h3"]
     assert [(one["host"], one["status"]) for one in await cloud.admin.get(f"{path}/bindings")] == [
         ("h3", "ACTIVE")

@@ -86,7 +86,7 @@ async def test_guests_learn_who_they_are_and_who_others_are(cloud: Neutron, tmp_
     """The answering process is killed in between, which guests hardly notice."""
 
     async def compute(message: Message) -> Body:
-        told = f"{message.body['server']} {message.body['target']}".encode()
+        told = f"{message.body['port']} {message.body['target']}".encode()
         return {"status": 200, "kind": "text/plain", "body": base64.b64encode(told).decode()}
 
     resolver = tmp_path / "resolv.conf"
@@ -117,7 +117,7 @@ async def test_guests_learn_who_they_are_and_who_others_are(cloud: Neutron, tmp_
             for _ in range(2):
                 told = ""
                 with trio.fail_after(20):
-                    while told != "server-1 /openstack/latest?a=b":
+                    while told != f"{port['id']} /openstack/latest?a=b":
                         told = await trio.to_thread.run_sync(guest.run, *address)
                 (process,) = map(
                     int, subprocess.check_output(["pgrep", "-f", "net.metadata"]).split()

@@ -244,8 +244,11 @@ def _check(call: Call[Any], asked: NewVolume) -> None:
 def _host_of(work: Work, server_id: str) -> str:
     """Return where a server runs, which is where its disks are served."""
     for one in work.where(model.attachments, server_id=server_id, is_served=True):
-        with suppress(MissingError):
-            return str(attachments.get(work, one["id"])["host"])
+        # A client may name any server, which must not steer the volumes of other projects.
+        owner = work.get(model.volumes, one["volume_id"], "Volume")["project_id"]
+        if one["is_guarded"] or owner == work.caller.project_id:
+            with suppress(MissingError):
+                return str(attachments.get(work, one["id"])["host"])
     raise MissingError("Instance", server_id)
 
 

@@ -10,8 +10,9 @@ from compute.api.bodies import Body, Name, Text
 from compute.api.calls import action, asked, server_of
 from compute.api.proxies.forwarding import forward, proxy
 from compute.errors import MissingError
+from compute.service import interfaces
 from compute.service.compute import Compute
-from compute.service.work import Ref
+from compute.service.work import ITSELF, Ref
 
 
 class Pool(Body):
@@ -63,15 +64,17 @@ async def list_pools(compute: Compute, call: Call[None]) -> Json:
 
 async def _show(compute: Compute, call: Call[Any], *rows: Ref) -> list[Ref]:
     pools, ids = await _pools(compute, call), [row["port_id"] for row in rows if row["port_id"]]
-    ports = await listed(compute, call, "ports", id=ids) if ids else []
-    holders = {port["id"]: port["device_id"] for port in ports}
+    holders: dict[str, str] = {}
+    for project_id in {row["project_id"] for row in rows if row["port_id"]}:
+        attached = await compute.read(ITSELF, interfaces.of_ports, project_id, ids)
+        holders |= {port_id: one["server_id"] for port_id, one in attached.items()}
     return [
         {
             "id": row["id"],
             "ip": row["floating_ip_address"],
             "pool": pools.get(row["floating_network_id"]),
             "fixed_ip": row["fixed_ip_address"],
-            "instance_id": holders.get(row["port_id"]) or None,
+            "instance_id": holders.get(row["port_id"]),
         }
         for row in rows
     ]

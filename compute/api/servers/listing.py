@@ -99,7 +99,7 @@ async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list
     while len(found) < call.page.limit and (
         rows := await compute.read(caller, servers.list_servers, page, wanted)
     ):
-        ports = await compute.neighbours.networks.ports([row["id"] for row in rows])
+        ports = await compute.ports([row["id"] for row in rows])
         found += [row for row in rows if _has_address(ports.get(row["id"], ()), patterns)]
         page = replace(page, marker=rows[-1]["id"])
     return found[: call.page.limit]

@@ -125,8 +125,15 @@ def _merged(asked: NewServer, image: Image | None) -> list[DiskMapping]:
                 one.device_name == other.device_name for other in own
             )
             if not is_named and not any(one.boot_index == other.boot_index == 0 for other in own):
+                _check_origin(image, one)
                 own.append(one)
     return [one for one in own if not one.no_device]
+
+
+def _check_origin(image: Image, one: DiskMapping) -> None:
+    """Refuse a mapping by which an image's owner would attach data of the project that boots it."""
+    if image.is_foreign and one.source_type in ("volume", "snapshot") and not one.no_device:
+        raise _MappingError(f"image {image.id} of another project names a {one.source_type}.")
 
 
 def _place(one: DiskMapping) -> int:

@@ -26,9 +26,10 @@ from compute.api.calls import (
 from compute.api.servers.bodies import GroupName, Tags
 from compute.api.servers.views import addresses
 from compute.errors import MissingError
+from compute.networks import Interfaces
 from compute.service import metadata, servers, tags
 from compute.service.compute import Compute
-from compute.service.work import Ref, Work
+from compute.service.work import Work
 
 
 class NetworkOfAddress(Body):
@@ -140,32 +141,34 @@ async def list_addresses(compute: Compute, call: Call[None]) -> Json:
     return {label: found[label]}
 
 
-async def _unlocked(compute: Compute, call: Call[Any]) -> Ref:
-    return await compute.read(caller_of(call), servers.find_unlocked, call.path["server_id"])
+async def _interfaces(compute: Compute, call: Call[Any]) -> Interfaces:
+    """Return the ports of the server in the path, unless it is locked."""
+    server = await compute.read(caller_of(call), servers.find_unlocked, call.path["server_id"])
+    return await compute.interfaces(server["id"])
 
 
 async def add_address(compute: Compute, call: Call[Any]) -> None:
     """Give a server one more address in a network that it is in."""
-    server = await _unlocked(compute, call)
-    await compute.neighbours.networks.add_address(server["id"], asked(call).networkId)
+    interfaces = await _interfaces(compute, call)
+    await compute.neighbours.networks.add_address(interfaces, asked(call).networkId)
 
 
 async def remove_address(compute: Compute, call: Call[Any]) -> None:
     """Take an address from a server."""
-    server = await _unlocked(compute, call)
-    await compute.neighbours.networks.remove_address(server["id"], asked(call).address)
+    interfaces = await _interfaces(compute, call)
+    await compute.neighbours.networks.remove_address(interfaces, asked(call).address)
 
 
 async def add_group(compute: Compute, call: Call[Any]) -> None:
     """Put a server in a security group."""
-    server = await _unlocked(compute, call)
-    await compute.neighbours.networks.join(server["project_id"], server["id"], asked(call).name)
+    interfaces = await _interfaces(compute, call)
+    await compute.neighbours.networks.join(interfaces, asked(call).name)
 
 
 async def remove_group(compute: Compute, call: Call[Any]) -> None:
     """Take a server out of a security group."""
-    server = await _unlocked(compute, call)
-    await compute.neighbours.networks.leave(server["project_id"], server["id"], asked(call).name)
+    interfaces = await _interfaces(compute, call)
+    await compute.neighbours.networks.leave(interfaces, asked(call).name)
 
 
 _METADATA, _TAGS = f"{SERVER}/metadata", f"{SERVER}/tags"

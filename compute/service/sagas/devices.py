@@ -170,6 +170,7 @@ async def move(job: Job, host: str, *left: str) -> None:
             served["uri"] = await volumes.take_over(attachment(row | served))
             await volumes.complete(served["attachment_id"])
             await change(job, DISKS, row, spare={}, **served)
-    await networks.activate(job.id, host)
+    ports = await job.compute.interfaces(job.id)
+    await networks.activate(ports, host)
     for other in set(left) - {host}:
-        await networks.unbind(job.id, other)
+        await networks.unbind(ports, other)

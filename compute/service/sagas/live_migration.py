@@ -66,7 +66,7 @@ async def _prepare(job: Job, facts: Facts) -> None:
             spare = await devices.note_spare(job, row, facts["destination"])
             spare["uri"] = await neighbours.volumes.attach_beside(devices.attachment(row | spare))
             await devices.change(job, servers.DISKS, row, spare=spare)
-    await neighbours.networks.bind_also(job.id, facts["destination"])
+    await neighbours.networks.bind_also(await job.compute.interfaces(job.id), facts["destination"])
 
 
 async def _transfer(job: Job, facts: Facts) -> None:
@@ -93,7 +93,8 @@ async def _transfer(job: Job, facts: Facts) -> None:
     decided = await job.compute.read(ITSELF, migrations.last, job.id)
     if decided["status"] != migrations.COMMITTED:
         raise ConflictError(decided["message"])
-    await job.compute.neighbours.networks.activate(job.id, destination)  # the guest waits for it
+    ports = await job.compute.interfaces(job.id)
+    await job.compute.neighbours.networks.activate(ports, destination)  # the guest waits for it
 
 
 async def _abort(job: Job, facts: Facts) -> None:
@@ -103,13 +104,14 @@ async def _abort(job: Job, facts: Facts) -> None:
 async def _tidy(job: Job, facts: Facts) -> None:
     """Have disks and ports only where the guest goes on, whichever host that is."""
     neighbours, host = job.compute.neighbours, job.server["host"]
-    await neighbours.networks.activate(job.id, host)
+    ports = await job.compute.interfaces(job.id)
+    await neighbours.networks.activate(ports, host)
     for row in await devices.disks(job):
         if row["spare"]:
             await neighbours.volumes.complete(row["attachment_id"])
             await devices.drop_spare(job, row)
     (other,) = {facts["source"], facts["destination"]} - {host}
-    await neighbours.networks.unbind(job.id, other)
+    await neighbours.networks.unbind(ports, other)
 
 
 def _end(work: Work, server: Ref, facts: Facts) -> None:

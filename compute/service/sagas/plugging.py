@@ -170,8 +170,7 @@ async def forget_lost_ports(compute: Compute, server_ids: Sequence[str]) -> int:
 
     is_open = INTERFACES.c.server_id.in_(server_ids) & (INTERFACES.c.state == OPEN)
     rows = await compute.read(ITSELF, Work.rows, select(INTERFACES).where(is_open))
-    found = await compute.neighbours.networks.ports(server_ids)
-    there = {port.id for ports in found.values() for port in ports}
+    there = await compute.neighbours.networks.ports([row["id"] for row in rows])
     lost = [row for row in rows if row["id"] not in there]
     for row in lost:
         await compute.write(ITSELF, forget, row)

@@ -72,7 +72,8 @@ async def _go_on(job: Job, facts: Facts) -> None:
 async def _offload(job: Job, facts: Facts) -> None:
     if facts["offloads"] and job.server["host"]:
         await guests.end(job, facts)
-        await job.compute.neighbours.networks.unbind(job.id, job.server["host"])
+        ports = await job.compute.interfaces(job.id)
+        await job.compute.neighbours.networks.unbind(ports, job.server["host"])
 
 
 async def _move(job: Job, facts: Facts) -> None:

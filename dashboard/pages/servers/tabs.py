@@ -126,7 +126,10 @@ async def detach(visit: Visit) -> str:
 async def show_network(visit: Visit) -> View:
     """Show the addresses of a server, and the rules that guard it."""
     server = await _find(visit)
-    ports = await visit.all("network", "ports", device_id=server["id"])
+    # Not by `device_id`, which any project can set to this server.
+    attached = await visit.get("compute", "servers", server["id"], "os-interface")
+    ids = [one["port_id"] for one in attached["interfaceAttachments"]]
+    ports = await visit.all("network", "ports", id=ids) if ids else []
     groups = await visit.all("network", "security-groups", project_id=visit.session.project_id)
     used = {group for port in ports for group in port["security_groups"]}
     return View(

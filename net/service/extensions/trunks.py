@@ -88,7 +88,8 @@ def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
         work.rows(statement.order_by(table.c.segmentation_id)), "trunk_id", keeps_key=False
     )
     parents = work.by_id(model.ports, (row["port_id"] for row in rows))
-    failed = work.where(model.ports, model.ports.c.device_id.in_(children), status="ERROR")
+    is_child = model.ports.c.device_id.in_(children)
+    failed = work.where(model.ports, is_child, device_owner=SUBPORT, status="ERROR")
     degraded = {port["device_id"]: "DEGRADED" for port in failed}
     return [
         {
