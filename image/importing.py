@@ -15,6 +15,7 @@ from atoll.failures import Failure, InvalidError, UnavailableError
 from atoll.jobs.job import Order
 from atoll.log import get_logger
 from atoll.reconciler import Duties, Report
+from atoll.saga import LeaseQueue
 from atoll.sql import DatabaseError, Ref
 from image.data import Data
 from image.regions import Original, Regions
@@ -41,7 +42,9 @@ class Importer:
         self._regions = regions
         self._duties = duties
         self._nursery = nursery
-        self._running = 0
+        self._queue = LeaseQueue(
+            "image import", poll=self._poll, take=self._take, advance=self._run, on_idle=self.wake
+        )
 
     def wake(self) -> None:
         """Look for tasks now."""
@@ -49,22 +52,25 @@ class Importer:
 
     async def run_once(self) -> Report:
         """Start as many tasks as may run."""
-        if free := self._data.settings.imports_max - self._running:
-            for task in await self._data.database.write(tasks.take, free, self._data.now()):
-                self._running += 1
-                self._nursery.start_soon(self._run, task)
-        return {"running": self._running}
+        await self._queue.resume(self._nursery)
+        return {"running": len(self._queue.running)}
+
+    async def _poll(self) -> list[str]:
+        data, running = self._data, self._queue.running
+        free = data.settings.imports_max - len(running)
+        return await data.database.write(tasks.poll, running, free, data.now()) if free else []
+
+    async def _take(self, task_id: str) -> Ref | None:
+        return await self._data.database.write(tasks.take, task_id, self._data.now())
 
     async def _run(self, task: Ref) -> None:
         data = self._data
-        with suppress(DatabaseError):  # the task falls silent, and is begun anew
+        with suppress(DatabaseError):  # the task's lease expires, and it starts again
             if failure := await self._attempt(task):
                 log.info("an import failed", image=task["image_id"], reason=str(failure))
                 keeps_staged = not isinstance(failure, InvalidError)
                 await data.database.write(tasks.fail, task, str(failure), keeps_staged, data.now())
             await data.remove(task["image_id"])
-        self._running -= 1
-        self.wake()
 
     async def _attempt(self, task: Ref) -> Failure | None:
         if task["attempts"] > ATTEMPTS_MAX:

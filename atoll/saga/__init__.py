@@ -14,9 +14,25 @@ unknown whether the step changed something. Each step is `async (state, facts) -
 After a crash a step may run again. So may its undo, even if the step has done nothing yet. So ids
 are drawn before the saga begins, and are part of the facts. `saga_trial.py` in `tests/chassis/`
 tests every saga.
+
+Sagas run on `LeaseQueue`, which resumes any kind of stored work after a crash. A service whose work
+must commit with its own rows, or takes longer than a minute, keeps it in a table of its own and
+builds on `LeaseQueue`, `Leases` and `run_step`; see `compute.service.sagas.running`.
 """
 
-from atoll.saga.declaration import Facts, Saga, Step
-from atoll.saga.running import OngoingError, Sagas
+from atoll.saga.declaration import Facts, Progress, Saga, Step
+from atoll.saga.leases import Leases
+from atoll.saga.queue import LeaseQueue
+from atoll.saga.running import OngoingError, Sagas, run_step
 
-__all__ = ["Facts", "OngoingError", "Saga", "Sagas", "Step"]
+__all__ = [
+    "Facts",
+    "LeaseQueue",
+    "Leases",
+    "OngoingError",
+    "Progress",
+    "Saga",
+    "Sagas",
+    "Step",
+    "run_step",
+]

@@ -65,6 +65,19 @@ class Progress:
         """Whether nothing is left to do."""
         return self.course in (Course.DONE, Course.UNDONE)
 
+    def next_step(self, saga: Saga) -> Step:
+        """Return the step to do next or, on the way back, to undo."""
+        return saga.steps[self.position - (self.course is Course.BACK)]
+
+    def columns(self) -> dict[str, object]:
+        """Return the values under which a saga's row stores its progress."""
+        return {"course": self.course.value, "position": self.position}
+
+    @classmethod
+    def from_row(cls, row: Mapping[Any, Any]) -> Progress:
+        """Return the progress stored in a saga's row."""
+        return cls(Course(row["course"]), row["position"])
+
     def succeeded(self, saga: Saga) -> Progress:
         """Return the progress after a step, or after its undo."""
         if self.course is Course.ON:

@@ -6,11 +6,11 @@ whose holder falls silent is begun anew.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
-from sqlalchemy import Connection, delete, update
+from sqlalchemy import ColumnElement, Connection, delete, update
 
 from atoll.failures import ConflictError, InvalidError
 from atoll.listing import ALL, Page, where
@@ -96,18 +96,27 @@ def of_image(connection: Connection, image_id: str) -> list[Ref]:
     return sorted(TASKS.list(connection, where(ALL, image_id=image_id)), key=lambda t: t["number"])
 
 
-def take(connection: Connection, count: int, now: str) -> list[Ref]:
-    """Take at most so many tasks that nobody holds. What earlier attempts have written goes."""
+def poll(connection: Connection, running: Collection[str], count: int, now: str) -> list[str]:
+    """Delete expired tasks, and return the ids of the oldest `count` that nobody holds."""
     is_over = tasks.c.status.in_((SUCCESS, FAILURE))
     connection.execute(delete(tasks).where(is_over, tasks.c.updated_at < earlier(now, KEEP_S)))
-    is_silent = ~is_over & (tasks.c.updated_at < earlier(now, uploads.SILENCE_S_MAX))
     page = Page(sort=(("created_at", False),), limit=count)
-    taken = []
-    for task in TASKS.list(connection, page, (tasks.c.status == PENDING) | is_silent):
+    is_waiting = _is_available(now) & tasks.c.id.not_in(sorted(running))
+    return [task["id"] for task in TASKS.list(connection, page, is_waiting)]
+
+
+def take(connection: Connection, task_id: str, now: str) -> Ref | None:
+    """Lease a task unless somebody holds it, and discard what earlier attempts wrote."""
+    for task in TASKS.list(connection, where(ALL, id=task_id), _is_available(now)):
         _discard(connection, task["image_id"], keeps_staged=True)
-        held = {"status": PROCESSING, "attempts": task["attempts"] + 1, "updated_at": now}
-        taken.append(TASKS.change(connection, task, held))
-    return taken
+        leased = {"status": PROCESSING, "attempts": task["attempts"] + 1, "updated_at": now}
+        return TASKS.change(connection, task, leased)
+    return None
+
+
+def _is_available(now: str) -> ColumnElement[bool]:
+    has_expired = tasks.c.updated_at < earlier(now, uploads.SILENCE_S_MAX)
+    return (tasks.c.status == PENDING) | ((tasks.c.status == PROCESSING) & has_expired)
 
 
 def hold(connection: Connection, task: Ref, now: str, **columns: str) -> bool:

@@ -1,6 +1,6 @@
 """Runs the sagas of servers: those of one server in their order, those of others side by side.
 
-Steps and their course are those of `atoll.saga`. The log is here, beside the servers, for three
+Queue, leases and steps are those of `atoll.saga`. The log is here, beside the servers, for three
 reasons. A saga begins and ends in the transaction that changes its server's state, so no crash
 leaves a state without somebody to end it. A step may take as long as a guest does. And each step
 is an event that the server's user sees, with the reason if it failed.
@@ -18,10 +18,9 @@ from sqlalchemy import select
 from atoll.failures import ConflictError, Failure
 from atoll.log import get_logger
 from atoll.reconciler import Report
-from atoll.saga import Facts, Saga
-from atoll.saga.declaration import Course, Progress
+from atoll.saga import Facts, LeaseQueue, Leases, Progress, Saga, run_step
+from atoll.saga.declaration import Course
 from atoll.sql import DatabaseError
-from atoll.sql.clock import now_ms
 from compute.service import actions, servers, states
 from compute.service.actions import SAGAS
 from compute.service.compute import Compute
@@ -30,7 +29,7 @@ from compute.service.work import ITSELF, Ref, Work
 STEP_DEADLINE_S = 4 * 3600.0
 """For copies of whole disks. What waits for a guest has a shorter deadline of its own."""
 RESUME_INTERVAL_S = 5.0
-HOLD_MS = 30_000
+LEASE_MS = 30_000
 TRIES_MAX = 12
 """Of a step that cannot be undone, or of an undo. Only deleting goes on for ever."""
 SERVERS_AT_ONCE = 256
@@ -141,48 +140,41 @@ class Runner:
         """Run nothing yet; `holder` names this process, and is the same after a restart."""
         self._compute = compute
         self._sagas = {saga.name: saga for saga in sagas}
-        self._holder = holder
+        self._leases = Leases(SAGAS, holder, LEASE_MS)
         self._nursery = nursery
-        self._limiter = trio.CapacityLimiter(SERVERS_AT_ONCE)
         self._turns = trio.Semaphore(TURNS)
-        self._has_news: dict[str, bool] = {}
+        self._queue = LeaseQueue(
+            "server saga",
+            poll=self._poll,
+            take=self._take_first,
+            advance=self._advance,
+            concurrency=SERVERS_AT_ONCE,
+        )
 
     def start(self, server_id: str) -> None:
-        """Have the sagas of a server run."""
-        if server_id not in self._has_news:
-            self._nursery.start_soon(self._drive, server_id)
-        self._has_news[server_id] = True
+        """Run the sagas of a server in the background."""
+        self._queue.start(server_id, self._nursery)
 
     async def resume(self) -> Report:
-        """Keep hold of the sagas that run here, and take up those that wait or were left."""
+        """Renew the leases of the sagas that run here, and start those that are waiting."""
+        await self._queue.resume(self._nursery)
+        return {"servers": len(self._queue.running)}
 
-        def renew(work: Work) -> None:
-            until_ms = now_ms(work.connection) + HOLD_MS
-            work.update(SAGAS, SAGAS.c.holder == self._holder, held_until_ms=until_ms)
-
+    async def _poll(self) -> set[str]:
         ids = set(await self._compute.read(ITSELF, Work.column, select(SAGAS.c.server_id)))
         if ids:
-            await self._compute.write(ITSELF, renew)
-        for server_id in ids - self._has_news.keys():
-            self.start(server_id)
-        return {"servers": len(ids)}
+            await self._compute.write(ITSELF, lambda work: self._leases.renew(work.connection))
+        return ids
 
-    async def _drive(self, server_id: str) -> None:
-        write = self._compute.write
-        try:
-            async with self._limiter:
-                while self._has_news[server_id]:
-                    self._has_news[server_id] = False
-                    async with self._turn():
-                        taken = await write(ITSELF, self._take, server_id)
-                    while taken:
-                        async with self._turn():
-                            outcome = await self._step(*taken)
-                            taken = await write(ITSELF, self._save, taken[0], outcome)
-        except Exception as error:
-            log.error("the saga of a server goes on later", error, server_id=server_id)
-        finally:
-            del self._has_news[server_id]
+    async def _take_first(self, server_id: str) -> tuple[Ref, Ref] | None:
+        async with self._turn():
+            return await self._compute.write(ITSELF, self._take, server_id)
+
+    async def _advance(self, taken: tuple[Ref, Ref]) -> tuple[Ref, Ref] | None:
+        row, server = taken
+        async with self._turn():
+            outcome = await self._step(row, server)
+            return await self._compute.write(ITSELF, self._save, row, outcome)
 
     @asynccontextmanager
     async def _turn(self) -> AsyncIterator[None]:
@@ -204,25 +196,19 @@ class Runner:
         row = work.row(select(SAGAS).filter_by(server_id=server_id).order_by(SAGAS.c.action))
         if row is None:
             return None
-        if row["holder"] != self._holder:
-            time_ms = now_ms(work.connection)
-            if row["held_until_ms"] > time_ms:
-                return None
-            held = {"holder": self._holder, "held_until_ms": time_ms + HOLD_MS}
-            work.update(SAGAS, SAGAS.c.action == row["action"], **held)
+        is_ours = row["holder"] == self._leases.holder
+        if not (is_ours or self._leases.acquire(work.connection, SAGAS.c.action == row["action"])):
+            return None
         return row, servers.find(work, server_id)
 
     async def _step(self, row: Ref, server: Ref) -> _Outcome:
         """Do or undo one step."""
-        is_undo = row["course"] == Course.BACK.value
-        step = self._sagas[row["name"]].steps[row["position"] - is_undo]
-        event, began_ms = f"undo_{step.name}" if is_undo else step.name, self._compute.now_ms()
-        act = (step.undo or nothing) if is_undo else step.do
+        saga, progress = self._sagas[row["name"]], Progress.from_row(row)
+        event = ("undo_" if progress.course is Course.BACK else "") + progress.next_step(saga).name
+        job, began_ms = Job(self._compute, server), self._compute.now_ms()
         try:
-            with trio.fail_after(STEP_DEADLINE_S):
-                return _Outcome(
-                    event, began_ms, await act(Job(self._compute, server), row["facts"]) or {}
-                )
+            added = await run_step(saga, progress, job, row["facts"], deadline_s=STEP_DEADLINE_S)
+            return _Outcome(event, began_ms, added)
         except Failure as failure:
             log.info("a step failed", server_id=server["id"], step=event, reason=str(failure))
             return _Outcome(event, began_ms, {}, failure)
@@ -234,7 +220,7 @@ class Runner:
 
     def _save(self, work: Work, row: Ref, outcome: _Outcome) -> tuple[Ref, Ref] | None:
         """Note how a step went; return what is to be done next, if anything is now."""
-        saga, before = self._sagas[row["name"]], Progress(Course(row["course"]), row["position"])
+        saga, before = self._sagas[row["name"]], Progress.from_row(row)
         reason = str(outcome.error) or UNEXPLAINED if outcome.error else ""
         after = before.failed(saga) if reason else before.succeeded(saga)
         is_stuck = after == before
@@ -243,10 +229,9 @@ class Runner:
             **outcome.facts,
             **({"cause": reason} if reason and not is_stuck else {}),
         }
-        is_ours = (SAGAS.c.action == row["action"]) & (SAGAS.c.holder == self._holder)
         tries = row["tries"] + 1 if is_stuck else 0
-        progress = {"course": after.course.value, "position": after.position, "tries": tries}
-        if not work.update(SAGAS, is_ours, facts=facts, **progress):
+        values = {"facts": facts, "tries": tries, **after.columns()}
+        if not self._leases.renew(work.connection, SAGAS.c.action == row["action"], **values):
             return None
         actions.add_event(work, row["action"], outcome.event, outcome.began_ms, reason)
         if after.is_over or isinstance(outcome.error, DeletedError):
