@@ -22,7 +22,7 @@ from atoll.failures import UnavailableError
 from atoll.log import get_logger, timestamp
 from atoll.policy import Caller
 from atoll.sql import ClosedError, Database, DatabaseError, notify
-from atoll.sql.outbox import Companion, companion, release
+from atoll.sql.outbox import Companion, Writer, companion, release
 from atoll.world import Clock, wall_s
 
 WAITING_MAX = 10_000
@@ -149,7 +149,7 @@ class Audit:
             self._came = trio.Event()
             await self._came.wait()
 
-    async def _release(self, place: Database) -> None:
+    async def _release(self, place: Writer) -> None:
         """Have the outbox of a database send what went with changes there."""
         told = [one for _, one in self._waiting if one is not None and one.place is place]
         try:

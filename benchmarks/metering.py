@@ -35,7 +35,7 @@ SHARE_S = 36.0
 """A hundredth of an hour."""
 BEGIN_MS = 500_000 * HOUR_MS
 RANDOM = random.Random(0)
-USER = Caller(user_id="user", project_id="demo")
+USER = Caller(user_id="user", project_id="demo", is_admin=True)
 
 
 def run(quick: bool) -> list[Row]:

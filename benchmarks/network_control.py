@@ -21,6 +21,7 @@ from atoll.sealer import Sealer
 from atoll.sql import DatabaseSettings
 from atoll.sql.migration import upgrade
 from atoll.sql.opening import open_engines
+from atoll.sql.transaction import Caller
 from atoll.world import real_world
 from benchmarks.report import Row, compare, ratio_row
 from net import model
@@ -163,11 +164,9 @@ class Simulation:
             work = Work(
                 connection=connection,
                 random=random,
-                now_s=0,
+                now_ms=0,
                 epoch=0,
-                project_id=PROJECT,
-                is_admin=is_admin,
-                quotas=DEFAULTS,
+                caller=Caller(project_id=PROJECT, is_admin=is_admin, quotas=DEFAULTS),
                 sealer=Sealer(b"", "benchmark", random),
             )
             yield work

@@ -58,7 +58,7 @@ def run(quick: bool) -> list[Row]:
 
 @contextmanager
 def _work(engines: Engines) -> Iterator[Work]:
-    caller = Caller(project_id=RANDOM.randbytes(8).hex(), quotas={"instances": 100})
+    caller = Caller(project_id=RANDOM.randbytes(8).hex(), is_admin=True, quotas={"instances": 100})
     with engines.writer.begin() as connection:
         yield Work(connection=connection, random=RANDOM, now_ms=NOW_MS, caller=caller)
 

@@ -5,7 +5,7 @@ What agents are to make is computed from these tables when they ask (`compute.se
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, TypedDict
 
 from sqlalchemy import (
     JSON,
@@ -24,6 +24,7 @@ from sqlalchemy import (
 )
 
 from atoll.sql import Schema
+from atoll.sql.typed_table import TypedTable
 
 ID_LENGTH = 36
 FLAVOR_ID_LENGTH = 255
@@ -93,7 +94,20 @@ flavor_access = Table(
 )
 """The projects that see a flavor which is not public."""
 
-key_pairs = Table(
+
+class KeyPairRow(TypedDict):
+    """A user's public key or certificate."""
+
+    id: str
+    user_id: str
+    name: str
+    kind: str
+    public_key: str
+    fingerprint: str
+    created_at: str
+
+
+key_pairs = TypedTable[KeyPairRow](
     "key_pair",
     METADATA,
     Column("id", String(ID_LENGTH), primary_key=True),

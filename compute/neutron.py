@@ -49,11 +49,11 @@ class Neutron:
                     guests.check_port(transaction, one.port_id)
                 else:
                     guests.check_network(
-                        replace(transaction, is_admin=is_admin), one.network_id, one.address
+                        transaction.with_caller(is_admin=is_admin), one.network_id, one.address
                     )
             return asked
 
-        return await self._net.write(Caller(project_id, is_admin=False), work)
+        return await self._net.write(Caller(project_id=project_id, is_admin=False), work)
 
     async def plug(self, port_id: str, owner: Owner, asked: Asked, groups: Sequence[str]) -> None:
         """Have a port that is a server's, and bound to its host."""
@@ -64,7 +64,7 @@ class Neutron:
             dns_name=owner.hostname,
         )
         quotas = await self._net.identity.quotas("network", owner.project_id)
-        caller = Caller(owner.project_id, is_admin=True, quotas=quotas)
+        caller = Caller(project_id=owner.project_id, is_admin=True, quotas=quotas)
         await self._net.write(
             caller, guests.plug, port_id, holder, asked.network_id, asked.address, groups
         )
@@ -89,7 +89,7 @@ class Neutron:
     async def auto_allocate(self, project_id: str) -> str:
         """Return the id of a network with a way out, made for a project that has none."""
         quotas = await self._net.identity.quotas("network", project_id)
-        caller = Caller(project_id, is_admin=False, quotas=quotas)
+        caller = Caller(project_id=project_id, is_admin=False, quotas=quotas)
         return await self._net.write(caller, guests.auto_allocate)
 
     async def bind_also(self, interfaces: Interfaces, host: str) -> None:
@@ -127,12 +127,12 @@ class Neutron:
 
     async def join(self, interfaces: Interfaces, group: str) -> None:
         """Put all ports of a server into a security group."""
-        caller = Caller(interfaces.project_id, is_admin=True)
+        caller = Caller(project_id=interfaces.project_id, is_admin=True)
         await self._net.write(caller, guests.change_groups, _guest(interfaces), join=group)
 
     async def leave(self, interfaces: Interfaces, group: str) -> None:
         """Take all ports of a server out of a security group."""
-        caller = Caller(interfaces.project_id, is_admin=True)
+        caller = Caller(project_id=interfaces.project_id, is_admin=True)
         await self._net.write(caller, guests.change_groups, _guest(interfaces), leave=group)
 
 

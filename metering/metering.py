@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import Concatenate, Final, ParamSpec, TypeVar
+from collections.abc import Mapping, Sequence
+from typing import Final
 
 import trio
 from sqlalchemy import Connection
@@ -13,6 +13,7 @@ from atoll.failures import Failure, InvalidError
 from atoll.log import get_logger
 from atoll.reconciler import Report
 from atoll.sql import DatabaseError
+from atoll.sql.runner import TransactionRunner
 from atoll.usage import Usage
 from atoll.web import ServiceContext
 from atoll.world import Moment, moment
@@ -43,13 +44,10 @@ QUOTAS: Final[Mapping[str, int]] = {
 }
 """What a project may make until an operator says else."""
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 log = get_logger()
 
 
-class Metering:
+class Metering(TransactionRunner[Work]):
     """What projects use.
 
     Attributes:
@@ -67,6 +65,7 @@ class Metering:
             signer: seals what is counted.
             sources: what is counted, by type.
         """
+        super().__init__(context.database)
         self.sources = sources
         self.settings = context.config[MeteringSettings]
         self._context = context
@@ -75,33 +74,11 @@ class Metering:
         meters = [pair for source in sources.values() for pair in source.meters.items()]
         self._meters = dict(meters)
 
-    async def read(
-        self,
-        caller: Caller,
-        function: Callable[Concatenate[Work, P], T],
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> T:
-        """Return what a function finds."""
-
-        def work(connection: Connection) -> T:
-            return function(self._work(connection, caller), *args, **kwargs)
-
-        return await self._context.database.read(work)
-
-    async def write(
-        self,
-        caller: Caller,
-        function: Callable[Concatenate[Work, P], T],
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> T:
-        """Commit what a function does, and return its result. On cancel: it may have happened."""
-
-        def work(connection: Connection) -> T:
-            return function(self._work(connection, caller), *args, **kwargs)
-
-        return await self._context.database.write(work)
+    def new_transaction(self, connection: Connection, caller: Caller) -> Work:
+        """Return a transaction on a connection."""
+        world = self._context.world
+        now = moment(world.clock)
+        return Work(connection=connection, random=world.random, moment=now, caller=caller)
 
     async def quotas(self, project_id: str) -> Mapping[str, int]:
         """Return how much a project may make; a token for none has no limits."""
@@ -241,15 +218,6 @@ class Metering:
     def _counter(self, transaction: Work) -> Counter:
         units = {name: meter.unit for name, meter in self._meters.items()}
         return Counter(transaction, self._signer, anchors.advance(transaction), units)
-
-    def _work(self, connection: Connection, caller: Caller) -> Work:
-        world = self._context.world
-        return Work(
-            connection=connection,
-            random=world.random,
-            moment=moment(world.clock),
-            caller=caller,
-        )
 
 
 def _read(message: Message) -> tuple[Usage, Moment]:

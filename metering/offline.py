@@ -16,6 +16,7 @@ from atoll.errors import OperatorError
 from atoll.registry import SERVICES
 from atoll.sql import Database, DatabaseSettings, open_database
 from atoll.sql.opening import FOLDER
+from atoll.sql.transaction import SYSTEM
 from atoll.world import World, moment, real_world
 from identity.model import SCHEMA as IDENTITY
 from identity.model.people import projects
@@ -79,7 +80,9 @@ class Tables:
     async def _read(self, function: Callable[[Work], T]) -> T:
         def work(connection: Connection) -> T:
             now = moment(self._world.clock)
-            return function(Work(connection=connection, random=self._world.random, moment=now))
+            return function(
+                Work(connection=connection, random=self._world.random, moment=now, caller=SYSTEM)
+            )
 
         return await self._metering.read(work)
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from contextvars import ContextVar
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Any, TypeVar, TypeVarTuple
+from typing import Any, Protocol, TypeVar, TypeVarTuple
 
 from sqlalchemy import (
     JSON,
@@ -33,9 +33,6 @@ from sqlalchemy import (
 
 from atoll.invariant import invariant
 from atoll.world import World, moment
-
-if TYPE_CHECKING:
-    from atoll.sql.database import Database
 
 TOPIC_LENGTH_MAX = 255
 HELD = "held."
@@ -70,6 +67,15 @@ def notify(connection: Connection, topic: str, body: Mapping[str, Any]) -> None:
     connection.info[_WAITING].append((topic, body))
 
 
+class Writer(Protocol):
+    """The part of a `Database` that releases a companion. `Database` imports this module."""
+
+    on_notify: Callable[[], None]
+
+    async def write(self, work: Callable[[Connection, *Arguments], T], *arguments: *Arguments) -> T:
+        """Commit the changes that `work` makes, and return its result."""
+
+
 @dataclass(slots=True, eq=False)
 class Companion:
     """A notification of a whole request.
@@ -87,7 +93,7 @@ class Companion:
     topic: str
     body: Mapping[str, Any]
     since_s: int
-    place: Database | None = None
+    place: Writer | None = None
     is_over: bool = False
 
     def row(self) -> dict[str, object]:

@@ -21,12 +21,13 @@ from sqlalchemy.exc import IntegrityError
 from sqlalchemy.sql.schema import ScalarElementColumnDefault
 
 from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
+from atoll.json_types import Json
 from atoll.listing import ALL, Page
 from atoll.sql.integrity import is_duplicate, is_reference
 from atoll.sql.paging import by_name, read_page
 
 W = TypeVar("W")
-Ref: TypeAlias = dict[str, Any]
+Ref: TypeAlias = Json
 """A resource as clients see it."""
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import wraps
@@ -12,6 +12,7 @@ from starlette.responses import Response
 
 from atoll.failures import InvalidError
 from atoll.policy import permits
+from atoll.sql.typed_table import RowT
 from atoll.web import Call, Json, Listing, Microversion, Page, Route, enclosed
 from atoll.web.dialect import JSON
 from compute.api.bodies import check_version
@@ -164,7 +165,9 @@ def links_below(root: str, path: str) -> list[Ref]:
     ]
 
 
-def next_links(call: Call[Any], name: str, rows: Sequence[Ref], key: str = "id") -> Ref:
+def next_links(
+    call: Call[Any], name: str, rows: Sequence[Mapping[str, object]], key: str = "id"
+) -> Ref:
     """Return the way to the next page of a listing, if this one is full."""
     if len(rows) < call.page.limit:
         return {}
@@ -173,7 +176,7 @@ def next_links(call: Call[Any], name: str, rows: Sequence[Ref], key: str = "id")
     }
 
 
-def page_of(call: Call[Any], rows: Sequence[Ref], key: str = "id") -> Sequence[Ref]:
+def page_of(call: Call[Any], rows: Sequence[RowT], key: str = "id") -> Sequence[RowT]:
     """Return the part of a short list that `marker`, `offset` and `limit` ask for."""
     start, marker, keys = number(call, "offset"), call.page.marker, [str(row[key]) for row in rows]
     if marker and marker not in keys:

@@ -26,6 +26,7 @@ from compute.api.calls import (
     since,
     with_quotas,
 )
+from compute.model import KeyPairRow
 from compute.service import key_pairs
 from compute.service.certificates import Authority
 from compute.service.compute import Compute
@@ -50,9 +51,9 @@ def _owner(call: Call[Any], named: str = "") -> str:
     return user_id
 
 
-def _show(call: Call[Any], row: Ref, *more: str) -> Ref:
-    shown = {name: row[name] for name in ("name", "public_key", "fingerprint", *more)}
-    return shown | since(call, 2, type=row["kind"])
+def _show(call: Call[Any], row: KeyPairRow, **more: str) -> Ref:
+    shown = {"name": row["name"], "public_key": row["public_key"]}
+    return shown | {"fingerprint": row["fingerprint"], **more} | since(call, 2, type=row["kind"])
 
 
 async def list_key_pairs(compute: Compute, call: Call[None]) -> Json:
@@ -75,7 +76,7 @@ async def create_key_pair(compute: Compute, call: Call[Any]) -> Response:
     elif public is None:
         private, public = await trio.to_thread.run_sync(key_pairs.generate)
     row = await compute.write(caller, key_pairs.create, user_id, told.name, public, told.type)
-    shown = _show(call, row, "user_id") | ({"private_key": private} if private else {})
+    shown = _show(call, row, user_id=row["user_id"]) | ({"private_key": private} if private else {})
     return answer({"keypair": shown}, 201 if call.version.minor >= 2 else 200)
 
 
@@ -90,7 +91,14 @@ async def get_key_pair(compute: Compute, call: Call[None]) -> Json:
         "updated_at": None,
     }
     number = UUID(row["id"]).int % 2**31
-    return {"keypair": {**_show(call, row, "user_id"), **times, "deleted": False, "id": number}}
+    return {
+        "keypair": {
+            **_show(call, row, user_id=row["user_id"]),
+            **times,
+            "deleted": False,
+            "id": number,
+        }
+    }
 
 
 async def delete_key_pair(compute: Compute, call: Call[None]) -> Response:

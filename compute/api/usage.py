@@ -11,6 +11,7 @@ from sqlalchemy import ColumnElement, or_, select
 
 from atoll.failures import InvalidError
 from atoll.listing import ALL
+from atoll.times import format_time_ms
 from atoll.web import Call, Json
 from compute.api.calls import Query, caller_of, flag, moment, next_links, parse_ms, route, since
 from compute.errors import MissingError
@@ -18,7 +19,7 @@ from compute.service import servers
 from compute.service.compute import Compute
 from compute.service.fleet import hosts
 from compute.service.servers import SERVERS
-from compute.service.work import ITSELF, Ref, time_of
+from compute.service.work import ITSELF, Ref
 
 _HOUR_MS = 3_600_000
 _MONTH_MS = 30 * 24 * _HOUR_MS
@@ -56,8 +57,8 @@ async def _find(
     end_ms = min(end_ms, now_ms)
     overlaps = (
         SERVERS.c.launched_at != "",
-        SERVERS.c.launched_at <= time_of(end_ms),
-        or_(SERVERS.c.deleted_at == "", SERVERS.c.deleted_at > time_of(begin_ms)),
+        SERVERS.c.launched_at <= format_time_ms(end_ms),
+        or_(SERVERS.c.deleted_at == "", SERVERS.c.deleted_at > format_time_ms(begin_ms)),
     )
     page = replace(call.page if call.version.minor >= 40 else ALL, sort=(("project_id", False),))
     wanted = select(SERVERS).where(*overlaps, *conditions)

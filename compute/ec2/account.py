@@ -16,6 +16,7 @@ from sqlalchemy import Connection
 from atoll.object_store import ObjectStore
 from atoll.reconciler import Duties
 from atoll.sql import Database
+from atoll.sql.transaction import Caller
 from atoll.world import World
 from compute.ec2 import records
 from compute.ec2.errors import Refusal
@@ -24,15 +25,12 @@ from compute.ec2.ids import Id, Kind, ShortIds
 from compute.ec2.listing import Listing, Shown, narrow, page, pick
 from compute.ec2.records import Fact
 from compute.service.compute import Compute
-from compute.service.work import Caller as ComputeCaller
 from compute.service.work import Work as ComputeWork
 from image.asking import Images
 from image.service import Asker
-from net.service.net import Caller as NetCaller
 from net.service.net import Net
 from net.service.work import Work as NetWork
 from storage.auth.account_ids import account_id
-from volume.service.work import Caller as VolumeCaller
 from volume.service.work import Work as VolumeWork
 from volume.volumes import Volumes
 
@@ -109,12 +107,11 @@ class Account:
         digest = sha256(f"{self.project_id}/{client_token}".encode()).digest()
         return str(UUID(bytes=digest[:16], version=4))
 
-    def in_compute(self, quotas: Mapping[str, int] | None = None) -> ComputeCaller:
-        """Return the caller of the compute service."""
-        return ComputeCaller(
+    def in_compute(self, quotas: Mapping[str, int] | None = None) -> Caller:
+        """Return the caller of transactions. It is never an administrator."""
+        return Caller(
             user_id=self.user_id,
             project_id=self.project_id,
-            is_admin=False,
             quotas=quotas or {},
             request_id=self.request_id,
         )
@@ -142,7 +139,7 @@ class Account:
         self, function: Callable[Concatenate[NetWork, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """Return what a function finds in the network service."""
-        caller = NetCaller(self.project_id, is_admin=False)
+        caller = self.in_compute()
         return await self.ec2.net.read(caller, function, *args, **kwargs)
 
     async def write_net(
@@ -150,30 +147,21 @@ class Account:
     ) -> T:
         """Commit what a function does in the network service, within the project's quotas."""
         quotas = await self.ec2.net.identity.quotas("network", self.project_id)
-        caller = NetCaller(self.project_id, is_admin=False, quotas=quotas)
+        caller = self.in_compute(quotas)
         return await self.ec2.net.write(caller, function, *args, **kwargs)
 
     async def read_volumes(
         self, function: Callable[Concatenate[VolumeWork, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """Return what a function finds in the volume service."""
-        return await self.ec2.volumes.read(self._in_volumes(), function, *args, **kwargs)
+        return await self.ec2.volumes.read(self.in_compute(), function, *args, **kwargs)
 
     async def write_volumes(
         self, function: Callable[Concatenate[VolumeWork, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """Commit what a function does in the volume service, within the project's quotas."""
-        caller = self._in_volumes(await self.ec2.volumes.quotas(self.project_id))
+        caller = self.in_compute(await self.ec2.volumes.quotas(self.project_id))
         return await self.ec2.volumes.write(caller, function, *args, **kwargs)
-
-    def _in_volumes(self, quotas: Mapping[str, int] | None = None) -> VolumeCaller:
-        return VolumeCaller(
-            user_id=self.user_id,
-            project_id=self.project_id,
-            is_admin=False,
-            quotas=quotas or {},
-            request_id=self.request_id,
-        )
 
     async def find(self, kind: Kind, short_id: str) -> str:
         """Return the UUID of a resource.

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from atoll.failures import ConflictError
+from atoll.times import format_time_ms
 from compute.api.servers.consoles import read_console
 from compute.ec2.account import Account
 from compute.ec2.errors import Refusal
@@ -28,7 +29,7 @@ from compute.ec2.listing import Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.service import power, servers
 from compute.service.sagas import removing
-from compute.service.work import Ref, Work, time_of
+from compute.service.work import Ref, Work
 
 
 class DescribeInstances(Listed):
@@ -197,7 +198,7 @@ async def get_console_output(account: Account, asked: GetConsoleOutput) -> Answe
         raise Refusal("IncorrectInstanceState", str(error)) from error
     return {
         "instanceId": asked.instance_id,
-        "timestamp": time_of(account.ec2.compute.now_s() * 1000),
+        "timestamp": format_time_ms(account.ec2.compute.now_s() * 1000),
         "output": b64encode(text.encode()).decode(),
     }
 
@@ -212,7 +213,7 @@ async def get_password_data(account: Account, asked: GetPasswordData) -> Answer:
     """Show the password that Windows made for its administrator. No guest here tells one."""
     server_id = await account.find(INSTANCE, asked.instance_id)
     server = await account.read_compute(servers.find, server_id)
-    timestamp = time_of(account.ec2.compute.now_s() * 1000)
+    timestamp = format_time_ms(account.ec2.compute.now_s() * 1000)
     return {
         "instanceId": asked.instance_id,
         "timestamp": timestamp,

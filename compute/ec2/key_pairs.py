@@ -13,9 +13,9 @@ from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
 from compute.ec2.ids import KEY_PAIR, Id, missing
 from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
+from compute.model import KeyPairRow
 from compute.service import key_pairs
 from compute.service.public_keys import read_public_keys
-from compute.service.work import Ref
 
 KEY_PAIRS = Listing(
     id="keyPairId",
@@ -25,7 +25,7 @@ KEY_PAIRS = Listing(
 )
 
 
-async def find_key_pair(account: Account, name: str) -> Ref:
+async def find_key_pair(account: Account, name: str) -> KeyPairRow:
     """Return a key pair of the caller.
 
     Raises:
@@ -37,7 +37,7 @@ async def find_key_pair(account: Account, name: str) -> Ref:
         raise missing(KEY_PAIR, name) from error
 
 
-def _show(row: Ref) -> Shown:
+def _show(row: KeyPairRow) -> Shown:
     return {
         "keyPairId": Id(KEY_PAIR, row["id"]),
         "keyName": row["name"],

@@ -7,6 +7,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
+from atoll.times import format_time_ms
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
 from compute.ec2.errors import Refusal
 from compute.ec2.forms import Asked, Listed, Off, Tagged, Text, Texts
@@ -16,7 +17,7 @@ from compute.ec2.operation import Answer, changes, reads
 from compute.ec2.records import Fact
 from compute.service import servers
 from compute.service.sagas.plugging import attach, detach
-from compute.service.work import Ref, time_of
+from compute.service.work import Ref
 from volume.service import attachments, types, volumes
 from volume.service.volumes import NewVolume
 from volume.service.work import Work
@@ -225,7 +226,7 @@ async def modify_volume(account: Account, asked: ModifyVolume) -> Answer:
     volume_id = await account.find(VOLUME, asked.volume_id)
     before = await account.read_volumes(volumes.get, volume_id)
     await account.write_volumes(volumes.extend, volume_id, asked.size)
-    now = time_of(account.ec2.compute.now_s() * 1000)
+    now = format_time_ms(account.ec2.compute.now_s() * 1000)
     told = {
         "volumeId": asked.volume_id,
         "modificationState": "completed",
@@ -294,7 +295,7 @@ def _change(
         "instanceId": instance_id,
         "device": device,
         "status": status,
-        "attachTime": time_of(account.ec2.compute.now_s() * 1000),
+        "attachTime": format_time_ms(account.ec2.compute.now_s() * 1000),
         "deleteOnTermination": False,
     }
 

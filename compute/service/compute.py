@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Concatenate, ParamSpec, TypeVar
 
 import trio
 from blake3 import blake3
@@ -13,6 +12,7 @@ from sqlalchemy import Connection
 from atoll.agent.revisions import Version
 from atoll.bus import Body
 from atoll.sealer import Sealer
+from atoll.sql.runner import TransactionRunner
 from atoll.web import ServiceContext
 from compute.networks import Interfaces, Networks, Port
 from compute.report import Report
@@ -28,11 +28,6 @@ from identity.service.identity import Identity
 from volume.volumes import Volumes
 
 FIRST_REPORT_S = 30.0
-LOOK_S = 1.0
-"""After which a change is noticed that another control process was told of."""
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,7 +47,7 @@ class Neighbours:
     networks: Networks
 
 
-class Compute:
+class Compute(TransactionRunner[Work]):
     """The servers of a cloud.
 
     Attributes:
@@ -71,6 +66,7 @@ class Compute:
         self, context: ServiceContext, cloud: str, secret: bytes, neighbours: Neighbours
     ) -> None:
         """Have servers; all keys are derived from the cloud's secret, or sealed with it."""
+        super().__init__(context.database)
         self.cloud = cloud
         self.metadata_key = _derive(secret, "tokens with which guests ask for metadata")
         self.authority_key = _derive(secret, "certificate authority of key pairs")
@@ -82,50 +78,17 @@ class Compute:
         self.on_saga: Callable[[str], None] = lambda _server_id: None
         self._context = context
         self._opened_s, self._has_heard = trio.current_time(), trio.Event()
-        self._waiting: dict[trio.Event, str] = {}
         self.contact = Contact(self.now_ms())
 
-    async def read(
-        self,
-        caller: Caller,
-        function: Callable[Concatenate[Work, P], T],
-        /,
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> T:
-        """Return what a function finds."""
+    def new_transaction(self, connection: Connection, caller: Caller) -> Work:
+        """Return a transaction on a connection."""
+        random = self._context.world.random
+        return Work(connection=connection, random=random, now_ms=self.now_ms(), caller=caller)
 
-        def work(connection: Connection) -> T:
-            return function(self._work(connection, caller), *args, **kwargs)
-
-        return await self._context.database.read(work)
-
-    async def write(
-        self,
-        caller: Caller,
-        function: Callable[Concatenate[Work, P], T],
-        /,
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> T:
-        """Commit what a function does, wake those that it matters to, and return its result.
-
-        On cancel: it may have happened.
-        """
-
-        def work(connection: Connection) -> tuple[Work, T]:
-            transaction = self._work(connection, caller)
-            result = function(transaction, *args, **kwargs)
-            transaction.finish()
-            return transaction, result
-
-        done, result = await self._context.database.write(work)
-        for event, server_id in self._waiting.items():
-            if server_id in done.changed:
-                event.set()
-        for server_id in done.begun:
+    def committed(self, tx: Work) -> None:
+        """Run the sagas that a transaction started."""
+        for server_id in tx.begun:
             self.on_saga(server_id)
-        return result
 
     def now_ms(self) -> int:
         """Return the time, in milliseconds since 1970."""
@@ -156,19 +119,6 @@ class Compute:
         """Return which ports a server has, for a request to the network service."""
         return await self.read(ITSELF, interfaces.of_server, server_id)
 
-    async def until(self, server_id: str, is_so: Callable[[Work], object]) -> None:
-        """Wait until something is true of a server; cancel it at a deadline."""
-        while True:
-            change = trio.Event()
-            self._waiting[change] = server_id
-            try:
-                if await self.read(ITSELF, is_so):
-                    return
-                with trio.move_on_after(LOOK_S):
-                    await change.wait()
-            finally:
-                del self._waiting[change]
-
     async def wait_for_hosts(self) -> None:
         """Wait for the first report, if this process has only just started."""
         with trio.move_on_at(self._opened_s + FIRST_REPORT_S):
@@ -195,10 +145,6 @@ class Compute:
             UnavailableError: it does not.
         """
         return await self._context.bus.call(f"compute.{host}", question, deadline_s=deadline_s)
-
-    def _work(self, connection: Connection, caller: Caller) -> Work:
-        random = self._context.world.random
-        return Work(connection=connection, random=random, now_ms=self.now_ms(), caller=caller)
 
 
 def _derive(secret: bytes, purpose: str) -> bytes:

@@ -8,6 +8,7 @@ from sqlalchemy import select
 from atoll.failures import Failure
 from atoll.log import get_logger
 from atoll.reconciler import Report
+from atoll.times import format_time_ms
 from compute import model
 from compute.driver.interface import Phase
 from compute.service import power, servers, states
@@ -15,7 +16,7 @@ from compute.service.compute import Compute
 from compute.service.fleet import hosts
 from compute.service.sagas import evacuating, plugging, removing
 from compute.service.servers import DISKS, SERVERS
-from compute.service.work import ITSELF, Ref, Work, time_of
+from compute.service.work import ITSELF, Ref, Work
 
 BATCH = 500
 REOPENED_AT_ONCE = 16
@@ -49,7 +50,7 @@ async def reclaim(compute: Compute) -> Report:
         due = transaction.column(waiting.where(SERVERS.c.acted_ms <= before_ms))
         for server_id in due:
             removing.delete(transaction, server_id)
-        is_old = SERVERS.c.deleted_at < time_of(transaction.now_ms - DELETED_MS_MAX)
+        is_old = SERVERS.c.deleted_at < format_time_ms(transaction.now_ms - DELETED_MS_MAX)
         forgotten = transaction.delete(SERVERS, SERVERS.c.deleted_at != "", is_old)
         return {"reclaimed": len(due), "forgotten": forgotten}
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import cast
+
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey, generate_private_key
 from cryptography.hazmat.primitives.serialization import (
@@ -10,15 +12,16 @@ from cryptography.hazmat.primitives.serialization import (
     PrivateFormat,
     PublicFormat,
 )
-from sqlalchemy import and_, delete, insert, select
+from sqlalchemy import select
 
 from atoll.failures import ConflictError, InvalidError
 from atoll.listing import Page
 from atoll.sql.paging import read_page
 from compute import model
 from compute.errors import MissingError
+from compute.model import KeyPairRow
 from compute.service import certificates, public_keys
-from compute.service.work import Ref, Work, count
+from compute.service.work import Ref, Work
 
 KEYS = model.key_pairs
 _RSA_BITS = 2048
@@ -60,25 +63,28 @@ def _read(text: str, kind: str) -> Ref:
     return {"public_key": kept, "fingerprint": public_keys.fingerprint(keys[0])}
 
 
-def list_keys(work: Work, user_id: str, page: Page) -> list[Ref]:
+def list_keys(work: Work, user_id: str, page: Page) -> list[KeyPairRow]:
     """Return the key pairs of a user."""
     statement = select(KEYS).where(KEYS.c.user_id == user_id)
-    return [dict(row) for row in read_page(work.connection, statement, KEYS, page).entries]
+    return [
+        cast(KeyPairRow, dict(row))
+        for row in read_page(work.connection, statement, KEYS, page).entries
+    ]
 
 
-def get(work: Work, user_id: str, name: str) -> Ref:
+def get(work: Work, user_id: str, name: str) -> KeyPairRow:
     """Return a key pair of a user.
 
     Raises:
         MissingError: there is none of that name.
     """
-    found = work.row(select(KEYS).where(KEYS.c.user_id == user_id, KEYS.c.name == name))
-    if found is None:
+    keys = work.where(KEYS, user_id=user_id, name=name)
+    if not keys:
         raise MissingError(f"Keypair {name} not found for user {user_id}")
-    return found
+    return keys[0]
 
 
-def create(work: Work, user_id: str, name: str, public_key: str, kind: str = "ssh") -> Ref:
+def create(work: Work, user_id: str, name: str, public_key: str, kind: str = "ssh") -> KeyPairRow:
     """Keep a public key, or a certificate ("x509").
 
     Raises:
@@ -89,17 +95,8 @@ def create(work: Work, user_id: str, name: str, public_key: str, kind: str = "ss
     mine = select(KEYS.c.id).where(KEYS.c.user_id == user_id)
     if work.row(mine.where(KEYS.c.name == name)):
         raise ConflictError(f"Key pair '{name}' already exists.")
-    work.check_quota("key_pairs", 1, count(work, mine))
-    row = {
-        "id": work.new_id(),
-        "user_id": user_id,
-        "name": name,
-        "kind": kind,
-        **_read(public_key, kind),
-        "created_at": work.now(),
-    }
-    work.connection.execute(insert(KEYS).values(row))
-    return row
+    work.check_quota("key_pairs", 1, work.count(mine))
+    return work.create(KEYS, user_id=user_id, name=name, kind=kind, **_read(public_key, kind))
 
 
 def ensure(work: Work, user_id: str, name: str, public_key: str) -> None:
@@ -112,6 +109,4 @@ def ensure(work: Work, user_id: str, name: str, public_key: str) -> None:
 
 def remove(work: Work, user_id: str, name: str) -> None:
     """Delete a key pair; servers that have it keep it."""
-    get(work, user_id, name)
-    is_it = and_(KEYS.c.user_id == user_id, KEYS.c.name == name)
-    work.connection.execute(delete(KEYS).where(is_it))
+    work.remove(KEYS, get(work, user_id, name)["id"])

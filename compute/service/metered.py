@@ -7,9 +7,10 @@ from typing import Final
 
 from sqlalchemy import or_, select
 
+from atoll.times import format_time_ms
 from atoll.usage import Usage, tell_usage
 from compute import model
-from compute.service.work import Ref, Work, time_of
+from compute.service.work import Ref, Work
 
 COLUMNS: Final = frozenset(("launched_at", "deleted_at", "flavor", "project_id"))
 """Those that usage depends on."""
@@ -25,7 +26,7 @@ def tell(work: Work, server_id: str) -> None:
 def list_usage(work: Work, gone_since_ms: int) -> list[Usage]:
     """Return what servers use, and what those used that are gone since some time."""
     table = model.servers
-    recent = or_(table.c.deleted_at == "", table.c.deleted_at >= time_of(gone_since_ms))
+    recent = or_(table.c.deleted_at == "", table.c.deleted_at >= format_time_ms(gone_since_ms))
     found = []
     for row in work.rows(select(table).where(table.c.launched_at != "", recent)):
         if row["deleted_at"]:

@@ -10,7 +10,7 @@ from sqlalchemy import select
 
 from compute import model
 from compute.errors import QuotaError
-from compute.service.work import Ref, Work, count
+from compute.service.work import Ref, Work
 
 SERVERS, OF_USERS = model.servers, model.user_quotas
 QUOTAS: Mapping[str, int] = MappingProxyType(
@@ -42,8 +42,8 @@ def used(work: Work, project_id: str, user_id: str = "") -> dict[str, int]:
         "instances": len(flavors),
         "cores": sum(flavor["vcpus"] for flavor in flavors),
         "ram": sum(flavor["memory_mib"] for flavor in flavors),
-        "fixed_ips": count(work, there.join(model.interfaces)),
-        "server_groups": count(work, select(model.groups.c.id).filter_by(**whose)),
+        "fixed_ips": work.count(there.join(model.interfaces)),
+        "server_groups": work.count(select(model.groups.c.id).filter_by(**whose)),
     }
 
 

@@ -14,6 +14,7 @@ from sqlalchemy import Connection
 
 from atoll.sealer import Sealer
 from atoll.sql import Database
+from atoll.sql.transaction import SYSTEM
 from atoll.world import World, wall_s
 from identity.driver.opening import Directories, read_config
 from identity.driver.options import LDAP
@@ -134,6 +135,7 @@ class Transactions:
             random=self.world.random,
             sealer=self._sealer,
             now_s=self.now_s(),
+            caller=SYSTEM,
         )
 
     def _find(self, function: Callable[[Work], T], connection: Connection, answers: Answers) -> T:

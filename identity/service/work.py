@@ -14,7 +14,7 @@ from sqlalchemy import Connection
 
 from atoll.sealer import Sealer
 from atoll.sql import TableOperations
-from atoll.world import Random
+from atoll.sql.transaction import Transaction
 from identity.driver.by_domain import DirectoriesByDomain
 from identity.errors import ConflictError, MissingError, duplicate
 from identity.query import Ref
@@ -23,30 +23,31 @@ from identity.settings import IdentitySettings
 ID_SIZE_BYTES: Final = 16
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Work:
+@dataclass(kw_only=True, eq=False)
+class Work(Transaction):
     """A transaction.
 
     Attributes:
-        connection: the connection to the tables.
         directory: users and groups.
         settings: identity's settings.
-        random: random numbers for ids and secrets.
         sealer: encrypts stored secrets.
-        now_s: the time of the transaction, in seconds since 1970.
+        now_s: the transaction's time in seconds since 1970, more precise than `now_ms`.
         stale: the roster's entries that the transaction makes outdated, as kind and id.
     """
 
-    connection: Connection
     directory: DirectoriesByDomain
     settings: IdentitySettings
-    random: Random
     sealer: Sealer
     now_s: float
+    now_ms: int = field(init=False)
     stale: set[str] = field(default_factory=set)
 
+    def __post_init__(self) -> None:
+        """Derive the time in milliseconds."""
+        self.now_ms = int(self.now_s * 1000)
+
     def new_id(self) -> str:
-        """Return a new unique id."""
+        """Return a new unique id, without dashes as in Keystone."""
         return self.random.randbytes(ID_SIZE_BYTES).hex()
 
 

@@ -16,7 +16,7 @@ from atoll.web.app import read_body
 from metering.api.calls import caller_of, json, maker_of, page_of, paged
 from metering.metering import Metering
 from metering.service import resources, searching, types
-from metering.service.work import Ref, Work, resource_id_of
+from metering.service.work import Ref, Work, creator_of, resource_id_of
 
 PATH = "/v1/resource/{resource_type}"
 ONE = f"{PATH}/{{resource_id}}"
@@ -54,7 +54,7 @@ async def _find(metering: Metering, call: Call[None], expression: object) -> Res
     caller, type_ = caller_of(call), call.path["resource_type"]
     page = page_of(call, LISTING)
     if page.marker:
-        page = replace(page, marker=resource_id_of(page.marker, caller.creator))
+        page = replace(page, marker=resource_id_of(page.marker, creator_of(caller)))
 
     asked = call.request.query_params
     shown_type = "" if asked.get("details", "").lower() == "true" else type_

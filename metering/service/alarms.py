@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -180,7 +181,7 @@ def is_allowed(url: str, hosts: Sequence[str]) -> bool:
 def _judge(work: Work, alarm: Ref) -> tuple[str, str]:
     """Return the state that an alarm is in by its values, and why."""
     owner = Caller(user_id=alarm["user_id"], project_id=alarm["project_id"], is_admin=False)
-    mine = Work(connection=work.connection, random=work.random, moment=work.moment, caller=owner)
+    mine = replace(work, caller=owner)
     states, reasons = [], []
     for told in leaves(alarm["rule"]):
         fields = dict(told)

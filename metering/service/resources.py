@@ -13,7 +13,7 @@ from atoll.sql.paging import Rows, read_page
 from metering import model
 from metering.errors import CountedError, MissingError, NotYoursError, TakenError
 from metering.service import metrics, types
-from metering.service.work import Ref, Work, is_counted, resource_id_of
+from metering.service.work import Ref, Work, creator_of, is_counted, resource_id_of
 from metering.times import read_time_s, show_time_us
 
 KIND: Final = "Resource"
@@ -33,7 +33,7 @@ def get(work: Work, type_: str, name: str) -> Ref:
     """
     if type_ != types.GENERIC:
         types.get(work, type_)
-    named = resource_id_of(name, work.caller.creator)
+    named = resource_id_of(name, creator_of(work.caller))
     is_it = RESOURCES.c.id.in_((named, resource_id_of(name)))
     found = work.row(select(RESOURCES).where(is_it, of_type(type_), work.sees(RESOURCES)))
     if found is None:
@@ -73,7 +73,7 @@ def create(work: Work, type_: str, told: Mapping[str, Any]) -> Ref:
     name = told.get("id")
     if not isinstance(name, str) or not name or len(name) > 255 or "/" in name:
         raise InvalidError("Invalid input: a resource has an id of 1 to 255 letters, without '/'.")
-    resource_id = resource_id_of(name, work.caller.creator)
+    resource_id = resource_id_of(name, creator_of(work.caller))
     if work.row(select(RESOURCES.c.id).where(RESOURCES.c.id == resource_id)):
         raise TakenError(KIND, name)
     work.check_quota("resources", RESOURCES)

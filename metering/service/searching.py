@@ -19,7 +19,7 @@ from sqlalchemy.types import Float, String
 
 from atoll.failures import InvalidError
 from metering.model import resources
-from metering.service.work import Work, resource_id_of
+from metering.service.work import Work, creator_of, resource_id_of
 from metering.times import read_time_s
 
 Sides: TypeAlias = Callable[[str, Any], tuple[ColumnElement[Any], Any]]
@@ -109,7 +109,7 @@ def _sides(work: Work, name: str, value: Any) -> tuple[ColumnElement[Any], Any]:
         time_s = read_time_s(value, work.moment.wall_ms / 1000)
         return resources.c[name], round(time_s * 1_000_000)
     if name in ("id", "resource_id"):
-        return resources.c.id, resource_id_of(str(value), work.caller.creator)
+        return resources.c.id, resource_id_of(str(value), creator_of(work.caller))
     if name == "creator":
         raise InvalidError("Use created_by_user_id or created_by_project_id, not creator.")
     if name in resources.c and name != "attributes":

@@ -1,4 +1,4 @@
-"""One transaction of metering: who asks, and when."""
+"""The transaction of the metering service, and the ids that it derives from names."""
 
 from __future__ import annotations
 
@@ -7,74 +7,49 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 from uuid import UUID, uuid5
 
-from sqlalchemy import ColumnElement, Connection, Select, Table, func, or_, select, true
+from sqlalchemy import ColumnElement, Table, func, or_, select, true
 
-from atoll.world import Moment, Random
+from atoll.json_types import Json
+from atoll.sql.transaction import SYSTEM, Caller, Transaction
+from atoll.world import Moment
 from metering.errors import TooManyThingsError
 
-Ref: TypeAlias = dict[str, Any]
+__all__ = [
+    "ITSELF",
+    "Caller",
+    "Ref",
+    "Work",
+    "chunks",
+    "creator_of",
+    "is_counted",
+    "metric_id_of",
+    "resource_id_of",
+]
+
+ITSELF = SYSTEM
+Ref: TypeAlias = Json
 _NAMESPACE = UUID("51f8c3a4-0f43-4e0c-9a3b-5d7f6f1c2b60")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Caller:
-    """For whom something is done.
-
-    Attributes:
-        user_id: empty for the cloud itself.
-        project_id: empty for the cloud itself.
-        is_admin: whether they see and change what belongs to others.
-        quotas: how much the project may have; what is missing, or -1, is no limit.
-    """
-
-    user_id: str = ""
-    project_id: str = ""
-    is_admin: bool = True
-    quotas: Mapping[str, int] = field(default_factory=dict)
-
-    @property
-    def creator(self) -> str:
-        """Who creates things, in one word, as Gnocchi has it."""
-        return f"{self.user_id}:{self.project_id}" if self.user_id else ""
-
-
-ITSELF = Caller()
-"""The cloud, which may do everything."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Work:
+@dataclass(kw_only=True, eq=False)
+class Work(Transaction):
     """A transaction.
 
     Attributes:
-        connection: to the tables.
-        random: new ids.
-        moment: when this happens.
-        caller: who asks.
+        moment: the transaction's time on both the wall clock and the monotonic clock.
     """
 
-    connection: Connection
-    random: Random
     moment: Moment
-    caller: Caller = ITSELF
+    now_ms: int = field(init=False)
+
+    def __post_init__(self) -> None:
+        """Take the wall time from the moment."""
+        self.now_ms = self.moment.wall_ms
 
     @property
     def now_us(self) -> int:
         """The time in microseconds since 1970, as resources have it."""
         return self.moment.wall_ms * 1000
-
-    def new_id(self) -> str:
-        """Return an id that nothing has."""
-        return str(UUID(bytes=self.random.randbytes(16), version=4))
-
-    def rows(self, statement: Select[Any]) -> list[Ref]:
-        """Return what a query finds."""
-        return [dict(row) for row in self.connection.execute(statement).mappings()]
-
-    def row(self, statement: Select[Any]) -> Ref | None:
-        """Return the first thing that a query finds."""
-        found = self.connection.execute(statement).mappings().first()
-        return None if found is None else dict(found)
 
     def created(self) -> Ref:
         """Return the columns that say who made something."""
@@ -114,6 +89,11 @@ class Work:
     def may_change(self, row: Ref) -> bool:
         """Return whether the caller may change what somebody made."""
         return self.caller.is_admin or row["created_by_project_id"] == self.caller.project_id
+
+
+def creator_of(caller: Caller) -> str:
+    """Return Gnocchi's name for a creator, "user:project"; empty for the cloud itself."""
+    return f"{caller.user_id}:{caller.project_id}" if caller.user_id else ""
 
 
 def is_counted(row: Mapping[str, Any]) -> bool:

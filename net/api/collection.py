@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -206,7 +206,7 @@ class Collection:
                 if not transaction.owns(ref):
                     transaction.check_admin(f"create_{self.name}:project_id")
                 rows.append(
-                    create(replace(transaction, quotas=quotas[ref["project_id"]]), ref | place)
+                    create(transaction.with_caller(quotas=quotas[ref["project_id"]]), ref | place)
                 )
             return self.show(transaction, rows)
 
@@ -293,7 +293,7 @@ def accessed(work: Work, call: Call[Any], kind: Kind, id_: str) -> Ref:
 def caller_of(call: Call[Any]) -> Caller:
     """Return for whom a request is done, if they may do it to what is theirs."""
     call.allow(project=call.caller.project_id)
-    return Caller(call.caller.project_id, permits(call.rule, call.caller, {}))
+    return Caller(project_id=call.caller.project_id, is_admin=permits(call.rule, call.caller, {}))
 
 
 def _owned(ref: Ref, caller: Caller) -> Ref:

@@ -34,7 +34,7 @@ async def delete_topology(net: Net, call: Call[None]) -> Json:
 async def _owner(net: Net, call: Call[None]) -> Caller:
     project_id = call.path["project_id"]
     call.allow(project=project_id)
-    return Caller(project_id, False, await net.identity.quotas("network", project_id))
+    return Caller(project_id=project_id, quotas=await net.identity.quotas("network", project_id))
 
 
 _PATH = "/v2.0/auto-allocated-topology/{project_id}"

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from typing import Concatenate, ParamSpec, TypeVar
-
 import trio
 from sqlalchemy import Connection
 
 from atoll.sealer import Sealer
 from atoll.sql import notify
+from atoll.sql.runner import TransactionRunner
+from atoll.sql.transaction import SYSTEM, Caller
 from atoll.web import ServiceContext
+from atoll.world import wall_ms
 from identity.service.identity import Identity
 from net.service.hosts.delivery import commit_changes, is_pending
 from net.service.work import Work
@@ -19,30 +18,21 @@ from net.service.work import Work
 CHANGED = "net.changed"
 PATIENCE_S, LOOK_S = 5.0, 0.05
 
-P = ParamSpec("P")
-T = TypeVar("T")
+__all__ = ["CHANGED", "ITSELF", "Caller", "Net"]
+
+ITSELF = SYSTEM
 
 
-@dataclass(frozen=True, slots=True)
-class Caller:
-    """For whom something is done.
+class _NotifyingWork(Work):
+    """Separate from `Work`, which `commit_changes` and all that it uses import."""
 
-    Attributes:
-        project_id: empty for the cloud itself.
-        is_admin: whether they see and change what belongs to others.
-        quotas: how much of each resource the project may have.
-    """
-
-    project_id: str = ""
-    is_admin: bool = True
-    quotas: Mapping[str, int] | None = None
+    def finish(self) -> None:
+        commit_changes(self)
+        if self.woken:
+            notify(self.connection, CHANGED, {"hosts": sorted(self.woken)})
 
 
-ITSELF = Caller()
-"""The cloud, which may do everything."""
-
-
-class Net:
+class Net(TransactionRunner[Work]):
     """The networks of a cloud.
 
     Attributes:
@@ -59,9 +49,9 @@ class Net:
     def __init__(
         self, cloud: str, secret: bytes, context: ServiceContext, identity: Identity, lack: str
     ) -> None:
+        super().__init__(context.database)
         self.cloud = cloud
         self.epoch = context.epoch
-        self.database = context.database
         self.identity = identity
         self.bus = context.bus
         self.lack = lack
@@ -70,56 +60,18 @@ class Net:
         self._world = context.world
         self._sealer = Sealer(secret, "atoll load balancer certificates 1", context.world.random)
 
-    async def read(
-        self,
-        caller: Caller,
-        function: Callable[Concatenate[Work, P], T],
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> T:
-        """Return what a function finds."""
-
-        def work(connection: Connection) -> T:
-            return function(self._work(connection, caller), *args, **kwargs)
-
-        return await self.database.read(work)
-
-    async def write(
-        self,
-        caller: Caller,
-        function: Callable[Concatenate[Work, P], T],
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> T:
-        """Commit what a function does, wake the hosts that it matters to, and return its result.
-
-        On cancel: it may have happened.
-        """
-
-        def work(connection: Connection) -> T:
-            transaction = self._work(connection, caller)
-            result = function(transaction, *args, **kwargs)
-            commit_changes(transaction)
-            if transaction.woken:
-                notify(connection, CHANGED, {"hosts": sorted(transaction.woken)})
-            return result
-
-        return await self.database.write(work)
+    def new_transaction(self, connection: Connection, caller: Caller) -> Work:
+        """Return a transaction on a connection."""
+        return _NotifyingWork(
+            connection=connection,
+            random=self._world.random,
+            now_ms=wall_ms(self._world.clock),
+            caller=caller,
+            epoch=self.epoch,
+            sealer=self._sealer,
+        )
 
     async def wait_for_hosts(self, id_: str) -> None:
         """Wait until hosts have a router or network as it is now, but not for one that is late."""
         with trio.move_on_after(PATIENCE_S):
-            while await self.read(ITSELF, is_pending, id_):
-                await trio.sleep(LOOK_S)
-
-    def _work(self, connection: Connection, caller: Caller) -> Work:
-        return Work(
-            connection=connection,
-            random=self._world.random,
-            now_s=self._world.clock.wall_ns() / 1e9,
-            epoch=self.epoch,
-            sealer=self._sealer,
-            project_id=caller.project_id,
-            is_admin=caller.is_admin,
-            quotas=caller.quotas or {},
-        )
+            await self.until(lambda tx: not is_pending(tx, id_), about=id_, poll_s=LOOK_S)

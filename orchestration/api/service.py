@@ -15,6 +15,7 @@ from atoll.cluster import read_cluster
 from atoll.control.settings import ControlSettings
 from atoll.errors import RefusedError
 from atoll.reconciler import Report
+from atoll.times import format_time_ms
 from atoll.web import Call, CatalogEntry, Duty, Json, Problem, Route, Service, ServiceContext
 from atoll.world import wall_ms
 from identity.bootstrap import region
@@ -25,7 +26,7 @@ from orchestration.model import SCHEMA
 from orchestration.model import stacks as table
 from orchestration.service import stacks as kept
 from orchestration.service.orchestration import Neighbours, Orchestration
-from orchestration.service.work import Work, time_of
+from orchestration.service.work import Work
 
 SERVICE_NAME: Final = "orchestration"
 DELETED_KEPT_S: Final = 24 * 3600
@@ -129,7 +130,7 @@ async def forget_deleted(state: Orchestration) -> Report:
     deleted = select(table).where(table.c.deleted_at != "")
     for stack in await state.read(Work.rows, deleted):
         await give_back_former(state, stack)  # which a crash may have prevented
-    before = time_of(wall_ms(state.world.clock) - DELETED_KEPT_S * 1000)
+    before = format_time_ms(wall_ms(state.world.clock) - DELETED_KEPT_S * 1000)
     is_old = and_(table.c.deleted_at != "", table.c.deleted_at < before)
     return {"forgotten": await state.write(kept.forget, is_old)}
 

@@ -12,10 +12,10 @@ from xml.etree import ElementTree
 from atoll.certificates import trust_in
 from atoll.config import Config, ServerSettings
 from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError
+from atoll.times import format_time_ms
 from atoll.world import World, wall_s
 from orchestration.engine.asking import Asker
 from orchestration.resources.kind import RefusedError, StoreAnswer
-from orchestration.service.work import time_of
 from storage.auth.authenticator import ACCOUNT_PREFIX
 from storage.s3.signing.credential import Credential, sign
 
@@ -85,7 +85,7 @@ class StoreClient:
     ) -> dict[str, str]:
         """Return headers together with those of a signature (AWS Signature Version 4)."""
         key = await self._asker.key()
-        now = re.sub("[-:]", "", time_of(int(wall_s(self._world.clock) * 1000)))
+        now = re.sub("[-:]", "", format_time_ms(int(wall_s(self._world.clock) * 1000)))
         digest = sha256(body).hexdigest()
         found = {**headers, "x-amz-date": now, "x-amz-content-sha256": digest}
         lines = {**found, "host": self._origin.partition("://")[2]}

@@ -14,6 +14,8 @@ from sqlalchemy import Connection
 from atoll.config import Config
 from atoll.sealer import Sealer
 from atoll.sql import Database
+from atoll.sql.runner import TransactionRunner
+from atoll.sql.transaction import SYSTEM, Caller
 from atoll.web.operations import Operations
 from atoll.world import World, wall_ms
 from identity.service.identity import Identity
@@ -40,6 +42,29 @@ class Neighbours:
     operations: Operations
     store_url: str
     region: str
+
+
+class _Runner(TransactionRunner[Work]):
+    def __init__(
+        self, database: Database, world: World, secret: bytes, wake: Callable[..., None]
+    ) -> None:
+        super().__init__(database)
+        self._world = world
+        self._sealer = Sealer(secret, SEALED_CONTEXT, world.random)
+        self._wake = wake
+
+    def new_transaction(self, connection: Connection, caller: Caller) -> Work:
+        return Work(
+            connection=connection,
+            random=self._world.random,
+            now_ms=wall_ms(self._world.clock),
+            caller=caller,
+            sealer=self._sealer,
+        )
+
+    def committed(self, tx: Work) -> None:
+        if tx.stale:
+            self._wake(*tx.stale)
 
 
 class Orchestration:
@@ -75,8 +100,7 @@ class Orchestration:
         self.world = world
         self.config = config
         self.url = url
-        self._database = database
-        self._sealer = Sealer(secret, SEALED_CONTEXT, world.random)
+        self._runner = _Runner(database, world, secret, self.wake)
         self._signal_key = blake3(secret, derive_key_context=_SIGNAL_CONTEXT).digest()
         self._stale: set[str] = set()
         self._wanted = trio.Event()
@@ -84,29 +108,17 @@ class Orchestration:
     async def read(
         self, function: Callable[Concatenate[Work, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        """Return what a function finds."""
-
-        def work(connection: Connection) -> T:
-            return function(self._work(connection), *args, **kwargs)
-
-        return await self._database.read(work)
+        """Run a function as `SYSTEM`, because the API authorizes access to stacks itself."""
+        return await self._runner.read(SYSTEM, function, *args, **kwargs)
 
     async def write(
         self, function: Callable[Concatenate[Work, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        """Commit what a function does, have stacks worked on, and return its result.
+        """Run a function as `SYSTEM`, commit its changes, and return its result.
 
-        On cancel: it may have happened.
+        On cancel: the changes may have been committed.
         """
-
-        def work(connection: Connection) -> tuple[T, set[str]]:
-            transaction = self._work(connection)
-            return function(transaction, *args, **kwargs), transaction.stale
-
-        result, stale = await self._database.write(work)
-        if stale:
-            self.wake(*stale)
-        return result
+        return await self._runner.write(SYSTEM, function, *args, **kwargs)
 
     def wake(self, *stack_ids: str) -> None:
         """Have somebody look soon whether a stack has something to do."""
@@ -130,11 +142,3 @@ class Orchestration:
 
     def _code(self, resource_id: str) -> str:
         return blake3(resource_id.encode(), key=self._signal_key).hexdigest(16)
-
-    def _work(self, connection: Connection) -> Work:
-        return Work(
-            connection=connection,
-            random=self.world.random,
-            sealer=self._sealer,
-            now_ms=wall_ms(self.world.clock),
-        )

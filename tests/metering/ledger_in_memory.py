@@ -6,6 +6,7 @@ from contextlib import contextmanager
 
 from sqlalchemy import Engine, create_engine, event
 
+from atoll.sql.transaction import SYSTEM
 from atoll.usage import Usage
 from atoll.world import Moment
 from metering import model
@@ -54,7 +55,7 @@ class Ledger:
     def work(self) -> Iterator[Work]:
         with self.engine.begin() as connection:
             now = self.machine.now()
-            yield Work(connection=connection, random=self._random, moment=now)
+            yield Work(connection=connection, random=self._random, moment=now, caller=SYSTEM)
 
     def hear(self, usage: Usage, told: Moment) -> None:
         """Take a notification."""

@@ -10,6 +10,7 @@ from sqlalchemy import MetaData
 from atoll.sql import DatabaseSettings
 from atoll.sql.migration import upgrade
 from atoll.sql.opening import open_engines
+from atoll.sql.transaction import SYSTEM
 from atoll.world import real_world
 from volume.model import SCHEMA
 from volume.service import backends, orders, usage, volumes
@@ -39,7 +40,13 @@ def test_disks_and_tombstones_are_carried_over(database_url: str, tmp_path: Path
             connection.execute(table.insert().values(row | values))
     upgrade(engines, SCHEMA)
     with engines.writer.begin() as connection:
-        work = Work(connection=connection, random=world.random, now_ms=0, client_deadline_ms=0)
+        work = Work(
+            connection=connection,
+            random=world.random,
+            now_ms=0,
+            client_deadline_ms=0,
+            caller=SYSTEM,
+        )
         assert volumes.get(work, kept)["disk_id"] == kept
         assert usage.used(work, "p")["gigabytes"] == 1
         (backend,) = backends.measured(work)

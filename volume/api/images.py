@@ -8,6 +8,7 @@ from typing import Any, Literal
 from starlette.responses import Response
 
 from atoll.failures import ForbiddenError
+from atoll.times import format_time_ms
 from atoll.web import Call, Json, enclosed
 from image.attributes import Visibility
 from volume import model
@@ -17,7 +18,7 @@ from volume.api.volumes import ONE
 from volume.errors import MissingError
 from volume.images import inherited
 from volume.service import bases, types, uploading, volumes
-from volume.service.work import Ref, Work, timestamp
+from volume.service.work import Ref, Work
 from volume.volumes import Volumes
 from volume.wanted import DiskFormat
 
@@ -115,7 +116,11 @@ async def list_bases(state: Volumes, call: Call[None]) -> Json:
     """List the images that each pool keeps ready to be cloned."""
     shown = [
         _show(one)
-        | {"pool": one["pool"], "size": one["size_bytes"], "used_at": timestamp(one["used_ms"])}
+        | {
+            "pool": one["pool"],
+            "size": one["size_bytes"],
+            "used_at": format_time_ms(one["used_ms"], Work.TIME_FORMAT),
+        }
         for one in await state.read(caller_of(call), bases.listed)
     ]
     return {"image_bases": shown, "size_max": state.bases_bytes_max}
@@ -130,7 +135,7 @@ async def get_bases(state: Volumes, call: Call[None]) -> Json:
     """Show the bases of an image: one for each pool that has it."""
     caller = caller_of(call)
     image = await state.images.get(caller.project_id, call.path["image_id"])
-    rows = await state.read(caller, Work.where, model.bases, image_id=image.id)
+    rows = await state.read(caller, lambda tx: tx.where(model.bases, image_id=image.id))
     return {"image_bases": [_show(row) for row in rows]}
 
 

@@ -43,7 +43,7 @@ def get(work: Work, attachment_id: str) -> Ref:
     """
     found = work.find(attachments, attachment_id)
     volume = found and work.find(volumes, found["volume_id"])
-    if not found or not volume or not work.sees(volume):
+    if not found or not volume or not work.can_see(volume):
         raise MissingError(KIND, attachment_id)
     return found
 

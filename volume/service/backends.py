@@ -34,7 +34,7 @@ def hear(work: Work, report: Report) -> None:
     """Take note of how a back end is."""
     values = {**facts(report), "heard_ms": work.now_ms}
     if not change(work, report.name, **values):
-        work.add(hosts, name=report.name, **values)
+        work.insert(hosts, name=report.name, **values)
 
 
 def change(work: Work, name: str, **values: Any) -> bool:

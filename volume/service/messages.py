@@ -22,7 +22,7 @@ def tell(work: Work, kind: str, thing: Ref, action: str, reason: str, request_id
         reason: why it failed.
         request_id: that began it, if that is not the caller's.
     """
-    work.add(
+    work.insert(
         messages,
         id=work.new_id(),
         project_id=thing["project_id"],

@@ -55,7 +55,7 @@ def give(
         purpose: what is done with that once the order has ended.
         values: for the subject's row, as the purpose needs them.
     """
-    work.add(
+    work.insert(
         orders,
         id=work.new_id(),
         host=host,

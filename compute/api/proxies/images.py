@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from atoll.times import format_time_ms
 from atoll.web import Call, Json
 from compute.api.bodies import AllMetadata, MetadataItem
 from compute.api.calls import Query, item_of, links, next_links, number, parse_ms
 from compute.api.proxies.forwarding import forward, proxy, without_id
 from compute.service import metadata
 from compute.service.compute import Compute
-from compute.service.work import Ref, time_of
+from compute.service.work import Ref
 
 _STATUSES = {
     "active": "ACTIVE",
@@ -65,7 +66,7 @@ async def list_images(compute: Compute, call: Call[None]) -> Json:
     query = {theirs: told.get(ours) for ours, theirs in _FILTERS.items()}
     query |= {"limit": str(call.page.limit), "marker": call.page.marker}
     if "changes-since" in told:
-        query["updated_at"] = f"gte:{time_of(parse_ms(told['changes-since']))}"
+        query["updated_at"] = f"gte:{format_time_ms(parse_ms(told['changes-since']))}"
     query = {name: value for name, value in query.items() if value}
     rows = (await forward(compute, call, "image", "GET", "images", query=query))["images"]
     show = _show if call.request.url.path.endswith("/detail") else _summary

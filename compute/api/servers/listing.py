@@ -11,6 +11,7 @@ from typing import Any
 from sqlalchemy import ColumnElement, and_, case, or_, select
 
 from atoll.failures import ForbiddenError, InvalidError
+from atoll.times import format_time_ms
 from atoll.web import Call
 from compute.api.calls import Query, caller_of, changes_ms, flag, number, parse_ms
 from compute.networks import Port
@@ -18,7 +19,7 @@ from compute.service import servers, states
 from compute.service.compute import Compute
 from compute.service.servers import SERVERS
 from compute.service.tags import COUNT_MAX, TAGS
-from compute.service.work import Caller, Ref, time_of
+from compute.service.work import Caller, Ref
 
 _SAME = ("key_name", "reservation_id", "task_state", "user_id", "vm_state", "locked_by")
 _EQUAL = {
@@ -124,7 +125,7 @@ def _seen(caller: Caller, call: Call[Any]) -> Iterator[ColumnElement[bool]]:
     is_deleted = SERVERS.c.vm_state.in_((states.DELETED, states.SOFT_DELETED))
     has_period = "changes-since" in query or "changes-before" in query
     if has_period:
-        first, last = map(time_of, changes_ms(call))
+        first, last = map(format_time_ms, changes_ms(call))
         yield SERVERS.c.updated_at.between(first, last)
     if caller.is_admin and flag(call, "deleted"):
         yield is_deleted
@@ -141,7 +142,7 @@ def _conditions(call: Call[Any]) -> Iterator[ColumnElement[bool]]:
             column = SERVERS.c[_MATCHED[name]]
             yield (column == text) | column.regexp_match(_pattern(text))
         elif name in _TIMES:
-            yield SERVERS.c[_TIMES[name]] == time_of(parse_ms(text))
+            yield SERVERS.c[_TIMES[name]] == format_time_ms(parse_ms(text))
         elif name in _FLAGS:
             yield _FLAGS[name] if flag(call, name) else ~_FLAGS[name]
         elif name in _TAGGED:

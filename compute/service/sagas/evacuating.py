@@ -13,6 +13,7 @@ from sqlalchemy import ColumnElement, select
 
 from atoll.failures import InvalidError
 from atoll.saga import Facts, Step
+from atoll.times import format_time_ms
 from compute.errors import NoHostError
 from compute.service import migrations, servers, states
 from compute.service.fleet import hosts, placing
@@ -20,7 +21,7 @@ from compute.service.fleet.hosts import HOSTS
 from compute.service.sagas import devices, guests, resizing
 from compute.service.sagas.running import Job, ServerSaga
 from compute.service.servers import SERVERS
-from compute.service.work import Ref, Work, count, time_of
+from compute.service.work import Ref, Work
 from compute.wanted import FENCE_S, Power
 
 REST_MS = 30_000
@@ -46,7 +47,9 @@ def evacuate(work: Work, server_id: str, host: str = "", *, stops: bool = False)
 
 def _is_due(work: Work) -> ColumnElement[bool]:
     """Return the condition of idle servers that have not failed a moment ago."""
-    has_rested = SERVERS.c.fault.is_(None) | (SERVERS.c.updated_at < time_of(work.now_ms - REST_MS))
+    has_rested = SERVERS.c.fault.is_(None) | (
+        SERVERS.c.updated_at < format_time_ms(work.now_ms - REST_MS)
+    )
     return (SERVERS.c.task_state == "") & (SERVERS.c.launched_at != "") & has_rested
 
 
@@ -64,7 +67,7 @@ def stranded(work: Work, *conditions: ColumnElement[bool]) -> list[str]:
     """
     watched = select(HOSTS.c.name).where(HOSTS.c.is_enabled, ~HOSTS.c.is_forced_down)
     silent = watched.where(~hosts.is_up(work))
-    if not 0 < 2 * count(work, silent) <= count(work, watched):
+    if not 0 < 2 * work.count(silent) <= work.count(watched):
         return []
     there = select(SERVERS).where(SERVERS.c.host.in_(silent), SERVERS.c.power == Power.ON)
     return [

@@ -44,7 +44,7 @@ async def wait(
             raise UnavailableError(f"{complaint}: {reason}.")
         return False
 
-    await job.compute.until(job.id, look)
+    await job.compute.until(look, about=job.id)
 
 
 def is_as_wanted(_work: Work, server: Ref) -> bool:
@@ -105,7 +105,7 @@ async def end(job: Job, _facts: Facts) -> None:
 async def wait_for_tombstones(job: Job) -> None:
     """Wait until no host that is up has a guest of the server that it is to end."""
     with trio.move_on_after(DEADLINE_S):
-        await job.compute.until(job.id, lambda work: hosts.is_gone(work, job.id))
+        await job.compute.until(lambda work: hosts.is_gone(work, job.id), about=job.id)
         return
     raise UnavailableError("A host has not told that the guest ended.")
 

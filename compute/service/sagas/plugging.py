@@ -146,7 +146,7 @@ async def plug_in(compute: Compute, caller: Caller, server_id: str, wanted: Aske
 
     held = replace(caller, quotas=await compute.quotas(project_id))
     port_id, action = await compute.write(held, work)
-    await compute.until(server_id, lambda transaction: actions.get(transaction, action)["ended_ms"])
+    await compute.until(lambda tx: bool(actions.get(tx, action)["ended_ms"]), about=server_id)
     if reason := (await compute.read(ITSELF, actions.get, action))["message"]:
         raise ConflictError(reason)
     return port_id

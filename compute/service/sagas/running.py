@@ -111,7 +111,7 @@ class ServerSaga(Saga):
 
 async def wait_for_sagas(compute: Compute, server_id: str) -> None:
     """Wait until a server's sagas are over; cancel it at a deadline."""
-    await compute.until(server_id, lambda work: not actions.has_saga(work, server_id))
+    await compute.until(lambda work: not actions.has_saga(work, server_id), about=server_id)
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,7 @@ class Part(Kind):
         """Keep something new, if the project may have it."""
         if (
             0
-            <= work.quotas.get(self.table.name, -1)
+            <= work.caller.quotas.get(self.table.name, -1)
             <= work.count(self.table, project_id=ref["project_id"])
         ):
             raise BalancerQuota(self.name)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 
+from atoll.times import format_time_ms
 from atoll.web import Call, Json
 from volume import model
 from volume.api.backends.services import BINARY
 from volume.api.calls import flag, operation, transaction
 from volume.scheduler import BACKEND_NAME, mismatch, pool_name
 from volume.service import backends, types
-from volume.service.work import Ref, Work, timestamp
+from volume.service.work import Ref, Work
 
 _HELD = ("volume_count", "total_volume_gb", "snapshot_count", "total_snapshot_gb")
 
@@ -36,7 +37,8 @@ def list_pools(work: Work, call: Call[None]) -> Json:
     for one in sorted(backends.measured(work), key=lambda one: one.is_up):
         if name in (None, pool_name(one.name)) and not mismatch(one, specs):
             detail: Ref = {
-                "capabilities": one.capabilities | {"timestamp": timestamp(one.heard_ms)}
+                "capabilities": one.capabilities
+                | {"timestamp": format_time_ms(one.heard_ms, Work.TIME_FORMAT)}
             }
             shown[one.pool] = {"name": pool_name(one.name)} | (
                 detail if flag(call, "detail") else {}
@@ -73,7 +75,7 @@ def list_hosts(work: Work, call: Call[None]) -> Json:
             "zone": one.zone,
             "service-status": "available" if one.is_up else "unavailable",
             "service-state": "enabled" if one.is_enabled else "disabled",
-            "last-update": timestamp(one.heard_ms),
+            "last-update": format_time_ms(one.heard_ms, Work.TIME_FORMAT),
         }
         for one in backends.known(work).values()
         if call.request.query_params.get("zone", one.zone) == one.zone

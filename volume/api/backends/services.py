@@ -11,6 +11,7 @@ from starlette.responses import Response
 
 from atoll.failures import InvalidError
 from atoll.log import LEVELS, log_level
+from atoll.times import format_time_ms
 from atoll.web import Call, Json
 from volume.api.bodies import Closed, Name, Open, OptionalText
 from volume.api.calls import added, caller_of, operation, transaction
@@ -18,7 +19,7 @@ from volume.api.listing import is_detailed
 from volume.errors import MissingError
 from volume.scheduler import Backend
 from volume.service import backends
-from volume.service.work import Ref, Work, timestamp
+from volume.service.work import Ref, Work
 from volume.volumes import Volumes
 from volume.wanted import address_of
 
@@ -57,7 +58,7 @@ def _state(members: Sequence[Backend]) -> Ref:
         "binary": BINARY,
         "status": "enabled" if any(one.is_enabled for one in members) else "disabled",
         "state": "up" if any(one.is_up for one in members) else "down",
-        "updated_at": timestamp(max(one.heard_ms for one in members)),
+        "updated_at": format_time_ms(max(one.heard_ms for one in members), Work.TIME_FORMAT),
         "disabled_reason": members[0].disabled_reason or None,
         "frozen": all(one.is_frozen for one in members),
         "replication_status": "disabled",
