@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -14,13 +13,10 @@ from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from atoll.supervisor.answer import Answer
-from atoll.world import DiskError
-from storage.data_folder import StorageFolder
 from storage.node.node import Node, open_node
 from storage.node.peers import VOLUME_PORT
 from storage.settings import StorageSettings
-from storage.volume.adoption import Adoption
-from storage.volume.errors import ERRORS, UnreachableError, VolumeError
+from storage.volume.errors import VolumeError
 from storage.volume.hosting import operations
 from storage.volume.hosting.address import reachable
 from storage.volume.hosting.doors import Doors
@@ -36,7 +32,6 @@ from storage.volume.volumes import Volumes
 
 VOLUME_SLOT: Final = 4092
 """Tells this process's timestamps from those of the node's others."""
-RETRY_S: Final = 1.0
 CLOSE_S_MAX: Final = 3.0
 
 log = get_logger()
@@ -77,7 +72,6 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
                 log.error("other machines get no volumes", reason=str(error))
             task_status.started(answer)
             await links.meet_all()
-            await _adopt(volumes, node.folder)
             is_ready.set()
             nursery.start_soon(upkeep.run)
             nursery.start_soon(drop_scratch, volumes, exports)
@@ -87,20 +81,6 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
             with trio.move_on_after(min(CLOSE_S_MAX, context.stop_deadline_s / 2)):
                 await volumes.owner.close()
             nursery.cancel_scope.cancel()
-
-
-async def _adopt(volumes: Volumes, folder: StorageFolder) -> None:
-    adoption = Adoption(volumes, folder.volumes)
-    while adoption.ids():
-        with suppress(FileExistsError):  # where their guests know the socket
-            await trio.Path(folder.root, "run", "nbd.sock").symlink_to(folder.volume_socket)
-        try:
-            await adoption.run()
-        except UnreachableError:
-            await trio.sleep(RETRY_S)
-        except (*ERRORS, DiskError, OSError) as error:
-            log.error("volumes of an earlier version stay where they are", reason=str(error))
-            return
 
 
 def _status(node: Node, volumes: Volumes, exports: Exports, upkeep: Upkeep) -> Mapping[str, object]:
