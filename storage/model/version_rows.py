@@ -18,7 +18,7 @@ from typing import NamedTuple
 from blake3 import blake3
 
 from storage.model.listing import LIMIT_MAX, Source, rolled_up, successor
-from storage.model.object import NULL_VERSION, TIMES, ObjectRecord, State
+from storage.model.object import NULL_VERSION, ObjectRecord, State
 from storage.model.path import COLLECTION_ID_SIZE_BYTES
 from storage.model.row import COUNTED, CREATED, MARKER, MODIFIED, SHOWN, VERSION, Row
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, Timestamp, inverse
@@ -112,9 +112,10 @@ def version_row(record: ObjectRecord, policy: int, hidden: Timestamp | None = No
     """
     extra = {} if record.state == State.DATA else {MARKER: "yes"}
     timestamp = hidden or record.changed
-    if TIMES in record.system:
-        extra[MODIFIED] = record.modified.hex()
-    if record.written != timestamp:
+    modified = record.modified
+    if modified != timestamp:
+        extra[MODIFIED] = modified.hex()
+    if record.written != timestamp or record.written != modified:
         extra[CREATED] = record.written.hex()
     return _row(record, timestamp, policy, extra, record.counted_size_bytes)
 

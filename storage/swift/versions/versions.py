@@ -14,6 +14,7 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, UnavailableError, VersionMissingError
 from storage.model.link import STATIC_LARGE
 from storage.model.object import NULL_VERSION
+from storage.model.row import MODIFIED
 from storage.model.swift_times import http_date, iso, whole_seconds
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.proxy.engine import Engine
@@ -209,11 +210,13 @@ def _shown(entry: VersionEntry, account: str) -> dict[str, object]:
     if row is None:
         return {"subdir": entry.name}
     is_null = entry.version == NULL_VERSION
+    # Earlier releases dated the row of a null version by the write that made it noncurrent.
+    is_misdated = is_null and not entry.is_latest and MODIFIED not in (row.extra or {})
     shown = {
         "name": entry.name,
         "version_id": "null" if is_null else entry.version.hex(),
         "is_latest": entry.is_latest,
-        "last_modified": iso(row.modified),
+        "last_modified": iso(row.created if is_misdated else row.modified),
     }
     if entry.is_delete_marker:
         return shown | {"content_type": DELETE_MARKER_TYPE, "bytes": 0, "hash": _EMPTY_MD5}

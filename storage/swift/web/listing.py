@@ -119,7 +119,7 @@ def _link(name: str, suffix: str) -> str:
 
 def _row(kind: str, link: str, name: str, row: Row | None = None) -> str:
     size = "&nbsp;" if row is None else human_readable(row.size_bytes)
-    date = "&nbsp;" if row is None else iso(row.timestamp).partition(".")[0].replace("T", " ")
+    date = "&nbsp;" if row is None else iso(row.modified).partition(".")[0].replace("T", " ")
     opening = f'<tr class="item {escape(kind)}">' if kind else '<tr id="parent" class="item">'
     return f"""\
    {opening}

@@ -4,7 +4,8 @@ import pytest
 from swift_harness import Client, Swift
 
 from storage.model.lock import MODE, UNTIL
-from storage.model.version_rows import VersionQuery
+from storage.model.row import MODIFIED
+from storage.model.version_rows import VersionQuery, version_row
 from storage.reaper.due import settle_due
 
 
@@ -335,3 +336,29 @@ async def test_a_version_is_restored_without_its_end(swift: Swift, owner: Client
     swift.memory.world.clock.offset_ns += 2 * 10**9  # type: ignore[attr-defined]
     assert (await owner("PUT", "c", "o", query=f"version-id={version}")).status == 201
     assert (await owner("GET", "c", "o")).body == b"1"
+
+
+@pytest.mark.parametrize("is_amended", [False, True])
+async def test_the_version_from_before_versioning_keeps_its_date(
+    tester: Client, is_amended: bool
+) -> None:
+    await tester("PUT", "c")
+    await tester("PUT", "c", "a", body=b"1")
+    if is_amended:
+        await tester("POST", "c", "a", x_object_meta_colour="red")
+    (before,) = (await tester("GET", "c", query="format=json")).json
+    await tester("POST", "c", x_versions_enabled="true")
+    await tester("PUT", "c", "a", body=b"2")
+    newest, null = (await tester("GET", "c", query="versions")).json
+    assert null["last_modified"] == before["last_modified"] != newest["last_modified"]
+
+
+async def test_a_null_version_of_an_earlier_release_shows_when_it_was_written(
+    tester: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def released_row(*arguments):
+        row = version_row(*arguments)
+        return row._replace(extra={k: v for k, v in (row.extra or {}).items() if k != MODIFIED})
+
+    monkeypatch.setattr("storage.proxy.registers.rows.version_row", released_row)
+    await test_the_version_from_before_versioning_keeps_its_date(tester, is_amended=False)
