@@ -33,7 +33,8 @@ def durability(data: Path, as_json: bool) -> None:
 
     Reads the ledger that devices keep, so it answers at once, whether the cloud runs or not. Exits
     with 0 if all copies and fragments exist, with 1 if a partition lacks some, and with 3 if an
-    object is lost. The newest writes of volumes count likewise.
+    object is lost or no device of a partition can be read. The newest writes of volumes count
+    likewise.
     """
     import trio
 
@@ -74,6 +75,7 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
     from atoll.world import real_world
     from storage.ledger.elsewhere import Elsewhere
     from storage.ledger.fsck import Fsck
+    from storage.ledger.ledger import count_unreadable
     from storage.ledger.opened import open_below, reach_others
     from storage.node.running import keep_quiet
 
@@ -105,6 +107,7 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
         damaged = sum(map(len, findings.damages.values()))
         facts = {"payload_bytes": findings.payload_bytes, "damaged": damaged}
         findings.stock.silent |= opened.reasons.keys()
+        count_unreadable(findings.stock, opened.placement)
         _show(findings.stock, opened, None, facts, as_json=as_json)
 
 
@@ -168,7 +171,7 @@ def _show(
             click.echo(
                 f"{facts['payload_bytes']:,} bytes read, {facts['damaged']} payloads damaged"
             )
-    if stock.lost or 0 in stock.open.short.values():
+    if stock.lost or stock.unreadable or 0 in stock.open.short.values():
         sys.exit(EXIT_LOST)
     if stock.short or stock.open.short or stock.open.unknown:
         sys.exit(EXIT_SHORT)

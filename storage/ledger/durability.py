@@ -36,6 +36,8 @@ def durability_lines(stock: Stock, reasons: Mapping[int, str], now_s: float | No
         lines.append(f"volume {volume}: some of its newest writes {fate}")
     if stock.open.unknown:
         lines.append(f"not all open segments of volumes can be counted: {stock.open.unknown}")
+    if stock.unreadable:
+        lines.append(f"partitions of which no device can be read: {stock.unreadable}")
     lines += ["", f"partitions that lack a copy or fragment: {stock.short}"]
     return lines
 

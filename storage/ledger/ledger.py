@@ -122,6 +122,7 @@ class Ledger:
                     stock.distances.update(found.distances)
             stock.rings.append(total)
         self._looks = looks
+        count_unreadable(stock, self._placement)
         return stock
 
     def _rings(self) -> Iterator[_Ring]:
@@ -194,6 +195,20 @@ class Ledger:
             )
             found = count_marks(marks, fragments, ring.shapes[number], away)
         return _Look({} if failed else states, found)
+
+
+def count_unreadable(stock: Stock, placement: Placement) -> None:
+    """Count the partitions whose devices are all silent as having no copy.
+
+    No device reports their entries, so they would otherwise look empty, and therefore healthy.
+    """
+    if not stock.silent:
+        return
+    for ring, voters in zip(stock.rings, placement.voters_of_all(), strict=True):
+        for partition, devices in enumerate(voters[:: len(voters) // ring.partitions]):
+            if devices and stock.silent.issuperset(devices):
+                ring.take(partition, ring.wanted)
+                stock.unreadable += 1
 
 
 def _shapes(copies: Sequence[int], data_count: int = 0, parity_count: int = 0) -> list[Shape]:

@@ -267,12 +267,14 @@ class Stock:
         rings: each one.
         distances: how many objects there are for each number of failures from loss.
         silent: devices that did not answer; what they may hold is not counted.
+        unreadable: how many partitions lie on silent devices only; they also count as short.
         open: of volumes; only commands count these.
     """
 
     rings: list[RingStock] = field(default_factory=list)
     distances: Counter[int] = field(default_factory=Counter)
     silent: set[int] = field(default_factory=set)
+    unreadable: int = 0
     open: OpenStock = field(default_factory=OpenStock)
 
     @property
@@ -290,6 +292,7 @@ class Stock:
         return {
             "short": self.short,
             "lost": self.lost,
+            "unreadable": self.unreadable,
             "objects": self.distances.total(),
             "failures_from_loss": {
                 str(distance): count for distance, count in sorted(self.distances.items())

@@ -21,7 +21,8 @@ def ask(cluster: RunningCluster, command: str, *flags: str) -> dict[str, Any]:
     """Return what a command says, once its exit code was seen to say the same."""
     done = cluster.atoll(command, "--json", *flags)
     answer: dict[str, Any] = json.loads(done.stdout)
-    assert done.returncode == (3 if answer["lost"] else int(answer["short"] > 0)), done.stderr
+    is_lost = answer["lost"] or answer["unreadable"]
+    assert done.returncode == (3 if is_lost else int(answer["short"] > 0)), done.stderr
     return answer
 
 
