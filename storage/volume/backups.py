@@ -6,7 +6,9 @@ what no other one has, and each of them can go at any time.
     volumes/NAME        the list: version, size of the volume, when, and the chunks' names
     chunks/HASH         4 MiB of a volume
     stamps/VOLUME/NAME  version, and the hash of the chunk that had each stamp; it saves reading
-    proofs/NAME         its date tells when the backup was last restored and compared
+    proofs/NAME         version, and a hash of the cloud's id, the list, and the ETags of its
+                        chunks. While these match, its date is that of the last rehearsal.
+    damaged/HASH        the chunk could not be restored; the next backup that has it stores it again
     making/ID           somebody makes a backup, and relies on chunks that are there
     removing/ID         somebody removes chunks that no backup needs
 
@@ -19,7 +21,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import Final, Protocol
+from hashlib import md5
+from typing import Final, NamedTuple, Protocol
 
 import msgpack
 import trio
@@ -27,9 +30,10 @@ from blake3 import blake3
 from pydantic import TypeAdapter
 
 from atoll.errors import OperatorError
-from atoll.failures import NotFoundError
+from atoll.failures import Failure, NotFoundError, UnavailableError
 from atoll.object_store import Account, StoredObject
 from atoll.world import World, wall_s
+from storage.model.errors import PayloadLostError
 from storage.volume.export import Extent
 from storage.volume.model import NAME
 
@@ -43,7 +47,7 @@ STALE_S: Final = 2 * LEASE_S
 """After which a sign is that of somebody who died. The difference is for clocks and late calls."""
 UNSIGN_S_MAX: Final = 10.0
 _LISTS, _CHUNKS, _MAKING, _REMOVING = "volumes/", "chunks/", "making/", "removing/"
-_PROOFS, _STAMPS = "proofs/", "stamps/"
+_PROOFS, _STAMPS, _DAMAGED = "proofs/", "stamps/", "damaged/"
 
 
 class Source(Protocol):
@@ -90,14 +94,36 @@ class Backup:
         return sum(CHUNK_BYTES for one in self.chunks if one)
 
 
+class Gap(NamedTuple):
+    """A range of a volume whose chunk is missing or damaged."""
+
+    offset: int
+    size_bytes: int
+    reason: str
+
+
+class _BadChunkError(Exception):
+    """A chunk is missing or damaged."""
+
+
 _Renew = Callable[[], Awaitable[None]]
 
 
 class Backups:
     """The backups in an account."""
 
-    def __init__(self, account: Account, world: World, *, is_alone: bool = False) -> None:
-        """Take the account. Who is alone never makes and removes at once, and needs no signs."""
+    def __init__(
+        self, account: Account, world: World, *, cloud: str = "", is_alone: bool = False
+    ) -> None:
+        """Take the account.
+
+        Args:
+            account: that has the container.
+            world: the clock and randomness.
+            cloud: its id; rehearsals in another cloud prove nothing about this copy.
+            is_alone: the caller never makes and removes at once, and needs no signs.
+        """
+        self._cloud = cloud
         self._is_alone = is_alone
         self._account = account
         self._world = world
@@ -106,11 +132,43 @@ class Backups:
         """Return the lists of all backups, whose names are theirs."""
         return await self._all(_LISTS)
 
+    async def exists(self, name: str) -> bool:
+        """Return whether there is a backup of this name."""
+        return any(one.name == _LISTS + name for one in await self.names())
+
     async def proofs(self) -> dict[str, float | None]:
-        """Return when each backup was last rehearsed, in seconds since 1970; None for never."""
-        dates = {one.name.removeprefix(_PROOFS): one.modified_s for one in await self._all(_PROOFS)}
-        names = (one.name.removeprefix(_LISTS) for one in await self.names())
-        return {name: dates.get(name) for name in names}
+        """Return when each backup was last rehearsed, in seconds since 1970.
+
+        It is None unless this cloud restored the backup from the very objects that it has now, and
+        none of them has been found damaged since.
+        """
+        proofs = {one.name.removeprefix(_PROOFS): one for one in await self._all(_PROOFS)}
+        etags, damaged = await self._etags(), await self._damaged()
+        sound = {digest: etag for digest, etag in etags.items() if digest not in damaged}
+        dates: dict[str, float | None] = {}
+        for one in await self.names():
+            dates[name := one.name.removeprefix(_LISTS)] = None
+            if proof := proofs.get(name):
+                with suppress(OperatorError):  # its list is gone or damaged
+                    expected = self._proof(await self.get(name), sound)
+                    if proof.etag == md5(expected, usedforsecurity=False).hexdigest():
+                        dates[name] = proof.modified_s
+        return dates
+
+    def _proof(self, backup: Backup, etags: Mapping[str, str]) -> bytes:
+        """Return the content of a backup's proof, given the ETags of the stored chunks."""
+        chunks = [(one, etags.get(one.hex())) for one in backup.chunks]
+        facts = msgpack.packb((self._cloud, backup.size_bytes, backup.made_s, chunks))
+        proof: bytes = msgpack.packb((VERSION, blake3(facts).digest()))
+        return proof
+
+    async def _etags(self, renew: _Renew = trio.lowlevel.checkpoint) -> dict[str, str]:
+        """Return the ETag of each stored chunk, by its hash."""
+        return {one.name.removeprefix(_CHUNKS): one.etag for one in await self._all(_CHUNKS, renew)}
+
+    async def _damaged(self) -> set[str]:
+        """Return the hashes of the chunks that are known to be damaged."""
+        return {one.name.removeprefix(_DAMAGED) for one in await self._all(_DAMAGED)}
 
     async def make(
         self,
@@ -124,9 +182,9 @@ class Backups:
     ) -> int:
         """Back up an export that does not change; return how many bytes were stored.
 
-        A full backup relies on no chunk that is there, and so replaces damaged ones.
-        Otherwise chunks are not read that had their stamp in the latest backup of `volume`; see
-        `VolumeClient.stamps`.
+        A full backup relies on no chunk that is there, and so replaces even those whose
+        damage no restore has found yet. Otherwise chunks are not read that had their stamp in the
+        latest backup of `volume`; see `VolumeClient.stamps`.
 
         On cancel, and on failure: there is no backup, but chunks that the next one can use.
 
@@ -137,10 +195,11 @@ class Backups:
         """
         if not NAME.fullmatch(name):
             raise OperatorError(f"{name!r} is no name for a backup")
-        if any(one.name == _LISTS + name for one in await self.names()):
+        if await self.exists(name):
             raise OperatorError(f"there is a backup {name!r} already")
         async with self._sign(_MAKING, _REMOVING) as renew:
-            known = set() if is_full else {one.name for one in await self._all(_CHUNKS, renew)}
+            damaged = await self._damaged()
+            known = set() if is_full else {*await self._etags(renew)} - damaged
             stamps, hashes = stamps or {}, {} if is_full else await self._hashes(volume, known)
             chunks: list[bytes] = []
             new_bytes, source = 0, _Chunks(export, size_bytes)
@@ -152,9 +211,11 @@ class Backups:
                 data = await source.read(offset)
                 digest = blake3(data).digest() if data else b""
                 chunks.append(digest)
-                if digest and _CHUNKS + digest.hex() not in known:
+                if digest and digest.hex() not in known:
                     await self._put(_CHUNKS + digest.hex(), data)
-                    known.add(_CHUNKS + digest.hex())
+                    if digest.hex() in damaged:
+                        await self._account.delete(CONTAINER, _DAMAGED + digest.hex())
+                    known.add(digest.hex())
                     new_bytes += len(data)
             if hashes := {stamps[at]: one for at, one in enumerate(chunks) if at in stamps}:
                 await self._put(f"{_STAMPS}{volume}/{name}", msgpack.packb((VERSION, hashes)))
@@ -180,9 +241,7 @@ class Backups:
             version, told = msgpack.unpackb(await self._get(latest.name))
             if version == VERSION:
                 found = TypeAdapter(dict[str, bytes]).validate_python(told).items()
-                return {
-                    stamp: one for stamp, one in found if not one or _CHUNKS + one.hex() in known
-                }
+                return {stamp: one for stamp, one in found if not one or one.hex() in known}
         return {}
 
     async def get(self, name: str) -> Backup:
@@ -201,25 +260,64 @@ class Backups:
         except (ValueError, TypeError) as error:
             raise OperatorError(f"the object {_LISTS}{name} in {CONTAINER} is no backup") from error
 
-    async def restore(self, backup: Backup, export: Sink) -> None:
+    async def restore(self, backup: Backup, export: Sink, *, is_partial: bool = False) -> list[Gap]:
         """Write a backup to an export of zeroes, and flush it.
 
+        Every chunk is read even after a bad one, so that the next backup replaces all bad ones.
+
+        Args:
+            backup: to restore.
+            export: to write to.
+            is_partial: leave zeroes where a chunk is missing or damaged, instead of failing.
+
+        Returns:
+            The ranges that were left out.
+
         Raises:
-            OperatorError: a chunk is not what it was.
+            OperatorError: a chunk is missing or damaged.
             ExportError: the volume cannot be written.
             Failure: the store cannot be read.
         """
+        gaps, damaged = list[Gap](), await self._damaged()
         for number, digest in enumerate(backup.chunks):
-            if digest:
-                data = await self._get(_CHUNKS + digest.hex())
-                if blake3(data).digest() != digest:
-                    raise OperatorError(f"the chunk {digest.hex()} is damaged")
-                await export.write(number * CHUNK_BYTES, data)
+            if not digest:
+                continue
+            offset = number * CHUNK_BYTES
+            try:
+                data = await self._chunk(digest)
+            except _BadChunkError as error:
+                gaps.append(Gap(offset, min(CHUNK_BYTES, backup.size_bytes - offset), str(error)))
+                with suppress(Failure):  # a full store must not prevent a partial restore
+                    await self._put(_DAMAGED + digest.hex(), b"-")
+                continue
+            if digest.hex() in damaged:  # somebody has repaired it
+                await self._account.delete(CONTAINER, _DAMAGED + digest.hex())
+            if is_partial or not gaps:
+                await export.write(offset, data)
+        if gaps and not is_partial:
+            more = f", and {len(gaps) - 1} more cannot be restored" if len(gaps) > 1 else ""
+            raise OperatorError(gaps[0].reason + more)
         await export.flush()
+        return gaps
+
+    async def _chunk(self, digest: bytes) -> bytes:
+        """Return a verified chunk. An outage of the store is a Failure, and no bad chunk."""
+        try:
+            data = await self._get(_CHUNKS + digest.hex())
+        except NotFoundError as error:
+            raise _BadChunkError(f"the chunk {digest.hex()} is missing") from error
+        except UnavailableError as error:
+            if not isinstance(error.__cause__, PayloadLostError):
+                raise
+            raise _BadChunkError(f"the chunk {digest.hex()} has no undamaged copy") from error
+        if blake3(data).digest() != digest:
+            raise _BadChunkError(f"the chunk {digest.hex()} is damaged")
+        return data
 
     async def rehearse(self, name: str, scratch: Scratch) -> None:
         """Restore a backup, read all of it back, and date the proof; raises as `restore`."""
         backup = await self.get(name)
+        proof = self._proof(backup, await self._etags())
         await self._account.delete(CONTAINER, _PROOFS + name)
         await self.restore(backup, scratch)
         source = _Chunks(scratch, backup.size_bytes)
@@ -228,7 +326,7 @@ class Backups:
             data = await source.read(offset)
             if (data and blake3(data).digest()) != digest:
                 raise OperatorError(f"{name!r} was restored with other bytes from {offset} on")
-        await self._put(_PROOFS + name, b"-")
+        await self._put(_PROOFS + name, proof)
 
     async def remove(self, name: str) -> None:
         """Remove a backup if it is there, and the chunks that no other one needs.
@@ -246,7 +344,7 @@ class Backups:
             for kept in sorted(names):
                 await renew()
                 needed |= {digest.hex() for digest in (await self.get(kept)).chunks}
-            for prefix, wanted in ((_STAMPS, names), (_CHUNKS, needed)):
+            for prefix, wanted in ((_STAMPS, names), (_CHUNKS, needed), (_DAMAGED, needed)):
                 for one in await self._all(prefix, renew):
                     if one.name.rpartition("/")[2] not in wanted:
                         await renew()

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from storage.volume.copying import Archive
     from storage.volume.images import Images
 
+EXIT_INCOMPLETE = 1
 T = TypeVar("T")
 _format_option = click.option(
     "--format", "format_", type=click.Choice(["raw", "qcow2"]), help="By default the file tells."
@@ -317,11 +318,22 @@ def backups(data: Path, as_json: bool) -> None:
 @data_option
 @click.argument("backup")
 @click.argument("new")
+@click.option("--partial", "is_partial", is_flag=True, help="Leave zeroes for bad chunks.")
 @_json_option
-def restore(data: Path, backup: str, new: str, as_json: bool) -> None:
-    """Make a volume NEW of a backup, also one that another node made."""
-    _archive(data, lambda it: it.restore(backup, new))
-    _show(_do(data, lambda client: client.get(new)), as_json)
+def restore(data: Path, backup: str, new: str, is_partial: bool, as_json: bool) -> None:
+    """Make a volume NEW of a backup, also one that another node made.
+
+    With --partial, missing or damaged chunks are listed, and the exit code is 1 if there are any.
+    """
+    gaps = _archive(data, lambda it: it.restore(backup, new, is_partial=is_partial))
+    volume = _do(data, lambda client: client.get(new))
+    missing = {"missing": [one._asdict() for one in gaps]} if is_partial else {}
+    lines = [
+        f"missing: {one.size_bytes} bytes at offset {one.offset}; {one.reason}" for one in gaps
+    ]
+    _print(facts(volume) | missing, volume_lines(volume) + lines, as_json)
+    if gaps:
+        sys.exit(EXIT_INCOMPLETE)
 
 
 @volume_group.command()
@@ -342,7 +354,7 @@ def forget(data: Path, backup: str, as_json: bool) -> None:
     """Remove a backup. Others need nothing of it."""
 
     async def work(archive: Archive) -> None:
-        if backup not in await archive.backups.proofs():
+        if not await archive.backups.exists(backup):
             raise MissingError(f"there is no backup {backup!r}")
         await archive.backups.remove(backup)
 

@@ -13,13 +13,14 @@ from typing import Final, NamedTuple
 
 import trio
 
+from atoll.cluster import read_cluster
 from atoll.errors import OperatorError
 from atoll.world import World
 from storage.auth.users_file import read_users_file
 from storage.data_folder import StorageFolder
 from storage.proxy.engine import Engine
 from storage.services.account import StoredAccount
-from storage.volume.backups import CHUNK_BYTES, Backups
+from storage.volume.backups import CHUNK_BYTES, Backups, Gap
 from storage.volume.client import VolumeClient
 from storage.volume.errors import ERRORS, ExistsError, MissingError, NoRoomError
 from storage.volume.model import DEFAULT_POOL, SCRATCH_POOL
@@ -103,7 +104,9 @@ class Archive:
         async def engine() -> Engine:
             return store
 
-        self.backups = Backups(StoredAccount(user.account, engine), world)
+        cluster = read_cluster(world.disk, data)
+        account = StoredAccount(user.account, engine)
+        self.backups = Backups(account, world, cloud=cluster.cluster_id if cluster else "")
         self._world = world
         self._scratch = Scratch(world, data)
 
@@ -118,14 +121,14 @@ class Archive:
                 backup, export, state.size_bytes, is_full=is_full, volume=name, stamps=stamps
             )
 
-    async def restore(self, backup: str, new: str) -> None:
-        """Make a volume of a backup."""
+    async def restore(self, backup: str, new: str, *, is_partial: bool = False) -> list[Gap]:
+        """Make a volume of a backup; see `Backups.restore`."""
         found = await self.backups.get(backup)
         async with (
             self._scratch.filling(new, found.size_bytes, found.data_bytes) as uri,
             open_export(self._world.network, uri) as export,
         ):
-            await self.backups.restore(found, export)
+            return await self.backups.restore(found, export, is_partial=is_partial)
 
     async def rehearse(self, backup: str) -> None:
         """Restore a backup to a scratch volume, compare its hashes, and date the proof."""

@@ -21,7 +21,7 @@ class Archives:
     async def back_up(self, order: BackUp) -> int:
         """Store a backup, unless an earlier attempt did; return how many chunks it has."""
         backups, name = self._of(order.archive), order.archive.id
-        if not any(one.name.endswith(name) for one in await backups.names()):
+        if not await backups.exists(name):
             stamps = await self._driver.stamps(order.disk_id, CHUNK_BYTES)
             async with self._driver.reading(order.disk_id) as source:
                 await backups.make(

@@ -14,8 +14,11 @@ from volume_rig import SIZE_BYTES, A, B, C, Node, nodes
 
 import storage.volume.backups
 from atoll.errors import OperatorError
+from atoll.failures import UnavailableError
 from atoll.world.simulated import simulated_world
+from storage.model import errors
 from storage.proxy.engine import Engine
+from storage.proxy.store import Store
 from storage.services.account import StoredAccount
 from storage.simulation.volumes.machine import LAYOUT
 from storage.volume.backups import CONTAINER, Backups
@@ -94,7 +97,7 @@ async def test_only_what_changed_is_read(monkeypatch: pytest.MonkeyPatch) -> Non
         assert await chunks_read("all", is_full=True) == [0, 1, 3]
         assert (await backups.get("new")).chunks == (await backups.get("all")).chunks
         await backups._put("stamps/b/golden", b"\x92\x01\x81\xa1s\xc4\x01\x07")
-        assert await backups._hashes("b", {"chunks/07"}) == {"s": b"\7"}
+        assert await backups._hashes("b", {"07"}) == {"s": b"\7"}
         await backups.remove("old")
         assert [one.name for one in await backups._all("s")] == ["stamps/a/all", "stamps/a/new"]
 
@@ -196,3 +199,98 @@ async def test_a_silent_server_is_given_up(autojump_clock: MockClock) -> None:
     with trio.fail_after(3600), pytest.raises(ExportError, match="silent"):
         async with open_export(network, "nbd+unix:///a?socket=/nbd"):
             pass
+
+
+@asynccontextmanager
+async def rehearsed(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[Node, Backups, list]]:
+    """Yield the backups "old" and "twin" of three chunks, and the names of these."""
+    async with backing_up(monkeypatch) as (node, backups):
+        for number in range(3):
+            await node.write(A, 8 * number, number + 1, 8)
+        for name in ("old", "twin"):
+            await back_up(node, backups, name)
+            async with new_volume(node, name) as scratch:
+                await backups.rehearse(name, scratch)
+        assert all((await backups.proofs()).values())
+        yield node, backups, [f"chunks/{one.hex()}" for one in (await backups.get("old")).chunks]
+
+
+async def back_up(node: Node, backups: Backups, name: str) -> int:
+    stamps = {number: f"unchanged {number}" for number in range(3)}
+    async with client(node, await node.attach()) as export:
+        return await backups.make(name, export, SIZE_BYTES, volume="a", stamps=stamps)
+
+
+@asynccontextmanager
+async def new_volume(node: Node, name: str) -> AsyncIterator[ExportClient]:
+    await node.volumes.create(f"default/{name}", SIZE_BYTES)
+    async with client(node, await node.attach(f"default/{name}")) as export:
+        yield export
+
+
+def break_reads(monkeypatch: pytest.MonkeyPatch, chunk: str, error: Exception) -> None:
+    async def get_object(engine, container, name, *more):
+        if name == chunk:
+            raise error
+        return await real(engine, container, name, *more)
+
+    real = Store.get_object
+    monkeypatch.setattr(Store, "get_object", get_object)
+
+
+@pytest.mark.parametrize("change", ["chunk missing", "chunk replaced", "other cloud", "old proof"])
+async def test_a_proof_holds_only_for_what_was_rehearsed(
+    change: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with rehearsed(monkeypatch) as (node, backups, chunks):
+        if change == "chunk missing":
+            await backups._account.delete(CONTAINER, chunks[1])
+        elif change == "chunk replaced":
+            await backups._put(chunks[1], b"damaged")
+        elif change == "other cloud":
+            backups = Backups(backups._account, node.world, cloud="other")
+        else:
+            await backups._put("proofs/old", b"-")
+        assert (await backups.proofs())["old"] is None
+
+
+@pytest.mark.parametrize("is_lost_by_store", [False, True])
+async def test_the_next_backup_replaces_all_chunks_that_were_found_damaged(
+    is_lost_by_store: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with rehearsed(monkeypatch) as (node, backups, chunks):
+        with monkeypatch.context() as patch:
+            for chunk in (chunks[0], chunks[2]):
+                if is_lost_by_store:
+                    break_reads(patch, chunk, errors.PayloadLostError())
+                else:
+                    await backups._put(chunk, b"damaged")
+            async with new_volume(node, "failed") as scratch:
+                with pytest.raises(OperatorError, match="and 1 more"):
+                    await backups.rehearse("old", scratch)
+        assert await backups.proofs() == {"old": None, "twin": None}
+        assert await back_up(node, backups, "new") == 2 * CHUNK_BYTES
+        assert await back_up(node, backups, "newer") == 0
+        async with new_volume(node, "again") as export:
+            await backups.restore(await backups.get("old"), export)
+        assert await node.read("default/again") == await node.read()
+
+
+async def test_a_partial_restore_lists_what_it_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with rehearsed(monkeypatch) as (node, backups, chunks):
+        await backups._account.delete(CONTAINER, chunks[0])
+        await backups._put(chunks[1], b"damaged")
+        backup = await backups.get("old")
+        async with new_volume(node, "rest") as export:
+            gaps = await backups.restore(backup, export, is_partial=True)
+            assert await node.read("default/rest") == [0] * 16 + [3] * 8
+            break_reads(monkeypatch, chunks[2], errors.UnavailableError())
+            with pytest.raises(UnavailableError):  # an outage is no reason to give up data
+                await backups.restore(backup, export, is_partial=True)
+        assert [(one.offset, one.size_bytes, one.reason.split()[-1]) for one in gaps] == [
+            (0, CHUNK_BYTES, "missing"),
+            (CHUNK_BYTES, CHUNK_BYTES, "damaged"),
+        ]
+        for name in ("old", "twin"):
+            await backups.remove(name)
+        assert await backups._all("") == []
