@@ -352,7 +352,7 @@ class LineState:
 
 @dataclass(frozen=True, slots=True)
 class Tail:
-    """Where a log can be written to: what `write_blocks` needs, and the segment's descriptor."""
+    """Where a log can be written to; see `struct volume_front` in native/src/volume.h."""
 
     descriptor: int
     data_offset: int
@@ -363,6 +363,8 @@ class Tail:
     lag: int
     may_sync: bool
     line: LineState | None = None
+    start: int = 0
+    watermark: Buffer | None = None
 
 
 class Syncs(NamedTuple):
@@ -418,6 +420,10 @@ class Front:
             front.segment, front.block = tail.at
             front.index, front.blocks = tail.index, tail.blocks
             front.lag = min(tail.lag, LAG_MAX)
+            front.start, front.watermark = tail.start, ffi.NULL
+            if tail.watermark is not None:
+                front.watermark = watermark = ffi.from_buffer(_WORDS, tail.watermark, True)
+                invariant(len(watermark) == 2, "a watermark has two positions")
         line = tail.line if tail else None
         front.line = (
             (line.socket, 0, line.sent, line.synced, 0, line.patience_us) if line else (-1,)

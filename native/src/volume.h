@@ -190,6 +190,8 @@ struct volume_front {
     uint32_t segment, index, block, blocks; /* its number, its next entry and block, its size */
     uint64_t key;
     uint32_t lag;
+    uint64_t start;      /* the position of the segment's first entry in the log */
+    uint64_t *watermark; /* if not NULL, two positions: what is acknowledged, and what is flushed */
     uint8_t *received, *out;
     size_t received_length, out_length;
     uint64_t flushes[VOLUME_FLUSHES]; /* cookies, as they came, that the caller answers after a flush */

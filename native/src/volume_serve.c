@@ -205,6 +205,8 @@ static int commit(struct volume_front *front, struct group *group)
     if (write_all(front->log, parts, group->count, data_offset) ||
         write_all(front->log, &entries, 1, offset))
         return -1;
+    if (front->watermark)
+        front->watermark[0] = front->start + front->index + group->blocks;
     const uint64_t *places = group->places;
     for (size_t i = 0; i < group->count; i++) {
         size_t count = group->data[i].iov_len / VOLUME_BLOCK_BYTES;
@@ -427,6 +429,8 @@ static int flush(int level, struct volume_front *front)
             return VOLUME_IDLE;
         front->lag = 0;
     }
+    if (front->watermark)
+        front->watermark[1] = front->start + front->index;
     for (size_t i = 0; i < front->flush_count; i++)
         acknowledge(front, front->flushes[i]);
     front->flush_count = 0;

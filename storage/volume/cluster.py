@@ -93,6 +93,19 @@ class Lender(Protocol):
         """End a loan, also one that was refused."""
 
 
+class Memory(Protocol):
+    """Named regions of memory that outlive the process, but not the machine."""
+
+    def create(self, name: str, size_bytes: int) -> memoryview:
+        """Return a new region of zeroes."""
+
+    def read(self, name: str) -> bytes | None:
+        """Return the content of a region, or None if it is gone."""
+
+    def remove(self, name: str) -> None:
+        """Remove a region if it exists."""
+
+
 class Site(NamedTuple):
     """A device, and the node that has it."""
 
@@ -106,6 +119,7 @@ class Cluster(Protocol):
     Attributes:
         node: the name of this node.
         boot: differs after each start of its machine.
+        memory: of its machine.
         registers: has what volumes there are.
         segments: has the closed segments.
         lender: has the images that volumes begin with.
@@ -114,6 +128,7 @@ class Cluster(Protocol):
 
     node: str
     boot: str
+    memory: Memory
     registers: Objects
     segments: Objects
     lender: Lender

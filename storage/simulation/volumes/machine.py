@@ -16,7 +16,7 @@ from atoll.world import World
 from atoll.world.memory_disk import MemoryDisk
 from storage.rpc.connection import Reply
 from storage.simulation.volumes.objects import ModelLender, ModelObjects
-from storage.volume.cluster import NO_DEVICE, Lender, Method, Objects, Site
+from storage.volume.cluster import NO_DEVICE, Lender, Memory, Method, Objects, Site
 from storage.volume.errors import ERRORS, UnreachableError
 from storage.volume.nbd.exports import Exports
 from storage.volume.segments.layout import Layout
@@ -73,6 +73,26 @@ class Fleet:
             nursery.start_soon(machine.run)
 
 
+class ModelMemory:
+    """Implements `storage.volume.cluster.Memory`."""
+
+    def __init__(self) -> None:
+        self.regions: dict[str, bytearray] = {}
+
+    def create(self, name: str, size_bytes: int) -> memoryview:
+        """Return a new region of zeroes."""
+        self.regions[name] = bytearray(size_bytes)
+        return memoryview(self.regions[name])
+
+    def read(self, name: str) -> bytes | None:
+        """Return the content of a region, or None if it is gone."""
+        return bytes(self.regions[name]) if name in self.regions else None
+
+    def remove(self, name: str) -> None:
+        """Remove a region if it exists."""
+        self.regions.pop(name, None)
+
+
 class Machine:
     """Runs a process, again and again.
 
@@ -87,6 +107,7 @@ class Machine:
         self.fleet = fleet
         self.site = Site(str(number), number)
         self.disk = MemoryDisk(size_bytes)
+        self.memory = ModelMemory()
         self.boots = 0
         self.is_paused = self.is_leaving = self.is_hanging = False
         self.real: tuple[World, Path] | None = None
@@ -119,6 +140,7 @@ class Machine:
         """End it, and lose any of what was not synced."""
         self.kill()
         self.boots += 1
+        self.memory = ModelMemory()
         self.disk.crash(self.fleet.world.random)
 
     def resume(self) -> None:
@@ -144,6 +166,7 @@ class Process:
     def __init__(self, machine: Machine, nursery: trio.Nursery) -> None:
         self.nursery = nursery
         self.node, self.boot = machine.site.node, str(machine.boots)
+        self.memory: Memory = machine.memory
         self.methods: dict[str, Method] = {}
         self._machine = machine
         self._fleet = fleet = machine.fleet

@@ -65,7 +65,7 @@ class Listing:
 
     @property
     def voters(self) -> tuple[Copy, ...]:
-        """The copies on devices; or the only one, of a segment that was adopted."""
+        """The copies on devices; if there are none, the home copy."""
         return tuple(one for one in self.copies if one.site.device != NO_DEVICE) or self.copies
 
     def is_witnessed_by(self, copies: Collection[Copy]) -> bool:
@@ -133,6 +133,7 @@ class Register:
         writer: the node that opened it and did not close it. It may serve under a lease, and have
             answered writes that only its own memory has.
         boot: of that node's machine.
+        watermark: the name of the writer's `Watermark`; empty if an earlier release wrote.
         root: of the map, at `position`.
         position: how many entries of the log the root covers.
         synced: the log is at least so long.
@@ -157,6 +158,7 @@ class Register:
     owner: str = ""
     writer: str = ""
     boot: str = ""
+    watermark: str = ""
     root: int = 0
     position: int = 0
     synced: int = 0
@@ -285,7 +287,11 @@ class Register:
 
     def released(self) -> Register:
         """Let any node open it."""
-        return replace(self, generation=self.generation + 1, owner="", writer="", boot="")
+        return replace(self.without_writer(), generation=self.generation + 1, owner="")
+
+    def without_writer(self) -> Register:
+        """Forget who wrote last."""
+        return replace(self, writer="", boot="", watermark="")
 
     def reset(self, root: int) -> Register:
         """Drop what the log has behind the root, and begin anew at another.

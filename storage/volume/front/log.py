@@ -20,6 +20,7 @@ from typing_extensions import Buffer
 from native.volume import BLOCK_BYTES, Kind, PageMap, Place, Syncs, Tail, write_blocks, write_mark
 from storage.volume.catalog.register import Listing
 from storage.volume.errors import FailedError, NoRoomError
+from storage.volume.front.watermark import Watermark
 from storage.volume.segments.copies import MARGIN, URGENT_MARGIN, Copies
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
 from storage.volume.segments.reading import Reader
@@ -57,6 +58,7 @@ class Log:
         announce: Callable[[Listing], Awaitable[None]],
         page_map: PageMap,
         end: int,
+        watermark: Watermark,
     ) -> None:
         """Go on behind what there is.
 
@@ -68,6 +70,7 @@ class Log:
             announce: writes a segment to the register, before it has an entry.
             page_map: at the end of the log.
             end: up to which all is synced.
+            watermark: is raised before a write or flush returns.
         """
         self.lock = trio.Lock()
         self.map = page_map
@@ -75,6 +78,7 @@ class Log:
         self.spans: dict[int, tuple[int, int]] = {}
         self.is_short = False
         self.failure = ""
+        self._watermark = watermark
         self._copies = copies
         self._layout = copies.layout
         self._reader = reader
@@ -116,7 +120,7 @@ class Log:
             )
             self._append(segment, entries, [some], count)
             self.map.write(address, places)
-            self.changed = self.end
+            self._note_change()
             address, data = address + count, data[len(some) :]
 
     async def clear(self, address: int, count: int, guard: Guard) -> None:
@@ -128,7 +132,7 @@ class Log:
             guard()
             self._mark(segment, Kind.ZEROES, first, some)
             self.map.clear(first, some)
-            self.changed = self.end
+            self._note_change()
 
     async def store_pages(self, page_map: PageMap) -> None:
         """Append some of the pages of a map that are not stored."""
@@ -140,16 +144,19 @@ class Log:
         )
         self._append(segment, entries, [pages], len(places))
 
-    def note(self) -> None:
-        """Append that everything is synced, if it is and no entry tells.
+    @property
+    def is_unconfirmed(self) -> bool:
+        """Whether everything is synced, and no entry says so."""
+        return self._noted < self.synced() == self.end
 
-        From then on, damage to what was flushed last is not taken for a write that never arrived.
-        """
+    def note(self) -> bool:
+        """Append an entry that says how much is synced; return False if there is no room for it."""
         segment = self._current
-        is_due = self._noted < self.synced() == self.end
-        if is_due and segment and segment.count < self._layout.blocks:
-            self._mark(segment, Kind.NOTE)
-            self._noted = self.end
+        if segment is None or segment.count == self._layout.blocks:
+            return False
+        self._mark(segment, Kind.NOTE)
+        self._noted = self.end
+        return True
 
     def tail(self) -> Tail | None:
         """Return where native code can write now, if it can. `extend` has to follow at once."""
@@ -171,6 +178,8 @@ class Log:
             self._lag(),
             may_sync,
             line,
+            segment.start,
+            self._watermark.positions,
         )
 
     def extend(self, blocks: int, syncs: Syncs, *, has_failed: bool) -> None:
@@ -179,7 +188,7 @@ class Log:
             if blocks:
                 segment.home.index += blocks
                 self._grow(segment, blocks)
-                self.changed = self.end
+                self._note_change()
             segment.take_back(syncs)
             if has_failed:
                 segment.home.fence("a write or a sync failed")
@@ -190,6 +199,7 @@ class Log:
         self.check()
         for segment, count in [(one, one.sync_soon()) for one in self._unsynced]:
             await segment.wait_synced(count)
+        self._watermark.note_flushed(self.synced())
 
     async def cut(self) -> None:
         """End all segments; the next write opens a new one. It needs the lock."""
@@ -199,6 +209,10 @@ class Log:
         if self._current:
             self._current.end()
         self._current = None
+
+    def _note_change(self) -> None:
+        self.changed = self.end
+        self._watermark.note_written(self.end)
 
     def _lag(self) -> int:
         return self.end - self.synced()

@@ -17,6 +17,7 @@ from storage.volume.errors import ERRORS, FailedError, UnreachableError
 from storage.volume.front.lease import LEASE_S, Lease
 from storage.volume.front.recovery import Recovered, Recovery
 from storage.volume.front.volume import TICK_S, Volume
+from storage.volume.front.watermark import Watermark
 from storage.volume.segments.cleaning import LIVE_SHARE_MAX_IF_FULL, Cleaner
 from storage.volume.segments.reading import Readers
 from storage.volume.waiting import Locks, gather
@@ -48,7 +49,6 @@ class Owner:
         self._cleaner = cleaner
         self._nursery = nursery
         self._locks = Locks()
-        self._answered: dict[str, int] = {}  # how far the logs of failed volumes have to reach
         self._making_room = trio.Lock()
         self._is_closed = False
 
@@ -70,11 +70,10 @@ class Owner:
             reader = self._readers.of(lease.register.family)
             found = await Recovery(lease.register, self._readers.copies, reader).run()
             before = lease.register.attachments
-            await lease.change(partial(self._begin, found))
-            self._answered.pop(ref.id, None)
+            watermark = await self._take_over(lease, found)
             if ended := [one.name for one in before if one not in lease.register.attachments]:
                 log.warning("attachments have ended", volume=ref.key, attachments=ended)
-            started: Volume = await self._nursery.start(self._live, lease, found)
+            started: Volume = await self._nursery.start(self._live, lease, found, watermark)
             return started
 
     async def _claim(self, ref: Ref) -> Lease:
@@ -97,13 +96,27 @@ class Owner:
     async def _outwait(self) -> None:
         await trio.sleep(LEASE_WAIT_S)
 
-    def _begin(self, found: Recovered, now: Register) -> Register:
+    async def _take_over(self, lease: Lease, found: Recovered) -> Watermark:
+        """Become the writer, and replace the watermark of the previous one."""
+        memory, previous = self._cluster.memory, lease.register.watermark
+        watermark = Watermark(memory, self._readers.copies.world.random, found.end)
+        try:
+            await lease.change(partial(self._begin, found, watermark.name))
+        except BaseException:
+            memory.remove(watermark.name)  # nothing was promised under it
+            raise
+        memory.remove(previous)
+        return watermark
+
+    def _begin(self, found: Recovered, watermark: str, now: Register) -> Register:
         """Write down what a recovery found, and with it end the attachments that knew more."""
         now = now.without_attachments(self._deceived(found, now))
         ended = {one.serial: one for one in found.log}
         listings = tuple(ended.get(one.serial, one) for one in now.log)
         node, boot = self._cluster.node, self._cluster.boot
-        return replace(now, log=listings, synced=found.end, writer=node, boot=boot)
+        return replace(
+            now, log=listings, synced=found.end, writer=node, boot=boot, watermark=watermark
+        )
 
     def _deceived(self, found: Recovered, now: Register) -> list[str]:
         """Return the attachments whose clients may have been told of writes that are lost."""
@@ -111,9 +124,7 @@ class Owner:
             return []
         if now.boot != self._cluster.boot:  # the clients on this machine ended with it
             return [one.token for one in now.attachments if one.is_remote or one.node != now.writer]
-        answered = self._answered.get(now.id)
-        is_whole = found.has_homes if answered is None else found.end >= answered
-        return [] if is_whole else [one.token for one in now.attachments]
+        return [] if found.is_complete else [one.token for one in now.attachments]
 
     async def seize(self, ref: Ref, silent: str, doomed: Collection[str]) -> None:
         """Take a volume from a node that does not answer.
@@ -149,13 +160,18 @@ class Owner:
             await (lease.change if lease.register.writer else lease.release)(change)
 
     async def _live(
-        self, lease: Lease, found: Recovered, task_status: trio.TaskStatus[Volume]
+        self,
+        lease: Lease,
+        found: Recovered,
+        watermark: Watermark,
+        task_status: trio.TaskStatus[Volume],
     ) -> None:
         async with trio.open_nursery() as nursery:
-            volume = Volume(lease, found, self._readers, self._cleaner, nursery)
+            volume = Volume(lease, found, watermark, self._readers, self._cleaner, nursery)
             self.open[lease.register.id] = volume
             task_status.started(volume)
             self._nursery.start_soon(self._tend, volume)
+        watermark.unmap()
 
     async def _tend(self, volume: Volume) -> None:
         """Seal a volume from time to time, and close it when it is idle or needed elsewhere."""
@@ -176,7 +192,6 @@ class Owner:
         register = failed.register
         if register.attachments:
             log.warning("a volume is given up", volume=register.key, reason=failed.log.failure)
-            self._answered[register.id] = failed.log.changed
         del self.open[register.id]
 
     def _is_idle(self, volume: Volume) -> bool:
@@ -202,6 +217,7 @@ class Owner:
     async def _close(self, volume: Volume) -> None:
         async with self._locks[volume.register.id]:
             await volume.close()
+            self._cluster.memory.remove(volume.register.watermark)
             if self.open.get(volume.register.id) is volume:
                 del self.open[volume.register.id]
 
@@ -234,4 +250,4 @@ class Owner:
 
 def _without_writer(now: Register) -> Register:
     """Forget a writer on another node. What it answered and did not flush may be lost."""
-    return replace(now, writer="", boot="", attachments=() if now.is_exposed else now.attachments)
+    return replace(now.without_writer(), attachments=() if now.is_exposed else now.attachments)

@@ -3,8 +3,8 @@
 1. The caller raises the generation, so the last writer can list no more copies.
 2. Each segment that has not ended is fenced, at so many copies that the rest is no quorum.
 3. Their tables are joined entry by entry. All copies have parts of the same sequence.
-4. The log ends at the first entry that no copy has whole. If entries or the register tell that more
-   was synced, the volume is refused: it would be an older one.
+4. The log ends at the first entry that no copy has whole. If entries, the register or the
+   watermark say that more was synced, the volume is refused: it would be an older one.
 5. What nothing tells to be synced is synced now, where it lies, or else in new copies.
 6. The caller writes the ends to the register, and only then serves.
 """
@@ -21,6 +21,7 @@ from native.volume import Kind, PageMap, Place
 from storage.volume.catalog.register import Copy, Listing, Register
 from storage.volume.cluster import Site
 from storage.volume.errors import ERRORS, DamagedError, UnreachableError
+from storage.volume.front.watermark import read_watermark
 from storage.volume.segments.copies import Copies
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
 from storage.volume.segments.reading import Reader
@@ -39,14 +40,14 @@ class Recovered:
         end: the position behind the last entry.
         log: its segments, which have all ended.
         frozen: position → the map there, for snapshots that have no root yet.
-        has_homes: whether it has all that the home copies have.
+        is_complete: whether it is known to have every write that was acknowledged.
     """
 
     map: PageMap
     end: int
     log: Sequence[Listing]
     frozen: Mapping[int, PageMap]
-    has_homes: bool
+    is_complete: bool
 
 
 class Recovery:
@@ -71,18 +72,24 @@ class Recovery:
             NoRoomError: too few have room for step 5.
         """
         register = self._register
+        promised = read_watermark(self._copies.cluster.memory, register.watermark)
+        flushed = promised.flushed if promised else 0
         for listing in register.log:
             self._reader.expect(listing)
         try:
             tables = await gather(self._read, register.unsealed)
-            synced = max([register.synced, *(table.synced() for table in tables)])
+            synced = max([register.synced, flushed, *(table.synced() for table in tables)])
             end, log = await self._follow(tables, synced)
             _check(end, synced)
         except DamagedError as error:
             if self._silence:  # a copy that does not answer may have it
                 raise UnreachableError(f"{error}; {self._silence}") from error
             raise
-        return Recovered(self._map, end, log, self._frozen, self._has_homes)
+        # A writer of an earlier release kept no watermark; only its home copies can be checked.
+        is_complete = (
+            end >= promised.written if promised else self._has_homes and not register.watermark
+        )
+        return Recovered(self._map, end, log, self._frozen, is_complete)
 
     async def _ask(
         self, copies: Iterable[Copy], question: Callable[[Copy], Awaitable[T]]

@@ -20,6 +20,7 @@ from storage.volume.front.lease import LEASE_S, Lease
 from storage.volume.front.log import Guard, Log
 from storage.volume.front.recovery import Recovered
 from storage.volume.front.throttle import Throttle
+from storage.volume.front.watermark import Watermark
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.layout import PIECE_BLOCKS
 from storage.volume.segments.ordering import Scattering
@@ -67,6 +68,7 @@ class Volume:
         self,
         lease: Lease,
         found: Recovered,
+        watermark: Watermark,
         readers: Readers,
         cleaner: Cleaner,
         nursery: trio.Nursery,
@@ -85,6 +87,7 @@ class Volume:
             self._list,
             found.map,
             found.end,
+            watermark,
         )
         lease.on_end = self.log.fail
         self.tickets: dict[str, str] = {}
@@ -98,7 +101,13 @@ class Volume:
         self._storing = trio.Lock()
         self._changed = Signal()
         self._stuck: set[Callable[[], Awaitable[None]]] = set()
-        for duty in (self._renew, self._flush_late, self._store_roots, self._close_segments):
+        for duty in (
+            self._renew,
+            self._confirm,
+            self._flush_late,
+            self._store_roots,
+            self._close_segments,
+        ):
             nursery.start_soon(self._repeat, duty)
 
     @property
@@ -358,8 +367,19 @@ class Volume:
         if self.lease.age_s > LEASE_S / 4:
             await self.lease.renew()
         self._changed.notify()
-        if not self.log.lock.locked():
-            self.log.note()
+
+    async def _confirm(self) -> None:
+        """Record durably that the last flush is complete, unless a later entry says so.
+
+        After a power cut, damage to that flush is then not taken for a write that never arrived.
+        """
+        await trio.sleep(TICK_S)
+        if self.log.lock.locked() or not self.log.is_unconfirmed:
+            return
+        if self.log.note():
+            await self.log.flush()
+        elif self.register.synced < self.log.end:
+            await self.lease.change(self._telling(replace))
 
     async def _flush_late(self) -> None:
         await trio.sleep(FLUSH_S)

@@ -16,9 +16,10 @@ from storage.node.node import Node
 from storage.placement.node_file import rpc_address
 from storage.placement.rings_file import Stage
 from storage.rpc.connection import Reply
-from storage.volume.cluster import NO_DEVICE, Lender, Method, Objects, Site
+from storage.volume.cluster import NO_DEVICE, Lender, Memory, Method, Objects, Site
 from storage.volume.errors import UnreachableError
 from storage.volume.hosting.links import Links
+from storage.volume.hosting.memory import TmpfsMemory
 from storage.volume.hosting.objects import StoreLender, StoreObjects
 
 ALONE: Final = "local"
@@ -31,6 +32,7 @@ class NodeCluster:
     def __init__(self, world: World, node: Node, links: Links) -> None:
         self.node = node.identity.address or ALONE
         self.boot = moment(world.clock).boot or world.random.randbytes(8).hex()
+        self.memory: Memory = TmpfsMemory()
         self.registers: Objects = StoreObjects(node, VOLUMES)
         self.segments: Objects = StoreObjects(
             node, VOLUME_SEGMENTS, node.store.policies.default.number

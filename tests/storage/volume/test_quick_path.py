@@ -14,6 +14,8 @@ from volume_rig import A, Node, block, nodes
 
 from atoll.world import real_world
 from native.volume import BLOCK_BYTES
+from storage.volume.front.log import Log
+from storage.volume.front.watermark import read_watermark
 from storage.volume.model import Limits, Rate
 from storage.volume.nbd.client import ExportClient, open_export
 from storage.volume.nbd.quick import QuickPath
@@ -123,3 +125,29 @@ async def test_the_write_of_a_client_that_left_overwrites_nothing_later(tmp_path
             await client.write(0, block(2))
         await node.process.exports._left.until(lambda: not node.process.exports.clients())
         assert await node.read() == [2]
+
+
+@pytest.mark.slow
+async def test_native_code_raises_the_watermark_itself(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The process may be killed after an answer, before Python runs again."""
+
+    def check(log: Log, blocks: int, syncs, **how: bool) -> None:
+        written, flushed = read_watermark(node.machine.memory, volume.register.watermark)
+        extend(log, blocks, syncs, **how)
+        if blocks:
+            seen.add(("write", written == log.end))
+        if syncs.times:
+            seen.add(("flush", flushed == log.synced()))
+
+    monkeypatch.setattr(disk_work, "QUICK_SYNC_S", 60)
+    network, extend, seen = real_world().network, Log.extend, set()
+    async with on_real_files(tmp_path) as (node, uri), open_export(network, uri) as client:
+        await client.write(0, block(1, LAYOUT.blocks))  # the next segment does not start at 0
+        (volume,) = node.volumes.owner.open.values()
+        monkeypatch.setattr(Log, "extend", check)
+        for number in range(1, 20):
+            await client.write(0, block(number))
+            await client.flush()
+    assert seen == {("write", True), ("flush", True)}

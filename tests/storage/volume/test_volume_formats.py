@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import tarfile
-from pathlib import Path
-
 import numpy as np
 import pytest
 from trio.testing import MockClock
 from volume_rig import A, nodes
 
-from atoll.world import DiskError
-from storage.simulation.volumes.machine import Machine
-from storage.volume.adoption import Adoption
+from atoll.world.simulated import simulated_world
+from storage.simulation.volumes.machine import ModelMemory
 from storage.volume.catalog.register import Attachment, Copy, Listing, Snapshot
 from storage.volume.cluster import Site
-from storage.volume.errors import ERRORS, DamagedError
+from storage.volume.errors import DamagedError
+from storage.volume.front.watermark import Watermark, read_watermark
 from storage.volume.segments.layout import ClosedHead, FileName
 
 REGISTER = (
@@ -49,33 +46,11 @@ def test_segments() -> None:
     assert FileName.parse("p+a.b+1+2+3+4+n") == FileName("p/a.b", "1", "2", 3, 4, "n")
 
 
-@pytest.mark.parametrize("fails_at", ["", "rename", "read", "unlink"])
-async def test_volumes_of_the_data_folder_move_into_the_store(
-    fails_at: str, autojump_clock: MockClock
-) -> None:
-    """The archive is what the first version left when it was killed, with small segments."""
-
-    def fail(machine: Machine, operation: str, path: Path) -> None:
-        if operation == fails_at:
-            raise DiskError(operation, path, "injected")
-
-    async with nodes() as (node,):
-        with tarfile.open(Path(__file__).with_name("first_volumes.tar.xz")) as archive:
-            for member in archive:
-                if content := archive.extractfile(member):
-                    file = node.machine.disk.create_blocks(Path("/"), member.size)
-                    file.write_at([content.read()], 0)
-                    file.link(Path("/", member.name))
-        adoption = Adoption(node.volumes, Path("/volumes"))
-        if fails_at:
-            node.fleet.on_disk = fail
-            with pytest.raises((DiskError, *ERRORS)):
-                await adoption.run()
-            node.fleet.on_disk = lambda *_: None
-        await adoption.run()
-        assert [one for one in node.machine.disk.files if "volumes" in one.parts] == []
-        assert await node.read("disk@monday") == [1] * 20
-        await node.volumes.delete_snapshot("default/disk", "monday")
-        await node.close_all("default/disk")
-        assert await node.read("disk:599e0001") == [1, 2, 0, *[2] * 16, 1]
-        assert await node.read("default/clone") == [1] * 20
+def test_a_watermark() -> None:
+    memory = ModelMemory()
+    watermark = Watermark(memory, simulated_world(0).random, 1)
+    watermark.note_written(2)
+    assert memory.read(watermark.name) == b"ATOLLWM\x01\2\0\0\0\0\0\0\0\1\0\0\0\0\0\0\0"
+    assert read_watermark(memory, watermark.name) == (2, 1)
+    memory.regions[watermark.name][7] = 2
+    assert read_watermark(memory, watermark.name) is None

@@ -226,7 +226,7 @@ async def test_of_two_recoveries_only_the_later_one_counts(autojump_clock: MockC
         taken = await second.read(await second.attach(A, Mode.TAKE_OVER))
         first.machine.resume()
         with pytest.raises(FailedError):
-            await lease.change(partial(volumes.owner._begin, found))
+            await lease.change(partial(volumes.owner._begin, found, ""))
         await second.restart()
         assert await second.read() == taken == [1]
 

@@ -1,0 +1,52 @@
+"""Shared memory on a real node: files in a tmpfs, mapped into the process."""
+
+from __future__ import annotations
+
+import mmap
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from atoll.log import get_logger
+
+SHARED_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - names are random, and files are private
+
+log = get_logger()
+
+
+class TmpfsMemory:
+    """Implements `storage.volume.cluster.Memory`."""
+
+    def __init__(self, folder: Path = SHARED_MEMORY) -> None:
+        self._folder = folder
+
+    def create(self, name: str, size_bytes: int) -> memoryview:
+        """Return a new region of zeroes. If the tmpfs refuses, it ends with this process."""
+        try:
+            with open(self._path(name), "x+b", buffering=0, opener=_private) as file:
+                file.write(bytes(size_bytes))  # a full tmpfs fails here, not later with SIGBUS
+                return memoryview(mmap.mmap(file.fileno(), size_bytes))
+        except OSError as error:
+            log.warning("a crash of this process would end attachments", reason=str(error))
+            self.remove(name)
+            return memoryview(bytearray(size_bytes))
+
+    def read(self, name: str) -> bytes | None:
+        """Return the content of a region, or None if it is gone."""
+        with suppress(OSError), open(self._path(name), "rb", opener=_private) as file:
+            if os.fstat(file.fileno()).st_uid == os.geteuid():  # every user can create files here
+                return file.read(mmap.PAGESIZE)
+        return None
+
+    def remove(self, name: str) -> None:
+        """Remove a region if it exists."""
+        with suppress(OSError):
+            self._path(name).unlink()
+
+    def _path(self, name: str) -> Path:
+        return self._folder / f"atoll-{name}"
+
+
+def _private(path: str, flags: int) -> int:
+    return os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
