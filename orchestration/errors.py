@@ -55,7 +55,7 @@ class UnknownUserParameter(StackValidationFailed):
     """A value was given for a parameter that the template does not have."""
 
 
-class RequestLimitExceeded(InvalidError):
+class RequestLimitExceeded(StackValidationFailed):
     """The template is larger than a stack may be."""
 
 

@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, Final
 
 from atoll.web import Call
 from orchestration.api.bodies import StackBody
-from orchestration.errors import NotSupported, StackValidationFailed, at
+from orchestration.errors import NotSupported, RequestLimitExceeded, StackValidationFailed, at
 from orchestration.service import stacks
 from orchestration.service.orchestration import Orchestration
 from orchestration.service.work import Ref, Work
 from orchestration.template.design import Given
-from orchestration.template.reading import check, read
-from orchestration.template.values import as_text
+from orchestration.template.limits import check
+from orchestration.template.reading import SIZE_MAX, read
+from orchestration.template.template import parse
+from orchestration.template.values import as_text, conceal
 
 PROJECT: Final = "/v1/{project_id}"
 STACKS: Final = f"{PROJECT}/stacks"
 ONE: Final = f"{STACKS}/{{stack_name}}/{{stack_id}}"
+ENTRIES_MAX: Final = 500
+"""Of the files, and of the resource registry."""
 _ENVIRONMENT: Final = frozenset(
     (
         "parameters",
@@ -63,6 +68,8 @@ def given_by(body: StackBody, former: Given | None = None) -> Given:
     if body.template is None and former is None:
         raise StackValidationFailed("No template specified")
     files = {**(former.files if former else {}), **(body.files or {})}
+    if sum(len(files.get(name, "")) for name in body.environment_files or ()) > SIZE_MAX:
+        raise RequestLimitExceeded(f"Environments have more than {SIZE_MAX} characters together.")
     environments = []
     for name in body.environment_files or ():
         with at("environment_files", name):
@@ -78,14 +85,42 @@ def given_by(body: StackBody, former: Given | None = None) -> Given:
         parameters |= one.get("parameters") or {}
         defaults |= one.get("parameter_defaults") or {}
         types |= _types(one.get("resource_registry") or {})
+    if max(len(files), len(types)) > ENTRIES_MAX:
+        raise RequestLimitExceeded(
+            f"A stack has at most {ENTRIES_MAX} files and {ENTRIES_MAX} registry entries."
+        )
     template = body.template if body.template is not None else former and former.template
     return Given(
         template=template or "",
-        files=files,
+        files=check(files),
         parameters=check({**parameters, **(body.parameters or {})}),
         defaults=check(defaults),
         types=types,
     )
+
+
+def concealed(given: Given) -> Given:
+    """Return what was given for a stack with all hidden values marked, to be masked and shown."""
+    try:
+        found = given.concealing(parse(given.template))
+    except StackValidationFailed:  # nobody can tell what is hidden
+        parameters = _all_concealed(given.parameters)
+        return replace(given, parameters=parameters, defaults=_all_concealed(given.defaults))
+    defaults = found.defaults
+    for name, text in given.files.items() if defaults else ():  # these also reach nested templates
+        if "hidden" in text or "NoEcho" in text:
+            try:
+                nested = given.template_in(name)
+            except RequestLimitExceeded:
+                return replace(found, defaults=_all_concealed(defaults))
+            except StackValidationFailed:  # it is some other file
+                continue
+            defaults = replace(found, defaults=defaults).concealing(nested).defaults
+    return replace(found, defaults=defaults)
+
+
+def _all_concealed(values: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: conceal(value) for name, value in values.items()}
 
 
 def _environment(written: Mapping[str, Any] | str) -> Mapping[str, Any]:

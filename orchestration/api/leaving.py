@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from typing import Any, Final
 
 import trio
+from pydantic import ValidationError
 
+from atoll.sealer import UnsealError
 from atoll.web import Call, Json, Route
 from orchestration.api.bodies import NewStack
-from orchestration.api.calls import ONE, find_stack, stack_of
+from orchestration.api.calls import ONE, concealed, find_stack, stack_of
 from orchestration.engine.planning import Row
 from orchestration.errors import EntityNotFound, StackValidationFailed
 from orchestration.model import stacks as table
@@ -17,7 +20,12 @@ from orchestration.service import resources, stacks
 from orchestration.service.orchestration import Orchestration
 from orchestration.service.rights import give_back
 from orchestration.service.work import Ref, Work
+from orchestration.template.evaluating import pick
 from orchestration.template.reading import read
+from orchestration.template.secrecy import HIDDEN, masked, secrets_in
+
+_SEALED: Final = "hidden_values"
+"""The member of exported data that holds its masked values, encrypted for the project."""
 
 
 def _export(work: Work, stack: Ref) -> Ref:
@@ -26,7 +34,8 @@ def _export(work: Work, stack: Ref) -> Ref:
     if given is None:
         raise EntityNotFound("Stack", stack["name"])
     rows = [row for row in resources.of_stack(work, stack["id"]) if not row.is_former]
-    return {
+    given = concealed(given)
+    told = {
         "name": stack["name"],
         "id": stack["id"],
         "action": stack["action"],
@@ -43,6 +52,27 @@ def _export(work: Work, stack: Ref) -> Ref:
         },
         "resources": {row.name: _told(row) for row in rows},
     }
+    if not (secrets := list(secrets_in(told))):
+        return told
+    sealed = work.seal(secrets, f"{_SEALED} {stack['project_id']}")
+    return {**masked(told), _SEALED: b64encode(sealed).decode()}
+
+
+def _unmask(work: Work, project_id: str, told: Ref) -> None:
+    """Put the hidden values back into exported data, wherever they are still masked.
+
+    Raises:
+        StackValidationFailed: they were not exported from this project.
+    """
+    try:
+        secrets = work.open(b64decode(told[_SEALED]), f"{_SEALED} {project_id}")
+    except (ValueError, TypeError, UnsealError) as error:
+        reason = "they are not from this project; remove them and give the hidden parameters again"
+        raise StackValidationFailed(reason, "adopt_stack_data", _SEALED) from error
+    for (*above, key), value in secrets:
+        parent = pick(told, above)
+        if pick(parent, [key]) == HIDDEN:
+            parent[int(key) if isinstance(parent, list) else str(key)] = value
 
 
 def _told(row: Row) -> Ref:
@@ -79,7 +109,19 @@ async def abandon_stack(state: Orchestration, call: Call[None]) -> Json:
     return told
 
 
-def adopted(body: NewStack) -> tuple[NewStack, dict[str, Mapping[str, Any]]]:
+def _check_unmasked(told: Ref, parameters: Mapping[str, Any]) -> None:
+    """Refuse to take the mask of a hidden parameter for its value."""
+    for section in ("parameters", "parameter_defaults"):
+        values = pick(told, ["environment", section])
+        for name, value in values.items() if isinstance(values, dict) else ():
+            if value == HIDDEN and name not in parameters:
+                reason = f"the hidden parameter {name} is masked; give its value again"
+                raise StackValidationFailed(reason, "adopt_stack_data")
+
+
+def adopted(
+    work: Work, project_id: str, body: NewStack
+) -> tuple[NewStack, dict[str, Mapping[str, Any]]]:
     """Return a request for a stack that takes over things, and these things by resource.
 
     Raises:
@@ -91,20 +133,32 @@ def adopted(body: NewStack) -> tuple[NewStack, dict[str, Mapping[str, Any]]]:
     told = read(written, {}) if isinstance(written, str) else written
     if not isinstance(told, dict) or not isinstance(told.get("resources"), dict):
         raise StackValidationFailed("it must be the data of a stack", "adopt_stack_data")
+    if _SEALED in told:
+        _unmask(work, project_id, told)
     things: dict[str, Mapping[str, Any]] = {}
     for name, one in told["resources"].items():
         if not isinstance(one, dict):
             raise StackValidationFailed("it must be a mapping", "adopt_stack_data", name)
         if one.get("resource_id"):
             memory = one.get("resource_data") or {}
+            if not isinstance(memory, dict):
+                raise StackValidationFailed(
+                    "resource_data must be a mapping", "adopt_stack_data", name
+                )
             things[name] = {"id": str(one["resource_id"]), "memory": memory}
+    if not body.environment:
+        _check_unmasked(told, body.parameters or {})
     changes = {
         "template": body.template or told.get("template"),
         "files": body.files or told.get("files"),
         "environment": body.environment or told.get("environment"),
         "disable_rollback": True,  # what it took over is not to go if something fails
     }
-    return NewStack.model_validate({**body.model_dump(), **changes}), things
+    try:
+        return NewStack.model_validate({**body.model_dump(), **changes}), things
+    except ValidationError as error:
+        member = error.errors(include_input=False)[0]["loc"][0]
+        raise StackValidationFailed("it has the wrong type", "adopt_stack_data", member) from error
 
 
 _GET: Final = "orchestration:get_stack"

@@ -11,6 +11,7 @@ from orchestration.resources.kinds import kind_of
 from orchestration.resources.properties import read_properties
 from orchestration.service.work import Ref
 from orchestration.template.design import Design
+from orchestration.template.secrecy import masked
 from orchestration.template.values import as_json
 
 
@@ -23,12 +24,16 @@ def planned(design: Design) -> list[Ref]:
             "resource_type": design.resources[name].type,
             "resource_status": "INIT_COMPLETE",
             "physical_resource_id": "",
-            "properties": as_json(design.properties(name, expected)),
-            "metadata": as_json(design.metadata(name, expected)),
+            "properties": _shown(design.properties(name, expected)),
+            "metadata": _shown(design.metadata(name, expected)),
             "required_by": [one for one, before in design.before.items() if name in before],
         }
         for name in design.order()
     ]
+
+
+def _shown(values: Ref) -> Any:
+    return as_json(masked(values))
 
 
 _LISTS = {Do.CREATE: "added", Do.UPDATE: "updated", Do.KEEP: "unchanged", Do.RETIRE: "replaced"}

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from typing import Any, Final
 
 from sqlalchemy import select
 
 from atoll.failures import InvalidError
+from atoll.json_input import parse_json
 from atoll.web import Call, Json, Listing, Route
 from atoll.web.app import read_body
 from orchestration.api import views
@@ -21,6 +21,8 @@ from orchestration.model import resources as table
 from orchestration.service import resources, stacks
 from orchestration.service.orchestration import Orchestration
 from orchestration.service.work import Ref, Work
+from orchestration.template.limits import check
+from orchestration.template.secrecy import masked
 
 SIGNAL_SIZE_BYTES_MAX: Final = 64 * 1024
 _LISTING: Final = Listing(
@@ -87,7 +89,7 @@ async def get_resource(state: Orchestration, call: Call[None]) -> Json:
     def work(transaction: Work) -> Ref:
         row, rows = _found(transaction, stack, name)
         shown = views.resource(call, stack, row, rows, _times(transaction, stack["id"])[row.id])
-        return {**shown, "description": "", "attributes": row.state.attributes}
+        return {**shown, "description": "", "attributes": masked(row.state.attributes)}
 
     return {"resource": await state.read(work)}
 
@@ -145,10 +147,7 @@ async def take_signal(state: Orchestration, call: Call[None]) -> None:
 
 async def _signal(state: Orchestration, call: Call[None], stack: Ref, row: Row) -> None:
     data = await read_body(call.request, SIGNAL_SIZE_BYTES_MAX)
-    try:
-        told = json.loads(data) if data.strip() else {}
-    except (ValueError, RecursionError) as error:
-        raise InvalidError('A signal is JSON, such as {"status": "SUCCESS"}.') from error
+    told = check(parse_json(data, "The signal")) if data.strip() else {}
     if not isinstance(told, dict):
         raise InvalidError('A signal is a JSON object, such as {"status": "SUCCESS"}.')
     given = await state.read(stacks.given_of, stack)

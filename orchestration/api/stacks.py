@@ -18,7 +18,8 @@ from orchestration.api.bodies import Actions, NewStack, StackBody, StackChanges
 from orchestration.api.calls import ONE, STACKS, find_stack, given_by, project_of, stack_of
 from orchestration.engine import settling
 from orchestration.engine.asking import Asker
-from orchestration.engine.blueprint import build, check, design_for
+from orchestration.engine.blueprint import build, check, check_references, design_for
+from orchestration.engine.nesting import check_nesting
 from orchestration.engine.planning import Action, Status
 from orchestration.errors import (
     EntityNotFound,
@@ -103,13 +104,15 @@ async def _checked(
     project_id, neighbours = call.path["project_id"], state.neighbours
     exports = await state.read(stacks.exports, project_id)
     facts = Facts(name=name, id=stack_id, project_id=project_id, region=neighbours.region)
-    design: Design = await state.world.threads.run(build, given, facts, exports)
+    design = await state.compute(build, given, facts, exports)
+    properties = await state.compute(check, design)
+    await state.compute(check_nesting, design)
     rights = Rights(
         user_id=call.caller.user_id, project_id=project_id, is_withheld=call.caller.is_withheld
     )
     token = call.request.headers["x-auth-token"]
     asker = Asker(neighbours.identity, neighbours.operations, rights, token)
-    await check(design, asker.find_id)
+    await check_references(design, properties, asker.find_id)
     return design
 
 
@@ -143,8 +146,8 @@ def _columns(body: StackBody) -> Ref:
 async def create_stack(state: Orchestration, call: Call[NewStack]) -> Json:
     """Create a stack."""
     project_id, identity = project_of(call), state.neighbours.identity
-    body, things = leaving.adopted(call.body)
-    given = replace(given_by(body), things=things)
+    body, things = await state.read(leaving.adopted, project_id, call.body)
+    given = replace(await state.compute(given_by, body), things=things)
     limit = (await identity.quotas("orchestration", project_id)).get(STACKS_QUOTA, -1)
     await state.read(_check_new, project_id, body.stack_name, limit)
     stack_id = await state.read(Work.new_id)
@@ -184,13 +187,14 @@ def _check_new(work: Work, project_id: str, name: str, limit: int) -> None:
 async def preview_stack(state: Orchestration, call: Call[NewStack]) -> Json:
     """Show what a new stack would have."""
     project_of(call)
-    design = await _checked(state, call, given_by(call.body), call.body.stack_name, "None")
+    given = await state.compute(given_by, call.body)
+    design = await _checked(state, call, given, call.body.stack_name, "None")
     return {
         "stack": {
             "stack_name": call.body.stack_name,
             "description": design.template.about,
             "parameters": views.parameters_of(design),
-            "resources": previews.planned(design),
+            "resources": await state.compute(previews.planned, design),
             "timeout_mins": call.body.timeout_mins,
             "disable_rollback": call.body.disable_rollback is not False,
             "links": [],
@@ -235,7 +239,7 @@ async def get_stack(state: Orchestration, call: Call[None]) -> Json:
     """Show a stack."""
     stack = await find_stack(state, call)
     design = await _design(state, stack)
-    outputs = views.outputs_of(design, *await state.read(stacks.outputs_of, stack))
+    outputs = views.outputs_of(design, *await state.read(stacks.shown_outputs_of, stack))
     return {"stack": views.details(call, stack, design, outputs)}
 
 
@@ -254,13 +258,13 @@ async def _new_given(
 ) -> Given:
     """Return what a stack is to be after a change."""
     if not keeps_former:
-        return given_by(call.body)
+        return await state.compute(given_by, call.body)
     former = await state.read(stacks.given_of, stack)
     cleared = set(call.body.clear_parameters)
     if former is not None:
         kept = {name: one for name, one in former.parameters.items() if name not in cleared}
         former = replace(former, parameters=kept)
-    return given_by(call.body, former)
+    return await state.compute(given_by, call.body, former)
 
 
 def _check_fixed(former: Design | None, design: Design) -> None:
@@ -314,7 +318,7 @@ async def _preview(state: Orchestration, call: Call[StackChanges], *, keeps_form
     given = await _new_given(state, call, stack, keeps_former=keeps_former)
     design = await _checked(state, call, given, stack["name"], stack["id"])
     rows = await state.read(resources.of_stack, stack["id"])
-    return {"resource_changes": previews.changes(stack, design, rows)}
+    return {"resource_changes": await state.compute(previews.changes, stack, design, rows)}
 
 
 async def delete_stack(state: Orchestration, call: Call[None]) -> None:
@@ -349,8 +353,7 @@ async def act_on_stack(state: Orchestration, call: Call[Actions]) -> Json:
         if name == "cancel_update":
             settling.undo(transaction, stack, "the user cancelled it")
         else:
-            told = {"status": Status.FAILED, "reason": f"Stack {stack['action']} was cancelled"}
-            stacks.change(transaction, stack["id"], told | {"revision": stack["revision"] + 1})
+            stacks.stop(transaction, stack, f"Stack {stack['action']} was cancelled")
 
     await state.write(work)
     return None
@@ -359,7 +362,7 @@ async def act_on_stack(state: Orchestration, call: Call[Actions]) -> Json:
 async def get_outputs(state: Orchestration, call: Call[None]) -> Json:
     """List the outputs of a stack."""
     stack = await find_stack(state, call)
-    values, errors = await state.read(stacks.outputs_of, stack)
+    values, errors = await state.read(stacks.shown_outputs_of, stack)
     found = views.outputs_of(await _design(state, stack), values, errors)
     return {"outputs": [{k: v for k, v in one.items() if k != "output_value"} for one in found]}
 
@@ -367,7 +370,7 @@ async def get_outputs(state: Orchestration, call: Call[None]) -> Json:
 async def get_output(state: Orchestration, call: Call[None]) -> Json:
     """Show an output of a stack."""
     stack, name = await find_stack(state, call), call.path["output_key"]
-    values, errors = await state.read(stacks.outputs_of, stack)
+    values, errors = await state.read(stacks.shown_outputs_of, stack)
     if name not in values:
         raise NotFound(f"Specified output key {name} not found.")
     (found,) = views.outputs_of(await _design(state, stack), {name: values[name]}, errors)

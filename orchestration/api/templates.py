@@ -2,24 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, Final
 
 from atoll import __version__
 from atoll.web import Call, Json, Listing, Route
 from orchestration.api import views
 from orchestration.api.bodies import Asked
-from orchestration.api.calls import ONE, PROJECT, find_stack, given_by, project_of
+from orchestration.api.calls import ONE, PROJECT, concealed, find_stack, given_by, project_of
 from orchestration.api.stacks import LARGE
 from orchestration.engine.blueprint import build
+from orchestration.engine.nesting import check_nesting
 from orchestration.errors import EntityNotFound, NotFound
 from orchestration.resources.kinds import every_kind
 from orchestration.resources.properties import schema_of
 from orchestration.service import stacks
 from orchestration.service.orchestration import Orchestration
-from orchestration.service.work import Ref
 from orchestration.template import aws, hot
 from orchestration.template.design import Facts, Given
-from orchestration.template.parameters import HIDDEN
+from orchestration.template.secrecy import HIDDEN, masked
 from orchestration.template.template import (
     AWS_VERSIONS,
     HOT_NAMES,
@@ -27,6 +28,7 @@ from orchestration.template.template import (
     parse,
     read_tree,
 )
+from orchestration.template.values import has_secret
 
 
 async def _given(state: Orchestration, call: Call[Any]) -> Given:
@@ -40,24 +42,29 @@ async def _given(state: Orchestration, call: Call[Any]) -> Given:
 
 async def get_template(state: Orchestration, call: Call[None]) -> Json:
     """Show the template of a stack."""
-    return read_tree((await _given(state, call)).template)
+    written = (await _given(state, call)).template
+    return await state.compute(_shown_template, written)
+
+
+def _shown_template(written: Any) -> Json:
+    tree = read_tree(written)
+    return {masked(name): masked(part) for name, part in tree.items()}
 
 
 async def get_environment(state: Orchestration, call: Call[None]) -> Json:
     """Show the parameters that were given for a stack; hidden ones stay hidden."""
-    given = await _given(state, call)
-    hidden = {name for name, one in parse(given.template).parameters.items() if one.is_hidden}
-
-    def shown(values: Any) -> Ref:
-        return {name: HIDDEN if name in hidden else one for name, one in values.items()}
-
+    given = await state.compute(concealed, await _given(state, call))
     return {
-        "parameters": shown(given.parameters),
-        "parameter_defaults": shown(given.defaults),
+        "parameters": _shown(given.parameters),
+        "parameter_defaults": _shown(given.defaults),
         "resource_registry": {**given.types, "resources": {}},
         "encrypted_param_names": [],
         "event_sinks": [],
     }
+
+
+def _shown(values: Mapping[str, Any]) -> dict[str, Any]:
+    return {masked(name): HIDDEN if has_secret(one) else one for name, one in values.items()}
 
 
 async def get_files(state: Orchestration, call: Call[None]) -> Json:
@@ -68,13 +75,13 @@ async def get_files(state: Orchestration, call: Call[None]) -> Json:
 async def validate_template(state: Orchestration, call: Call[Asked]) -> Json:
     """See whether a template makes sense, and show its parameters."""
     project_id = project_of(call)
-    given = given_by(call.body)
-    template = parse(given.template)
+    given = await state.compute(given_by, call.body)
+    template = await state.compute(parse, given.template)
     told = {**given.defaults, **given.parameters}
     declared = template.parameters.items()
     if all(one.has_default or name in told for name, one in declared):
         facts = Facts(name="validation", id="None", project_id=project_id)
-        await state.world.threads.run(build, given, facts, {})
+        await state.compute(check_nesting, await state.compute(build, given, facts, {}))
     return {
         "Description": template.about or "No description",
         "Parameters": views.template_parameters(template.parameters),

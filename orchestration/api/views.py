@@ -11,7 +11,7 @@ from orchestration.engine.planning import Row
 from orchestration.service.events import STACK_TYPE
 from orchestration.service.work import Ref
 from orchestration.template.design import Design
-from orchestration.template.parameters import HIDDEN
+from orchestration.template.secrecy import HIDDEN, masked
 from orchestration.template.values import ABSENT, as_json, as_text
 
 
@@ -83,7 +83,7 @@ def outputs_of(
         told = {
             "output_key": name,
             "output_value": value,
-            "description": (output and output.about) or "No description given",
+            "description": masked(output and output.about) or "No description given",
         }
         found.append({**told, "output_error": errors[name]} if name in errors else told)
     return found

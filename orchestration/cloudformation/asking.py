@@ -20,7 +20,7 @@ from orchestration.service.orchestration import Orchestration
 from orchestration.service.rights import held_by
 from orchestration.service.work import Ref
 from orchestration.template.design import Facts, Given
-from orchestration.template.parameters import HIDDEN
+from orchestration.template.secrecy import HIDDEN
 
 F = TypeVar("F", bound=Form)
 Answer: TypeAlias = Mapping[str, Any]

@@ -28,6 +28,7 @@ from orchestration.service import resources, stacks
 from orchestration.service.events import STACK_TYPE
 from orchestration.service.work import Ref, Work
 from orchestration.template.parameters import Parameter
+from orchestration.template.secrecy import masked
 from orchestration.template.template import parse
 from orchestration.template.values import as_text
 
@@ -72,10 +73,10 @@ def _details(work: Work, account: Account, stack: Ref) -> dict[str, Any]:
             parameters.append({"ParameterKey": name, "ParameterValue": shown})
         outputs = {name: (one.about, design.export(name)) for name, one in design.outputs().items()}
     told = []
-    for name, value in stacks.outputs_of(work, stack)[0].items():
+    for name, value in stacks.shown_outputs_of(work, stack)[0].items():
         about, export = outputs.get(name, ("", ""))
         one = {"OutputKey": name, "OutputValue": as_text(value)}
-        one |= {"Description": about} if about else {}
+        one |= {"Description": masked(about)} if about else {}
         told.append(one | ({"ExportName": export} if export else {}))
     return {
         **_summary(stack),
@@ -208,7 +209,7 @@ async def list_stack_resources(account: Account, asked: OfStack) -> Answer:
 
 async def get_template(account: Account, asked: OfStack) -> Answer:
     """Show the template of a stack."""
-    written = (await account.given(await account.find(asked.stack_name))).template
+    written = masked((await account.given(await account.find(asked.stack_name))).template)
     text = written if isinstance(written, str) else json.dumps(written)
     return {"TemplateBody": text, "StagesAvailable": ["Original"]}
 
@@ -216,15 +217,15 @@ async def get_template(account: Account, asked: OfStack) -> Answer:
 def _parameter(one: Parameter) -> dict[str, Any]:
     told: dict[str, Any] = {"ParameterKey": one.name, "NoEcho": one.is_hidden}
     if one.has_default and not one.is_hidden:
-        told["DefaultValue"] = as_text(one.default)
-    return {**told, "Description": one.about}
+        told["DefaultValue"] = as_text(one.shown(one.default))
+    return {**told, "Description": masked(one.about)}
 
 
 async def validate_template(account: Account, asked: Summarized) -> Answer:
     """See whether a template makes sense, and show its parameters."""
     written = await account.template(asked)
     await account.heat("POST", "validate", {"template": written})
-    template = parse(written)
+    template = await account.state.compute(parse, written)
     parameters = [_parameter(one) for one in template.parameters.values()]
     return {"Parameters": parameters, "Description": template.about, "Capabilities": []}
 
@@ -234,14 +235,14 @@ async def get_template_summary(account: Account, asked: Summarized) -> Answer:
     former = None
     if asked.stack_name:
         former = await account.given(await account.find(asked.stack_name))
-    template = parse(await account.template(asked, former))
+    template = await account.state.compute(parse, await account.template(asked, former))
     parameters = [
         {**_parameter(one), "ParameterType": one.type} for one in template.parameters.values()
     ]
     types = sorted({one.type for one in template.resources.values()})
     return {
         "Parameters": parameters,
-        "Description": template.about,
+        "Description": masked(template.about),
         "Capabilities": [],
         "ResourceTypes": types,
         "Version": "2010-09-09",
@@ -250,7 +251,7 @@ async def get_template_summary(account: Account, asked: Summarized) -> Answer:
 
 async def estimate_template_cost(account: Account, asked: Priced) -> Answer:
     """Tell where costs are told: metering has them."""
-    parse(await account.template(asked))
+    await account.state.compute(parse, await account.template(asked))
     return {"Url": account.state.url}
 
 
@@ -261,7 +262,7 @@ async def list_exports(account: Account, _asked: Nothing) -> Answer:
     def work(transaction: Work) -> list[dict[str, str]]:
         found = []
         for stack in transaction.rows(select(table).where(mine)):
-            values = stacks.outputs_of(transaction, stack)[0] if stack["exports"] else {}
+            values = stacks.shown_outputs_of(transaction, stack)[0] if stack["exports"] else {}
             for name, output in stack["exports"].items():
                 value = as_text(values.get(output))
                 found.append({"ExportingStackId": stack_arn(stack), "Name": name, "Value": value})

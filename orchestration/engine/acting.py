@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -14,12 +15,14 @@ from atoll.sql.clock import now_ms
 from orchestration.engine import planning, settling
 from orchestration.engine.making import LostError, Maker
 from orchestration.engine.planning import Action, Board, Do, Row, Status
+from orchestration.errors import StackValidationFailed
 from orchestration.model import stacks as table
 from orchestration.resources.kinds import kind_of
-from orchestration.service import resources, stacks
+from orchestration.service import resources, stacks, tree
 from orchestration.service.orchestration import Orchestration
 from orchestration.service.work import Ref, Work
 from orchestration.template.design import Design
+from orchestration.template.secrecy import mark_echoes, redact
 
 HOLD_S: Final = 60.0
 RENEW_S: Final = 10.0
@@ -83,7 +86,12 @@ class Act:
         async with trio.open_nursery() as nursery:
             while True:
                 self.news = trio.Event()
-                look = await self._orchestration.write(self._look, frozenset(self._working), stop)
+                working = frozenset(self._working)
+                try:
+                    look = await self._orchestration.write(self._look, working, stop)
+                except StackValidationFailed as failure:  # its steps were rolled back
+                    stop = str(failure)
+                    look = await self._orchestration.write(self._look, working, stop)
                 if look is None:
                     nursery.cancel_scope.cancel()
                     break
@@ -93,7 +101,7 @@ class Act:
                         self._working[row.id] = trio.CancelScope()
                         nursery.start_soon(self._make, row, row.id in look.fresh)
                 if not self._working and not board.is_working:
-                    await self._end(board)
+                    await self._end(board, stop)
                     return
                 if board.failures and not failing_s:
                     failing_s = now_s
@@ -143,6 +151,8 @@ class Act:
         while not stop and (steps := planning.decide(board)):
             for step in steps:
                 resources.apply(work, stack, self._design, step)
+            if any(step.do in (Do.CREATE, Do.UPDATE) for step in steps):
+                tree.check(work, stack["id"])
             board = self._board(work, stack)
             if all(step.do in _WORKED for step in steps):
                 break
@@ -160,37 +170,47 @@ class Act:
             kind_of=lambda type_: kind_of(type_, given),
         )
 
-    async def _end(self, board: Board) -> None:
+    async def _end(self, board: Board, stop: str) -> None:
         """Note how the action ended."""
         if planning.is_over(board) and not board.failures:
             board = await self._refreshed(board)
-        await self._orchestration.write(self._settle, board)
+        await self._orchestration.write(self._settle, board, stop)
 
-    def _settle(self, work: Work, board: Board) -> None:
+    def _settle(self, work: Work, board: Board, stop: str) -> None:
         stack = stacks.get(work, self._stack["id"])
         if stack is None or not is_ours(stack, self._stack, self._holder):
             return
         if planning.is_over(board) and not board.failures:
             settling.succeed(work, stack, board)
         else:
-            settling.fail(work, stack, settling.reason_of(stack, board))
+            settling.fail(work, stack, settling.reason_of(stack, board, stop))
 
     async def _refreshed(self, board: Board) -> Board:
         """Return the stack with new attributes wherever an output tells of them.
 
         What came later may have changed them, as a floating IP does a server's addresses.
         """
-        asked = {name for output in board.design.outputs() for name in board.design.asked(output)}
+        asked = await self._orchestration.compute(_asked_by_outputs, board.design)
         rows = []
         for row in board.rows:
             if row.name in asked and not row.is_former:
                 try:
                     attributes = await row.kind.show(self._maker.job(row))
-                    row = replace(row, state=replace(row.state, attributes=dict(attributes)))
+                    marked = mark_echoes(dict(attributes), row.state.properties)
+                    row = replace(row, state=replace(row.state, attributes=marked))
                 except Failure as failure:
-                    log.info("an output may be old", resource=row.name, reason=str(failure))
+                    reason = redact(str(failure), row.state.properties)
+                    log.info("an output may be old", resource=row.name, reason=reason)
             rows.append(row)
         return replace(board, rows=rows)
+
+
+def _asked_by_outputs(design: Design) -> set[str]:
+    asked: set[str] = set()
+    for output in design.outputs():
+        with suppress(StackValidationFailed):  # the output will show its error
+            asked |= design.asked(output)
+    return asked
 
 
 def _is_open(board: Board, row: Row) -> bool:

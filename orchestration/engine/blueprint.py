@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import AbstractContextManager
 from typing import Any, Final
+
+import trio
 
 from orchestration.errors import (
     EntityNotFound,
@@ -13,7 +16,7 @@ from orchestration.errors import (
 )
 from orchestration.resources.kind import Kind
 from orchestration.resources.kinds import kind_of
-from orchestration.resources.properties import Find, read_properties, with_ids
+from orchestration.resources.properties import Find, Properties, read_properties, with_ids
 from orchestration.service import stacks
 from orchestration.service.work import Ref, Work
 from orchestration.template.design import Design, Facts, Given
@@ -49,12 +52,20 @@ def build(given: Given, facts: Facts, exports: Mapping[str, Any]) -> Design:
         return exports[name]
 
     design = Design(given, facts, imported)
-    if len(design.resources) > RESOURCES_MAX:
-        raise RequestLimitExceeded(f"Maximum resources per stack exceeded: {RESOURCES_MAX}.")
-    kinds = {name: _kind(name, one.type, given) for name, one in design.resources.items()}
-    by_type = {one.type: kinds[name] for name, one in design.resources.items()}
+    by_type = check_types(design)
     design.follow(lambda type_: by_type[type_].follows)
     return design
+
+
+def check_types(design: Design) -> dict[str, Kind]:
+    """Return the resource types that a template uses, by the names that it uses.
+
+    Raises:
+        StackValidationFailed: one is unknown, or there are too many resources.
+    """
+    if len(design.resources) > RESOURCES_MAX:
+        raise RequestLimitExceeded(f"Maximum resources per stack exceeded: {RESOURCES_MAX}.")
+    return {one.type: _kind(name, one.type, design.given) for name, one in design.resources.items()}
 
 
 def _kind(name: str, type_: str, given: Given) -> Kind:
@@ -85,27 +96,50 @@ class Expected:
         return UNKNOWN
 
 
-async def check(design: Design, find: Find) -> None:
-    """See that a stack can be, as far as one can tell before it is.
-
-    Args:
-        design: of the stack.
-        find: returns ids of things that the template names.
+def check(design: Design) -> dict[str, dict[str, Any]]:
+    """Check all of a template that needs no other service; return each resource's properties.
 
     Raises:
-        StackValidationFailed: it cannot; the error names the place.
-        RefusedError: a service that has to know does not answer.
+        StackValidationFailed: something is wrong; the error names the place.
     """
-    expected = Expected(design)
-    section = "resources" if design.template.is_hot else "Resources"
+    expected, found = Expected(design), {}
     for name in design.order():
-        schema = kind_of(design.resources[name].type, design.given).schema(design.given)
         written = design.properties(name, expected)
         design.metadata(name, expected)
         design.keeps(name)
-        with at(section, name, "properties" if design.template.is_hot else "Properties"):
-            properties = read_properties(schema, written)
-            await with_ids(schema, properties, find)
+        with _at_properties(design, name):
+            found[name] = read_properties(_schema(design, name), written)
     for name in design.outputs():
         design.output(name, expected)
         design.export(name)
+    return found
+
+
+async def check_references(
+    design: Design, properties: Mapping[str, Mapping[str, Any]], find: Find
+) -> None:
+    """Check that the things exist which the properties name.
+
+    Args:
+        design: of the stack.
+        properties: as `check` returned them.
+        find: returns ids of things that the template names.
+
+    Raises:
+        StackValidationFailed: one does not; the error names the place.
+        RefusedError: a service that has to know does not answer.
+    """
+    for name, values in properties.items():
+        await trio.lowlevel.checkpoint()
+        with _at_properties(design, name):
+            await with_ids(_schema(design, name), values, find)
+
+
+def _schema(design: Design, name: str) -> Properties:
+    return kind_of(design.resources[name].type, design.given).schema(design.given)
+
+
+def _at_properties(design: Design, name: str) -> AbstractContextManager[None]:
+    if design.template.is_hot:
+        return at("resources", name, "properties")
+    return at("Resources", name, "Properties")

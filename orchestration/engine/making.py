@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 
 import trio
 
-from atoll.failures import Failure, UnavailableError
+from atoll.failures import Failure, InvalidError, UnavailableError
 from atoll.log import get_logger
 from atoll.sql import DatabaseError
 from orchestration.engine.asking import Asker
@@ -28,13 +28,15 @@ from orchestration.service import resources, stacks
 from orchestration.service.orchestration import Orchestration
 from orchestration.service.work import Ref, Work
 from orchestration.template.design import Given
+from orchestration.template.secrecy import redact
+from orchestration.template.values import has_secret
 
 PATIENCE_S: Final = 60.0
 """How long a request is repeated that a service cannot answer now."""
 LOOK_S, LOOK_S_MAX = 0.1, 2.0
 """How soon a thing is looked at again; the pauses grow."""
 _LATER: Final = frozenset((429, 503))
-_CONFLICT, _GONE = 409, 404
+_INVALID, _CONFLICT, _GONE = 400, 409, 404
 
 T = TypeVar("T")
 
@@ -95,7 +97,10 @@ class Maker:
         except (LostError, DatabaseError):  # it is not the resource that failed
             raise
         except Exception as error:  # a type of resources may be anybody's
-            log.error("a resource failed", error, type=row.type, resource=row.name)
+            properties = dict(row.state.properties)
+            chain = None if has_secret(properties) else error  # any link may quote a secret
+            reason = redact(f"{type(error).__name__}: {error}", properties)
+            log.error("a resource failed", chain, type=row.type, resource=row.name, reason=reason)
             reason = f"{type(error).__name__}: resources.{row.name}: {error}"
             await self._fail(row, f"{reason} (the log of the cloud has more)")
 
@@ -137,7 +142,7 @@ class Maker:
     async def _delete(self, kind: Kind, row: Row, _is_new: bool) -> None:
         job = self.job(row)
         if not job.id and row.state.resolved is not None:
-            job.id = await self._persist(lambda: kind.find(job), _LATER)
+            job.id = await self._find_leftover(kind, job)
         try:
             if job.id:
                 await self._until(lambda: kind.delete(job), {*_LATER, _CONFLICT})
@@ -145,6 +150,17 @@ class Maker:
             if error.status != _GONE:
                 raise
         await self._end(row)
+
+    async def _find_leftover(self, kind: Kind, job: ResourceJob) -> str:
+        """Return the id of what a failed creation left; invalid properties created nothing."""
+        try:
+            return await self._persist(lambda: kind.find(job), _LATER)
+        except InvalidError:
+            return ""
+        except RefusedError as error:
+            if error.status not in (_INVALID, _GONE):
+                raise
+            return ""
 
     async def _complete(self, kind: Kind, job: ResourceJob, row: Row) -> None:
         await self._until(lambda: kind.settle(job), _LATER)

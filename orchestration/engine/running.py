@@ -11,7 +11,7 @@ from typing import Final
 import trio
 from sqlalchemy import and_, or_, select
 
-from atoll.failures import Failure
+from atoll.failures import Failure, InvalidError
 from atoll.log import get_logger
 from atoll.sql import DatabaseError
 from atoll.sql.clock import now_ms
@@ -119,16 +119,17 @@ class Runner:
     async def _design(self, stack: Ref) -> Design | None:
         """Return what a stack is to be; if that makes no sense, its action has failed."""
 
-        def work(transaction: Work) -> Design | None:
-            try:
-                return design_for(transaction, self._orchestration.neighbours.region, stack)
-            except Failure as failure:
-                fresh = stacks.get(transaction, stack["id"])
-                if fresh is not None and is_ours(fresh, stack, self._holder):
-                    settling.fail(transaction, fresh, str(failure))
-                return None
+        def fail(work: Work, reason: str) -> None:
+            fresh = stacks.get(work, stack["id"])
+            if fresh is not None and is_ours(fresh, stack, self._holder):
+                settling.fail(work, fresh, reason)
 
-        return await self._orchestration.write(work)
+        region = self._orchestration.neighbours.region
+        try:  # not in a write transaction: all other writers would wait for the evaluation
+            return await self._orchestration.read(design_for, region, stack)
+        except InvalidError as failure:
+            await self._orchestration.write(fail, str(failure))
+            return None
 
 
 async def give_back_former(orchestration: Orchestration, stack: Ref) -> None:

@@ -52,10 +52,10 @@ def _outputs(board: Board) -> tuple[dict[str, Any], dict[str, str], dict[str, st
     return values, errors, exports
 
 
-def reason_of(stack: Ref, board: Board) -> str:
-    """Return why an action failed."""
+def reason_of(stack: Ref, board: Board, stop: str) -> str:
+    """Return why an action failed; `stop` says why no more steps were taken, if anything does."""
     if not board.failures:
-        return f"Stack {stack['action']} stopped, with something left to do"
+        return stop or f"Stack {stack['action']} stopped, with something left to do"
     first = min(board.failures, key=lambda row: row.reason.startswith("Stopped"))
     return f"Resource {first.action} failed: {first.reason}"
 

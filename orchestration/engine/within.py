@@ -6,11 +6,12 @@ from dataclasses import replace
 
 from sqlalchemy import select
 
+from atoll.failures import ConflictError
 from orchestration.engine.planning import Action, Status
 from orchestration.errors import EntityNotFound
 from orchestration.model import stacks as table
 from orchestration.resources.kind import Child
-from orchestration.service import resources, stacks
+from orchestration.service import resources, stacks, tree
 from orchestration.service.orchestration import Orchestration
 from orchestration.service.rights import Rights
 from orchestration.service.work import Ref, Work
@@ -38,6 +39,7 @@ class StacksWithin:
         def work(transaction: Work) -> str:
             if found := self._found(transaction):
                 return found
+            self._check_staying(transaction)
             made = stacks.create(
                 transaction,
                 given,
@@ -50,6 +52,7 @@ class StacksWithin:
                 user_name=self._stack["user_name"],
                 keeps_failures=True,
             )
+            tree.check(transaction, made["id"])
             return str(made["id"])
 
         return await self._orchestration.write(work)
@@ -62,12 +65,14 @@ class StacksWithin:
         """Begin to change a stack, unless it is to be so already and nothing failed."""
 
         def work(transaction: Work) -> None:
-            stack = stacks.get(transaction, stack_id)
+            stack = self._get(transaction, stack_id)
             if stack is None:
                 raise EntityNotFound("Stack", stack_id)
             is_same = transaction.open(stack["sealed_wanted"], stack_id) == stacks.stored(given)
             if not is_same or stack["status"] == Status.FAILED:
+                self._check_staying(transaction)
                 stacks.begin(transaction, stack, Action.UPDATE, self._rights, given)
+                tree.check(transaction, stack_id)
 
         await self._orchestration.write(work)
 
@@ -75,7 +80,7 @@ class StacksWithin:
         """Begin to delete a stack."""
 
         def work(transaction: Work) -> None:
-            stack = stacks.get(transaction, stack_id)
+            stack = self._get(transaction, stack_id)
             if stack is not None:
                 stacks.remove(transaction, stack, self._rights)
 
@@ -85,7 +90,7 @@ class StacksWithin:
         """Return a stack; None if there is none any more."""
 
         def work(transaction: Work) -> Child | None:
-            stack = stacks.get(transaction, stack_id)
+            stack = self._get(transaction, stack_id)
             if stack is None or stack["deleted_at"]:
                 return None
             members = {}
@@ -104,6 +109,16 @@ class StacksWithin:
             )
 
         return await self._orchestration.read(work)
+
+    def _get(self, work: Work, stack_id: str) -> Ref | None:
+        """Return a stack of the same project; adoption lets a user write any id here."""
+        stack = stacks.get(work, stack_id)
+        return stack if stack and stack["project_id"] == self._stack["project_id"] else None
+
+    def _check_staying(self, work: Work) -> None:
+        """Refuse to grow a tree that is being deleted; a worker may not have noticed yet."""
+        if any(one["action"] == Action.DELETE for one in tree.lineage(work, self._stack["id"])):
+            raise ConflictError(f"The stack {self._stack['name']} is being deleted.")
 
     def _found(self, work: Work) -> str:
         is_it = table.c.parent_resource_id == self._resource_id

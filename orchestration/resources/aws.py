@@ -60,13 +60,17 @@ class Translated(Kind):
         former = self.translate(job, job.former) if job.former else {}
         return job.saying(properties, former and read_properties(self.inner.properties, former))
 
+    def _unchecked(self, job: Job) -> Job:
+        """Return the job with renamed properties only, so that a bad one cannot stop a deletion."""
+        return job.saying(Translated.translate(self, job, job.properties), {})
+
     async def create(self, job: Job) -> str:
         """Have the other type make the thing."""
         return await self.inner.create(self.job(job))
 
     async def find(self, job: Job) -> str:
         """Have the other type look."""
-        return await self.inner.find(self.job(job))
+        return await self.inner.find(self._unchecked(job))
 
     async def settle(self, job: Job) -> bool:
         """Ask the other type."""
@@ -83,7 +87,7 @@ class Translated(Kind):
 
     async def delete(self, job: Job) -> bool:
         """Have the other type delete the thing."""
-        return await self.inner.delete(self.job(job))
+        return await self.inner.delete(self._unchecked(job))
 
 
 class Instance(Translated):

@@ -21,7 +21,7 @@ from orchestration.template.design import Given
 from orchestration.template.evaluating import pick
 from orchestration.template.parameters import BOOLEAN, JSON, NUMBER, STRING
 from orchestration.template.parameters import LIST as TEXTS
-from orchestration.template.template import parse
+from orchestration.template.substitution import members
 
 COUNT_MAX: Final = 1000
 """Members of a group."""
@@ -155,7 +155,7 @@ class TemplateKind(StackWithin):
 
     def schema(self, given: Given) -> Properties:
         """Return the template's parameters."""
-        template = parse(given.files[self.type])
+        template = given.template_in(self.type)
         return {
             name: Property(
                 type=ANY if one.type == JSON else _TYPES[one.type],
@@ -270,20 +270,9 @@ def group_of(job: Job, names: list[str], definition: Mapping[str, Any], word: st
         definition: type, properties and metadata of each.
         word: that becomes the name of each within its properties.
     """
-    members = {name: _numbered(dict(definition), word, name) for name in names}
-    template = {"heat_template_version": "2021-04-16", "resources": members}
+    resources = members(definition, word, names)
+    template = {"heat_template_version": "2021-04-16", "resources": resources}
     return replace(job.given, template=template, parameters={}, defaults={})
-
-
-def _numbered(value: Any, word: str, name: str) -> Any:
-    """Return a value with the name of a member in place of a word."""
-    if isinstance(value, dict):
-        return {
-            _numbered(key, word, name): _numbered(one, word, name) for key, one in value.items()
-        }
-    if isinstance(value, list):
-        return [_numbered(one, word, name) for one in value]
-    return value.replace(word, name) if isinstance(value, str) and word else value
 
 
 KINDS: Final = (Stack, AwsStack, ResourceGroup)

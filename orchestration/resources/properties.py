@@ -8,7 +8,8 @@ from typing import Any, Final
 
 from orchestration.errors import StackValidationFailed, at
 from orchestration.template.parameters import read_json, read_list, read_number, read_truth
-from orchestration.template.values import UNKNOWN, as_text
+from orchestration.template.secrecy import masked, redacting
+from orchestration.template.values import UNKNOWN, as_text, derived
 
 TEXT, WHOLE, NUMBER, TRUTH = "string", "integer", "number", "boolean"
 LIST, MAP, ANY = "list", "map", "any"
@@ -52,7 +53,7 @@ def read_properties(properties: Properties, given: Mapping[str, Any]) -> dict[st
     """
     unknown = [name for name in given if name not in properties]
     if unknown:
-        raise StackValidationFailed(f"Unknown Property {unknown[0]}")
+        raise StackValidationFailed(f"Unknown Property {masked(unknown[0])}")
     found = {}
     for name, one in properties.items():
         value = given.get(name)
@@ -61,7 +62,7 @@ def read_properties(properties: Properties, given: Mapping[str, Any]) -> dict[st
         if value is None:
             value = one.default
         if value is not None:
-            with at(name):
+            with at(name), redacting(value):
                 found[name] = _read(one, value)
     return found
 
@@ -99,7 +100,7 @@ def _read_whole(value: Any) -> int:
     number = read_number(value)
     if number != int(number):
         raise ValueError("not whole")
-    return int(number)
+    return derived(int(number), number)
 
 
 def _read_map(value: Any) -> dict[str, Any]:
@@ -140,7 +141,7 @@ async def with_ids(properties: Properties, values: Mapping[str, Any], find: Find
     """
     found = {}
     for name, value in values.items():
-        with at(name):
+        with at(name), redacting(value):
             found[name] = await _with_ids(properties[name], value, find)
     return found
 

@@ -104,6 +104,8 @@ class Orchestration:
         self._signal_key = blake3(secret, derive_key_context=_SIGNAL_CONTEXT).digest()
         self._stale: set[str] = set()
         self._wanted = trio.Event()
+        # More threads would only compete with the event loop for the GIL.
+        self._threads = world.threads.limited(1)
 
     async def read(
         self, function: Callable[Concatenate[Work, P], T], *args: P.args, **kwargs: P.kwargs
@@ -119,6 +121,13 @@ class Orchestration:
         On cancel: the changes may have been committed.
         """
         return await self._runner.write(SYSTEM, function, *args, **kwargs)
+
+    async def compute(self, function: Callable[..., T], *arguments: object) -> T:
+        """Parse or evaluate something off the event loop, one request at a time.
+
+        On cancel: work that has begun finishes first.
+        """
+        return await self._threads.run(function, *arguments)
 
     def wake(self, *stack_ids: str) -> None:
         """Have somebody look soon whether a stack has something to do."""

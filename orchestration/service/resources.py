@@ -14,6 +14,7 @@ from orchestration.resources.kinds import resolve
 from orchestration.service import events
 from orchestration.service.work import Ref, Work
 from orchestration.template.design import Design
+from orchestration.template.secrecy import mark_echoes, masked, redact
 
 _COLUMNS = (
     "id",
@@ -51,7 +52,7 @@ def read(work: Work, row: Ref) -> Row:
 def apply(work: Work, stack: Ref, design: Design, step: Step) -> None:
     """Note that a step is taken."""
     begun: dict[str, Any] = {"revision": stack["revision"], "begun_ms": work.now_ms, "reason": ""}
-    wanted = {"needs": sorted(step.needs), "extra_metadata": dict(step.metadata)}
+    wanted = {"needs": sorted(step.needs), "extra_metadata": _shown(step.metadata)}
     match step:
         case Step(do=Do.CREATE):
             _create(work, stack, design, step, {**begun, **wanted})
@@ -80,6 +81,11 @@ def apply(work: Work, stack: Ref, design: Design, step: Step) -> None:
         case Step(do=Do.REFUSE, row=Row() as row):
             failed = {**begun, "status": Status.FAILED, "reason": step.reason}
             change(work, row.id, {"action": Action.UPDATE, **failed})
+
+
+def _shown(metadata: Mapping[str, Any]) -> dict[str, Any]:
+    """Return metadata for its column, which is not encrypted."""
+    return {masked(name): masked(value) for name, value in metadata.items()}
 
 
 def _begun(action: Action) -> dict[str, Any]:
@@ -130,12 +136,17 @@ def update_silently(
 ) -> None:
     """Change what is kept of a resource, which is nobody's business."""
     values = dict(changes)
-    if state:
+    if state or values.get("reason"):
         row = find(work, resource_id)
         if row is None:
             return
         old = work.open(row["sealed_state"], resource_id)
-        values["sealed_state"] = work.seal({**old, **state}, resource_id)
+        new = {**old, **state}
+        if values.get("reason"):
+            values["reason"] = redact(values["reason"], new["properties"], new["former"])
+        if "attributes" in state:
+            new["attributes"] = mark_echoes(dict(new["attributes"]), new["properties"])
+        values["sealed_state"] = work.seal(new, resource_id)
     if values:
         is_it = resources.c.id == resource_id
         work.connection.execute(update(resources).where(is_it).values(values))

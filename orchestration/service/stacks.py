@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any, Final
 
 from sqlalchemy import ColumnElement, delete, insert, select, update
@@ -12,9 +12,11 @@ from orchestration.engine.planning import Action, Status
 from orchestration.errors import ActionInProgress, EntityNotFound, StackExists
 from orchestration.model import change_sets, events, resources, stacks
 from orchestration.service import events as happened
+from orchestration.service import tree
 from orchestration.service.rights import Rights, read_rights
 from orchestration.service.work import Ref, Work
 from orchestration.template.design import NOTHING, Given
+from orchestration.template.secrecy import masked
 
 TIMEOUT_MIN: Final = 60
 """How long an action may take, unless the user says else."""
@@ -167,12 +169,26 @@ def check_idle(stack: Ref) -> None:
 
 
 def remove(work: Work, stack: Ref, rights: Rights | None = None) -> Ref:
-    """Begin to delete a stack, unless that has begun."""
+    """Stop all work in a stack's tree and begin to delete the stack, unless that has begun."""
     if stack["deleted_at"]:
         return stack
     if stack["action"] == Action.DELETE and stack["status"] == Status.IN_PROGRESS:
         return stack
+    columns = select(stacks.c.id, stacks.c.action, stacks.c.status, stacks.c.revision)
+    below = stacks.c.id.in_(tree.ids(stack["id"])) & (stacks.c.id != stack["id"])
+    for one in work.rows(columns.where(below, stacks.c.status != Status.COMPLETE)):
+        if one["action"] != Action.DELETE and one["status"] == Status.IN_PROGRESS:
+            stop(work, one, f"Stack {one['action']} was stopped to delete the parent stack")
+        elif one["action"] == Action.DELETE:  # an earlier attempt, whose rights end now
+            lent = rights and replace(rights, is_own=False)
+            begin(work, _found(work, one["id"]), Action.DELETE, lent)
     return begin(work, stack, Action.DELETE, rights, NOTHING)
+
+
+def stop(work: Work, stack: Ref, reason: str) -> None:
+    """Fail the action that is in progress; with a new revision, whoever works on it gives up."""
+    stopped = {"status": Status.FAILED, "reason": reason, "revision": stack["revision"] + 1}
+    change(work, stack["id"], stopped)
 
 
 def children(work: Work, stack_id: str) -> list[Ref]:
@@ -205,6 +221,18 @@ def exports(work: Work, project_id: str) -> dict[str, Any]:
         for name, output in stack["exports"].items():
             found[name] = values.get(output)
     return found
+
+
+def shown_outputs_of(work: Work, stack: Ref) -> tuple[dict[str, Any], dict[str, str]]:
+    """Return `outputs_of` for an answer.
+
+    The outputs of a top-level stack are how its author publishes a value, even a hidden one. Those
+    of a nested stack only hand values to the parent, and stay hidden.
+    """
+    values, errors = outputs_of(work, stack)
+    if stack["parent_id"]:
+        values = {name: masked(value) for name, value in values.items()}
+    return values, errors
 
 
 def outputs_of(work: Work, stack: Ref) -> tuple[dict[str, Any], dict[str, str]]:

@@ -5,11 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
 
-from pydantic_core import from_json, to_json
-
 from atoll.json_types import Json
 from atoll.sealer import Sealer
 from atoll.sql.transaction import Transaction
+from orchestration.template.secrecy import pack, unpack
 
 SEALED_CONTEXT: Final = "atoll 2026 what users give to stacks"
 Ref: TypeAlias = Json
@@ -29,10 +28,8 @@ class Work(Transaction):
 
     def seal(self, value: Any, about: str) -> bytes:
         """Return a value sealed, for the row with an id."""
-        return self.sealer.seal(to_json(value), about.encode())
+        return self.sealer.seal(pack(value), about.encode())
 
     def open(self, sealed: bytes | None, about: str) -> Any:
         """Return a sealed value; None if there is none."""
-        return (
-            None if sealed is None else from_json(self.sealer.open(bytes(sealed), about.encode()))
-        )
+        return None if sealed is None else unpack(self.sealer.open(bytes(sealed), about.encode()))

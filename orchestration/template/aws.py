@@ -14,9 +14,10 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from orchestration.errors import StackValidationFailed
-from orchestration.template.evaluating import Evaluator, Function, eager, expect, pick
-from orchestration.template.hot import all_hold, any_holds, choose, equals, holding, negate, replace
-from orchestration.template.values import UNKNOWN, as_text, has_unknown
+from orchestration.template.evaluating import INDEX, Evaluator, Function, eager, expect, pick
+from orchestration.template.hot import all_hold, any_holds, choose, equals, holding, negate
+from orchestration.template.substitution import join, replace, split
+from orchestration.template.values import UNKNOWN, as_text, derived, has_unknown
 
 _PLACE: Final = re.compile(r"\$\{([^{}]*)\}")
 BLOCKS_MAX: Final = 256
@@ -41,6 +42,10 @@ def _sub(evaluate: Evaluator, arguments: Any) -> Any:
     is_form = isinstance(text, str) and isinstance(given, dict)
     expect(is_form, "it needs a text, and perhaps a mapping")
     values = evaluate(given)
+    if values is UNKNOWN:
+        return UNKNOWN
+    expect(isinstance(values, dict), "it needs a text, and perhaps a mapping")
+    evaluate.budget.spend(text.count("${"))
 
     def value(name: str) -> Any:
         if name.startswith("!"):
@@ -52,14 +57,14 @@ def _sub(evaluate: Evaluator, arguments: Any) -> Any:
         return _get_att(evaluate, name) if is_attribute else _ref(evaluate, name)
 
     pieces = _PLACE.split(text)  # texts and names in turn
-    pieces[1::2] = [value(name.strip()) for name in pieces[1::2]]
-    return UNKNOWN if has_unknown(pieces) else "".join(map(as_text, pieces))
+    pieces[1::2] = [evaluate.produced(value(name.strip())) for name in pieces[1::2]]
+    return UNKNOWN if has_unknown(pieces) else derived(join("", pieces), text)
 
 
 def _join(values: Any) -> str:
     is_form = isinstance(values, list) and len(values) == 2 and isinstance(values[1], list)
     expect(is_form, "it needs a delimiter and a list")
-    return as_text(values[0]).join(map(as_text, values[1]))
+    return join(as_text(values[0]), values[1])
 
 
 def _select(values: Any) -> Any:
@@ -67,15 +72,16 @@ def _select(values: Any) -> Any:
     place, found = values
     if isinstance(found, dict):  # as Heat takes it
         return pick(found, [place])
-    is_place = isinstance(found, list) and as_text(place).isdecimal()
-    expect(is_place and int(place) < len(found), f"there is no entry {as_text(place)[:20]!r}")
+    is_place = isinstance(found, list) and bool(INDEX.fullmatch(as_text(place)))
+    is_there = is_place and 0 <= int(place) < len(found)
+    expect(is_there, f"there is no entry {as_text(place)[:20]!r}")
     return found[int(place)]
 
 
 def _split(values: Any) -> list[str]:
     expect(isinstance(values, list) and len(values) == 2, "it needs a delimiter and a text")
-    expect(bool(values[0]), "the delimiter is empty")
-    return as_text(values[1]).split(as_text(values[0]))
+    expect(bool(as_text(values[0])), "the delimiter is empty")
+    return split(as_text(values[1]), as_text(values[0]))
 
 
 def _find_in_map(evaluate: Evaluator, arguments: Any) -> Any:
@@ -105,6 +111,10 @@ def _base64(value: Any) -> str:
     return b64encode(as_text(value).encode()).decode()
 
 
+def _to_json(value: Any) -> str:
+    return json.dumps(value, default=repr)
+
+
 def _get_azs(_region: Any) -> list[str]:
     return ["nova"]
 
@@ -123,8 +133,8 @@ def _cidr(values: Any) -> list[str]:
     expect(is_form, "it needs a block, a count, and perhaps a number of bits")
     try:
         block, count, bits = ip_network(as_text(values[0])), int(values[1]), int([*values, 8][2])
-    except ValueError as error:
-        raise StackValidationFailed(str(error)) from error
+    except (ValueError, TypeError) as error:
+        raise StackValidationFailed(str(error)[:200]) from error
     size = 1 << bits if 0 <= bits < block.max_prefixlen else 0
     has_room = 0 < count <= BLOCKS_MAX and 0 < count * size <= block.num_addresses
     expect(has_room, "the block is too small")
@@ -132,10 +142,14 @@ def _cidr(values: Any) -> list[str]:
     return [f"{first + place * size}/{prefix}" for place in range(count)]
 
 
-def _replace(values: Any) -> str:
+def _replace(evaluate: Evaluator, arguments: Any) -> Any:
+    values = evaluate(arguments)
+    if has_unknown(values):
+        return UNKNOWN
     is_form = isinstance(values, list) and len(values) == 2 and isinstance(values[0], dict)
     expect(is_form, "it needs a mapping and a text")
-    return replace(as_text(values[1]), {name: as_text(one) for name, one in values[0].items()})
+    texts = {name: as_text(one) for name, one in values[0].items()}
+    return replace(evaluate.budget, as_text(values[1]), texts)
 
 
 FUNCTIONS: Final[Mapping[str, Function]] = MappingProxyType(
@@ -145,7 +159,7 @@ FUNCTIONS: Final[Mapping[str, Function]] = MappingProxyType(
         "Fn::GetAtt": _get_att,
         "Fn::Sub": _sub,
         "Fn::Join": eager(_join),
-        "Fn::Select": eager(_select),
+        "Fn::Select": eager(_select, selects=True),
         "Fn::Split": eager(_split),
         "Fn::If": choose,
         "Fn::Equals": eager(equals),
@@ -157,9 +171,9 @@ FUNCTIONS: Final[Mapping[str, Function]] = MappingProxyType(
         "Fn::GetAZs": eager(_get_azs),
         "Fn::ImportValue": _import_value,
         "Fn::Length": eager(_length),
-        "Fn::ToJsonString": eager(json.dumps),
+        "Fn::ToJsonString": eager(_to_json),
         "Fn::Cidr": eager(_cidr),
-        "Fn::Replace": eager(_replace),
+        "Fn::Replace": _replace,
     }
 )
 TAGS: Final[Mapping[str, str]] = MappingProxyType(

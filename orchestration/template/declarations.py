@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from orchestration.errors import InvalidTemplateSection, StackValidationFailed, at
+from atoll.failures import InvalidError
+from atoll.patterns import Pattern
+from orchestration.errors import (
+    InvalidTemplateSection,
+    RequestLimitExceeded,
+    StackValidationFailed,
+    at,
+)
 from orchestration.template.parameters import (
     BOOLEAN,
     JSON,
@@ -14,11 +21,26 @@ from orchestration.template.parameters import (
     STRING,
     Constraint,
     Parameter,
-    Pattern,
     read_number,
     read_truth,
 )
 from orchestration.template.values import as_text
+
+PARAMETERS_MAX: Final = 500
+PATTERNS_MAX: Final = 200
+
+
+def check_counts(parameters: Mapping[str, Any]) -> None:
+    """Limit the declarations of parameters and their patterns, before any is compiled."""
+    if len(parameters) > PARAMETERS_MAX:
+        raise RequestLimitExceeded(f"A template has at most {PARAMETERS_MAX} parameters.")
+    declarations = [one for one in parameters.values() if isinstance(one, dict)]
+    lists = [one["constraints"] for one in declarations if isinstance(one.get("constraints"), list)]
+    count = sum("AllowedPattern" in one for one in declarations) + sum(
+        isinstance(one, dict) and "allowed_pattern" in one for some in lists for one in some
+    )
+    if count > PATTERNS_MAX:
+        raise RequestLimitExceeded(f"A template has at most {PATTERNS_MAX} patterns.")
 
 
 def renamed(
@@ -184,6 +206,8 @@ def _truth(value: Any, name: str) -> bool:
 
 
 def _pattern(text: str) -> Pattern:
-    pattern = Pattern(text)
-    pattern.check()
-    return pattern
+    try:
+        return Pattern(text)
+    except InvalidError as error:
+        reason = f"{text[:100]!r} is no pattern that can be used here. {error}"
+        raise StackValidationFailed(reason) from error

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from graphlib import CycleError, TopologicalSorter
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
-from orchestration.errors import StackValidationFailed, at
-from orchestration.template.evaluating import Evaluator
+from orchestration.errors import RequestLimitExceeded, StackValidationFailed, at
+from orchestration.template.evaluating import Evaluator, expect
 from orchestration.template.hot import holding
+from orchestration.template.limits import Budget, check
 from orchestration.template.parameters import values_of
+from orchestration.template.secrecy import redacting
 from orchestration.template.template import Output, Resource, Template, parse
-from orchestration.template.values import ABSENT, UNKNOWN
+from orchestration.template.values import ABSENT, UNKNOWN, conceal
+
+NESTED_CHARACTERS_MAX: Final = 2**20
+"""Of all the files that one template uses as resource types."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,6 +41,33 @@ class Given:
     defaults: Mapping[str, Any] = field(default_factory=dict)
     types: Mapping[str, str] = field(default_factory=dict)
     things: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+
+    @cached_property
+    def _parsed(self) -> dict[str, Template]:
+        return {}
+
+    def template_in(self, name: str) -> Template:
+        """Return the template in one of the files, which is parsed only once.
+
+        Raises:
+            StackValidationFailed: it is no template, or too much has been parsed.
+        """
+        if name not in self._parsed:
+            if sum(len(self.files[one]) for one in (name, *self._parsed)) > NESTED_CHARACTERS_MAX:
+                raise RequestLimitExceeded(
+                    f"Nested templates have more than {NESTED_CHARACTERS_MAX} characters together."
+                )
+            self._parsed[name] = parse(self.files[name])
+        return self._parsed[name]
+
+    def concealing(self, template: Template) -> Given:
+        """Return the same with the values marked that a template declares as hidden."""
+        hidden = {name for name, one in template.parameters.items() if one.is_hidden}
+
+        def marked(values: Mapping[str, Any]) -> dict[str, Any]:
+            return {name: conceal(one) if name in hidden else one for name, one in values.items()}
+
+        return replace(self, parameters=marked(self.parameters), defaults=marked(self.defaults))
 
 
 NOTHING = Given(template={"heat_template_version": "2021-04-16"})
@@ -88,7 +122,9 @@ class Design:
     """A template with values.
 
     Attributes:
-        given: what the user gave.
+        given: what the user gave, with hidden values marked.
+        facts: about the stack.
+        budget: the work spent on evaluating the template.
         template: the parsed template.
         values: parameter → value.
         resources: those whose conditions hold, by name.
@@ -111,10 +147,12 @@ class Design:
         Raises:
             StackValidationFailed: something of it makes no sense.
         """
-        self.given = given
         self.template: Template = parse(given.template)
-        self.values = values_of(self.template.parameters, given.parameters, given.defaults)
-        self._facts = facts
+        self.given = given.concealing(self.template)
+        self.facts = facts
+        self.budget = Budget()
+        declared = self.template.parameters
+        self.values = values_of(declared, given.parameters, given.defaults, self.budget)
         self._imported = imported
         self._conditions: dict[str, bool] = {}
         for name in self.template.conditions:
@@ -124,6 +162,10 @@ class Design:
             name: one
             for name, one in every.items()
             if self._holds(one.condition, "resources", name)
+        }
+        outputs = self.template.outputs.items()
+        self._outputs = {
+            name: one for name, one in outputs if self._holds(one.condition, "outputs", name)
         }
         self.before = {name: self._needs(one) for name, one in self.resources.items()}
         try:
@@ -139,11 +181,21 @@ class Design:
             follows: returns the types of resources after which one of a type comes, if any of
                 them is there and does not need it itself.
         """
+        # One bit for each resource: what it needs in the end, itself included.
+        bits = {name: 1 << place for place, name in enumerate(self.resources)}
+        reach = dict(bits)
+        for name in self.order():
+            for other in self.before[name]:
+                reach[name] |= reach[other]
         for name, resource in self.resources.items():
-            types = follows(resource.type)
-            for other, one in self.resources.items():
-                if one.type in types and not self._leads(other, name):
+            types, gained = follows(resource.type), 0
+            for other, one in self.resources.items() if types else ():
+                if one.type in types and not reach[other] & bits[name]:
                     self.before[name].add(other)
+                    gained |= reach[other]
+            for other in reach if gained else ():
+                if reach[other] & bits[name]:
+                    reach[other] |= gained
 
     def order(self) -> list[str]:
         """Return all resources, each after those that it needs."""
@@ -151,15 +203,11 @@ class Design:
 
     def properties(self, name: str, things: Things) -> dict[str, Any]:
         """Return what the template says of a resource's properties."""
-        resource = self.resources[name]
-        with at("resources", name, "properties" if self.template.is_hot else "Properties"):
-            found = self._evaluator(things)(resource.properties)
-        return dict(found)
+        return self._mapping(name, "properties", _Scope(self, things))
 
     def metadata(self, name: str, things: Things) -> dict[str, Any]:
         """Return a resource's metadata."""
-        with at("resources", name, "metadata"):
-            return dict(self._evaluator(things)(self.resources[name].metadata))
+        return self._mapping(name, "metadata", _Scope(self, things))
 
     def keeps(self, name: str) -> bool:
         """Return whether a resource's thing stays when the resource goes.
@@ -167,8 +215,8 @@ class Design:
         Raises:
             StackValidationFailed: the policy is none that there is.
         """
-        with at("resources", name, "deletion_policy"):
-            policy = str(self._evaluator(Later())(self.resources[name].deletion)).lower()
+        with self._evaluating(Later(), "resources", name, "deletion_policy") as evaluate:
+            policy = str(evaluate(self.resources[name].deletion)).lower()
             if policy not in ("delete", "retain", "retainexceptoncreate"):
                 raise StackValidationFailed(
                     f"Invalid deletion policy {policy!r}; use delete or retain"
@@ -177,13 +225,12 @@ class Design:
 
     def outputs(self) -> dict[str, Output]:
         """Return the outputs whose conditions hold."""
-        found = self.template.outputs.items()
-        return {name: one for name, one in found if self._holds(one.condition, "outputs", name)}
+        return self._outputs
 
     def output(self, name: str, things: Things) -> Any:
         """Return the value of an output."""
-        with at("outputs", name, "value"):
-            value = self._evaluator(things)(self.template.outputs[name].value)
+        with self._evaluating(things, "outputs", name, "value") as evaluate:
+            value = check(evaluate(self.template.outputs[name].value))
         return None if value is ABSENT else value
 
     def export(self, name: str) -> str:
@@ -191,19 +238,19 @@ class Design:
         written = self.template.outputs[name].export
         if written is None:
             return ""
-        with at("outputs", name, "Export", "Name"):
-            return str(self._evaluator(Later())(written))
+        with self._evaluating(Later(), "outputs", name, "Export", "Name") as evaluate:
+            return str(evaluate(written))
 
     def asked(self, output: str) -> set[str]:
         """Return the resources that an output tells of."""
         scope = _Scope(self, Later())
-        with at("outputs", output, "value"):
-            Evaluator(self.template.functions, scope)(self.template.outputs[output].value)
+        with self._evaluating(scope, "outputs", output, "value") as evaluate:
+            evaluate(self.template.outputs[output].value)
         return scope.asked
 
     def pseudo_parameters(self) -> dict[str, Any]:
         """Return the parameters that every template has."""
-        facts = self._facts
+        facts = self.facts
         if self.template.is_hot:
             return {
                 "OS::stack_name": facts.name,
@@ -233,41 +280,39 @@ class Design:
             raise StackValidationFailed(f'Invalid condition "{name}"')
         if name not in self._conditions:
             self._conditions[name] = False  # for one that asks for itself
-            with at("conditions", name):
-                written = self.template.conditions[name]
-                evaluate = Evaluator(self.template.functions, _Scope(self, None))
-                self._conditions[name] = holding(evaluate, written)
+            with self.budget, self._evaluating(None, "conditions", name) as evaluate:
+                self._conditions[name] = holding(evaluate, self.template.conditions[name])
         return self._conditions[name]
-
-    def _leads(self, name: str, other: str) -> bool:
-        """Return whether a resource is another one, or needs it in the end."""
-        seen, waiting = set(), [name]
-        while waiting:
-            one = waiting.pop()
-            if one == other:
-                return True
-            if one not in seen:
-                seen.add(one)
-                waiting += self.before[one]
-        return False
 
     def _holds(self, condition: Any, section: str, name: str) -> bool:
         if condition is None:
             return True
-        with at(section, name, "condition"):
-            return holding(Evaluator(self.template.functions, _Scope(self, None)), condition)
+        with self._evaluating(None, section, name, "condition") as evaluate:
+            return holding(evaluate, condition)
 
-    def _evaluator(self, things: Things) -> Evaluator:
-        return Evaluator(self.template.functions, _Scope(self, things))
+    @contextmanager
+    def _evaluating(self, things: Things | _Scope | None, *place: str) -> Iterator[Evaluator]:
+        """Evaluate one part of the template; errors name its place and quote no secret."""
+        scope = things if isinstance(things, _Scope) else _Scope(self, things)
+        evaluate = Evaluator(self.template.functions, scope, self.budget)
+        with self.budget.part(place), at(*place), redacting(evaluate.results, self.values):
+            yield evaluate
+
+    def _mapping(self, name: str, part: str, scope: _Scope) -> dict[str, Any]:
+        """Return a resource's properties or metadata."""
+        word = part if self.template.is_hot else part.capitalize()
+        with self._evaluating(scope, "resources", name, word) as evaluate:
+            found = check(evaluate(getattr(self.resources[name], part)))
+            expect(isinstance(found, dict), "it must be a mapping with names")
+        return dict(found)
 
     def _needs(self, resource: Resource) -> set[str]:
         """Return the resources that one names, in its expressions or by `depends_on`."""
         scope = _Scope(self, Later())
-        evaluate = Evaluator(self.template.functions, scope)
+        self._mapping(resource.name, "properties", scope)
+        self._mapping(resource.name, "metadata", scope)
         with at("resources", resource.name):
-            with at("properties" if self.template.is_hot else "Properties"):
-                evaluate(resource.properties)
-            evaluate(resource.metadata)
+            self.budget.spend(len(resource.depends_on))
             for name in resource.depends_on:
                 if name not in self.template.resources:
                     raise StackValidationFailed(f'The specified reference "{name}" is incorrect.')

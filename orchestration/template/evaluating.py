@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from typing import Any, Protocol, TypeAlias
+from dataclasses import dataclass, field
+from typing import Any, Final, Protocol, TypeAlias
 
 from orchestration.errors import StackValidationFailed
-from orchestration.template.values import ABSENT, UNKNOWN, has_unknown
+from orchestration.template.limits import Budget, measure
+from orchestration.template.values import ABSENT, UNKNOWN, as_text, derived, has_unknown
+
+INDEX: Final = re.compile(r"-?[0-9]{1,18}")
 
 
 class Scope(Protocol):
@@ -48,10 +52,14 @@ class Evaluator:
     Attributes:
         functions: by name.
         scope: of the expressions.
+        budget: limits the work.
+        results: of all function calls so far; an error message must not quote their secrets.
     """
 
     functions: Mapping[str, Function]
     scope: Scope
+    budget: Budget
+    results: list[Any] = field(default_factory=list)
 
     def __call__(self, expression: Any) -> Any:
         """Return what an expression says.
@@ -59,11 +67,24 @@ class Evaluator:
         Raises:
             StackValidationFailed: it makes no sense; the error names the place.
         """
+        with self.budget:
+            return self._evaluate(expression)
+
+    def produced(self, value: Any) -> Any:
+        """Return the result of a function, once its size is counted."""
+        self.budget.spend(*measure(value))
+        self.results.append(value)
+        return value
+
+    def _call(self, name: str, arguments: Any) -> Any:
+        return self.produced(self.functions[name](self, arguments))
+
+    def _evaluate(self, expression: Any) -> Any:
         if isinstance(expression, dict):
             if len(expression) == 1:
                 ((name, arguments),) = expression.items()
                 if name in self.functions:
-                    return self._at(name, self.functions[name], self, arguments)
+                    return self._at(name, self._call, name, arguments)
             found = {name: self._at(name, self, one) for name, one in expression.items()}
             return {name: one for name, one in found.items() if one is not ABSENT}
         if isinstance(expression, list):
@@ -83,12 +104,20 @@ Function: TypeAlias = Callable[[Evaluator, Any], Any]
 """Takes its arguments as they are written, so that it can choose which to compute."""
 
 
-def eager(work: Callable[[Any], Any]) -> Function:
-    """Return a function that needs all its arguments, and is not known before they are."""
+def eager(work: Callable[[Any], Any], *, selects: bool = False) -> Function:
+    """Return a function that needs all its arguments, and is not known before they are.
+
+    Args:
+        work: computes the result.
+        selects: whether the result only rearranges parts of the arguments, which keep their own
+            marks. Otherwise all of it is secret if any argument is.
+    """
 
     def function(evaluator: Evaluator, arguments: Any) -> Any:
         values = evaluator(arguments)
-        return UNKNOWN if has_unknown(values) else work(values)
+        if has_unknown(values):
+            return UNKNOWN
+        return work(values) if selects else derived(work(values), values)
 
     return function
 
@@ -97,8 +126,8 @@ def pick(value: Any, path: list[Any]) -> Any:
     """Return what lies in a value below names and numbers; None if nothing does."""
     for step in path:
         if isinstance(value, dict):
-            value = value.get(str(step), value.get(step))
-        elif isinstance(value, list) and str(step).lstrip("-").isdecimal():
+            value = value.get(as_text(step))
+        elif isinstance(value, list) and INDEX.fullmatch(as_text(step)):
             place = int(step)
             value = value[place] if -len(value) <= place < len(value) else None
         else:

@@ -6,15 +6,17 @@ https://docs.openstack.org/heat/latest/template_guide/hot_spec.html
 from __future__ import annotations
 
 import hashlib
-import re
+import json
 from collections.abc import Mapping
 from itertools import product, zip_longest
 from types import MappingProxyType
 from typing import Any, Final
 from urllib.parse import quote
 
-from orchestration.errors import StackValidationFailed
+from orchestration.errors import RequestLimitExceeded, StackValidationFailed
 from orchestration.template.evaluating import Evaluator, Function, eager, expect, pick
+from orchestration.template.limits import CHARACTERS_PER_STEP
+from orchestration.template.substitution import fill, join, replace, split
 from orchestration.template.values import ABSENT, UNKNOWN, as_text, has_unknown
 
 COPIES_MAX: Final = 10_000
@@ -49,28 +51,24 @@ def _get_file(evaluate: Evaluator, arguments: Any) -> Any:
 
 
 def _str_replace(*, is_strict: bool = False, forbids_empty: bool = False) -> Function:
-    def work(values: Any) -> str:
+    def work(evaluate: Evaluator, arguments: Any) -> Any:
+        values = evaluate(arguments)
+        if has_unknown(values):
+            return UNKNOWN
         is_form = isinstance(values, dict) and values.keys() == {"template", "params"}
         expect(is_form and isinstance(values["params"], dict), 'it needs "template" and "params"')
         text, texts = as_text(values["template"]), {}
         for name, value in values["params"].items():
+            evaluate.budget.spend(len(text) // CHARACTERS_PER_STEP if is_strict else 0)
             expect(
                 not is_strict or name in text,
                 f"The following params were not found in the template: {name}",
             )
             expect(not forbids_empty or value not in (None, ""), f"The param {name} has no value")
             texts[name] = as_text(value)
-        return replace(text, texts)
+        return replace(evaluate.budget, text, texts)
 
-    return eager(work)
-
-
-def replace(text: str, texts: Mapping[str, str]) -> str:
-    """Replace words, longer ones first; what was put in is not looked at again."""
-    words = sorted(filter(None, texts), key=len, reverse=True)
-    if not words:
-        return text
-    return re.sub("|".join(map(re.escape, words)), lambda found: texts[found[0]], text)
+    return work
 
 
 def _list_join(values: Any) -> str:
@@ -78,13 +76,13 @@ def _list_join(values: Any) -> str:
     expect(is_form, 'it must be of the form ["delimiter", ["text", …], …]')
     delimiter, *lists = values
     expect(all(isinstance(one, list | None) for one in lists), "what is joined must be lists")
-    return str(delimiter).join(as_text(one) for some in lists for one in some or ())
+    return join(delimiter, (one for some in lists for one in some or ()))
 
 
 def _str_split(values: Any) -> Any:
     is_form = isinstance(values, list) and len(values) in (2, 3) and isinstance(values[0], str)
     expect(is_form and bool(values[0]), 'it must be of the form ["delimiter", "text", index]')
-    parts = as_text(values[1]).split(values[0])
+    parts = split(as_text(values[1]), values[0])
     return pick(parts, values[2:]) if len(values) > 2 else parts
 
 
@@ -101,25 +99,13 @@ def _repeat(evaluate: Evaluator, arguments: Any) -> Any:
     count = 1
     for one in every:
         count = count * len(one) if is_mixed else max(len(one), 1)
-    expect(count <= COPIES_MAX, f"it makes more than {COPIES_MAX} copies")
+    if count > COPIES_MAX:
+        raise RequestLimitExceeded(f"it makes more than {COPIES_MAX} copies")
     expect(bool(is_mixed) or len({len(one) for one in every}) < 2, "lists must have one length")
     rows = product(*every) if is_mixed else zip_longest(*every)
-    copies = (_filled(arguments["template"], dict(zip(loops, row, strict=True))) for row in rows)
-    found = [evaluate(one) for one in copies]
+    template, budget = arguments["template"], evaluate.budget
+    found = [evaluate(fill(budget, template, dict(zip(loops, row, strict=True)))) for row in rows]
     return [one for one in found if one is not ABSENT]
-
-
-def _filled(template: Any, values: Mapping[str, Any]) -> Any:
-    """Return a part of a template with values in place of their names."""
-    if isinstance(template, dict):
-        return {_filled(name, values): _filled(one, values) for name, one in template.items()}
-    if isinstance(template, list):
-        return [_filled(one, values) for one in template]
-    if not isinstance(template, str):
-        return template
-    if template in values:
-        return values[template]
-    return replace(template, {name: as_text(value) for name, value in values.items()})
 
 
 def _map_merge(values: Any) -> dict[str, Any]:
@@ -136,8 +122,9 @@ def _map_replace(values: Any) -> dict[str, Any]:
     expect(is_form and all(isinstance(one, dict) for one in values), "it needs two mappings")
     source, changes = values
     names, found = changes.get("keys") or {}, changes.get("values") or {}
+    expect(isinstance(names, dict) and isinstance(found, dict), "keys and values are mappings")
     return {
-        names.get(name, name): found.get(value, value) if isinstance(value, str | int) else value
+        as_text(names.get(name, name)): found.get(value, value) if isinstance(value, str) else value
         for name, value in source.items()
     }
 
@@ -195,26 +182,30 @@ def _digest(values: Any) -> str:
 def _filter(values: Any) -> list[Any]:
     is_form = isinstance(values, list) and len(values) == 2
     expect(is_form and all(isinstance(one, list) for one in values), "it needs two lists")
-    return [one for one in values[1] if one not in values[0]]
+    unwanted = set(map(_key, values[0]))
+    return [one for one in values[1] if _key(one) not in unwanted]
+
+
+def _key(value: Any) -> str:
+    """Return what equal values share, so that a set can compare them in linear time."""
+    is_whole = isinstance(value, float) and value.is_integer()
+    return json.dumps(int(value) if is_whole else value, sort_keys=True)
 
 
 def _list_concat(*, is_unique: bool) -> Function:
     def work(values: Any) -> list[Any]:
         is_form = isinstance(values, list) and all(isinstance(one, list | None) for one in values)
         expect(is_form, "it needs lists")
-        found: list[Any] = []
-        for one in (one for some in values for one in some or ()):
-            if not is_unique or one not in found:
-                found.append(one)
-        return found
+        found = [one for some in values for one in some or ()]
+        return list({_key(one): one for one in found}.values()) if is_unique else found
 
-    return eager(work)
+    return eager(work, selects=True)
 
 
 def _contains(values: Any) -> bool:
     is_form = isinstance(values, list) and len(values) == 2 and isinstance(values[1], list | str)
     expect(is_form, "it needs a value, and a list or text")
-    return values[0] in values[1]
+    return (as_text(values[0]) if isinstance(values[1], str) else values[0]) in values[1]
 
 
 def _make_url(values: Any) -> str:
@@ -225,6 +216,7 @@ def _make_url(values: Any) -> str:
     login = f"{user}:{password}@" if password else f"{user}@" if user else ""
     port = f":{as_text(values['port'])}" if values.get("port") else ""
     query = values.get("query") or {}
+    expect(isinstance(query, dict), "the query must be a mapping")
     pairs = "&".join(f"{quote(k, '')}={quote(as_text(v), '')}" for k, v in query.items())
     path = quote(as_text(values.get("path")))
     fragment = quote(as_text(values.get("fragment")))
@@ -253,8 +245,8 @@ FUNCTIONS: Final[Mapping[str, Function]] = MappingProxyType(
         "list_concat": _list_concat(is_unique=False),
         "list_concat_unique": _list_concat(is_unique=True),
         "repeat": _repeat,
-        "map_merge": eager(_map_merge),
-        "map_replace": eager(_map_replace),
+        "map_merge": eager(_map_merge, selects=True),
+        "map_replace": eager(_map_replace, selects=True),
         "if": choose,
         "equals": eager(equals),
         "not": negate,
@@ -262,7 +254,7 @@ FUNCTIONS: Final[Mapping[str, Function]] = MappingProxyType(
         "or": any_holds,
         "contains": eager(_contains),
         "digest": eager(_digest),
-        "filter": eager(_filter),
+        "filter": eager(_filter, selects=True),
         "make_url": eager(_make_url),
         "yaql": _yaql,
     }

@@ -2,24 +2,32 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 from typing import Any, Final
 
-from pydantic_core import SchemaError, SchemaValidator, ValidationError, core_schema
+from pydantic_core import from_json
 
+from atoll.failures import InvalidError, TooLargeError
+from atoll.json_input import check_json
+from atoll.patterns import Pattern
 from orchestration.errors import (
     StackValidationFailed,
     UnknownUserParameter,
     UserParameterMissing,
     at,
 )
-from orchestration.template.values import Written, as_text
-
-HIDDEN: Final = "******"
-"""What is shown in place of a hidden value."""
+from orchestration.template.limits import Budget, check, measure
+from orchestration.template.secrecy import HIDDEN
+from orchestration.template.substitution import split
+from orchestration.template.values import (
+    Written,
+    as_text,
+    conceal,
+    derived,
+    has_secret,
+    has_unknown,
+)
 
 STRING, NUMBER, LIST, JSON, BOOLEAN = (
     "String",
@@ -28,46 +36,10 @@ STRING, NUMBER, LIST, JSON, BOOLEAN = (
     "Json",
     "Boolean",
 )
+_MATCH_STEPS_MAX: Final = 10_000
+"""What the slowest match of a pattern counts as."""
 TRUE: Final = frozenset(("true", "t", "1", "on", "y", "yes"))
 FALSE: Final = frozenset(("false", "f", "0", "off", "n", "no"))
-
-
-@dataclass(frozen=True)
-class Pattern:
-    """A regular expression that a whole text must match.
-
-    It is matched in linear time (by Rust's `regex`), so that no pattern stops the cloud.
-
-    Attributes:
-        text: the expression.
-    """
-
-    text: str
-
-    @cached_property
-    def _validator(self) -> SchemaValidator:
-        schema = core_schema.str_schema(pattern=f"^(?:{self.text})$", regex_engine="rust-regex")
-        return SchemaValidator(schema)
-
-    def check(self) -> None:
-        """See that it is an expression.
-
-        Raises:
-            StackValidationFailed: it is not, or it looks around or back, which takes too long.
-        """
-        try:
-            _ = self._validator
-        except SchemaError as error:
-            reason = f"{self.text!r} is no pattern that can be used here"
-            raise StackValidationFailed(reason) from error
-
-    def matches(self, text: str) -> bool:
-        """Return whether a whole text matches."""
-        try:
-            self._validator.validate_python(text)
-        except ValidationError:
-            return False
-        return True
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -94,16 +66,22 @@ class Constraint:
 
     def complaint(self, value: Any) -> str:
         """Return what is wrong with a value; empty if nothing is."""
-        found = self._complaint(value)
+        try:
+            found = self._complaint(value)
+        except InvalidError as error:  # the value is too long for the pattern
+            return str(error)
+        except (TypeError, ValueError, OverflowError):  # such as the length of a number
+            return "a constraint does not apply to this value"
         return (self.about or found) if found else ""
 
     def _complaint(self, value: Any) -> str:
         if self.choices:
             known = [as_text(one) for one in self.choices]
+            allowed = set(known)
             for one in value if isinstance(value, list) else [value]:
-                if as_text(one) not in known:
+                if as_text(one) not in allowed:
                     return f'"{as_text(one)}" is not an allowed value [{", ".join(known)}]'
-        if self.pattern and not self.pattern.matches(as_text(value)):
+        if self.pattern and not self.pattern.fullmatch(as_text(value)):
             return f'"{as_text(value)}" does not match pattern "{self.pattern.text}"'
         if self.length != (None, None) and not _is_within(len(value), self.length):
             return f"length ({len(value)}) is out of range (min: {_shown(self.length)})"
@@ -150,31 +128,35 @@ class Parameter:
         Raises:
             StackValidationFailed: it is not, or a constraint forbids it.
         """
-        value = self._typed(given)
+        is_secret = self.is_hidden or has_secret(given)
+        value = self._typed(conceal(given) if self.is_hidden else given)
         for constraint in self.constraints:
             if complaint := constraint.complaint(value):
                 shown = constraint.about or "the value is not allowed"
                 raise StackValidationFailed(
-                    f"Parameter '{self.name}' is invalid: {shown if self.is_hidden else complaint}"
+                    f"Parameter '{self.name}' is invalid: {shown if is_secret else complaint}"
                 )
         return value
 
     def shown(self, value: Any) -> Any:
         """Return a value as it may be shown."""
-        return HIDDEN if self.is_hidden else value
+        return HIDDEN if self.is_hidden or has_secret(value) else value
 
     def _typed(self, given: Any) -> Any:
         try:
             return _READERS[self.type](given)
         except (ValueError, TypeError) as error:
-            what = "" if self.is_hidden else f" {as_text(given)[:100]!r}"
+            what = "" if self.is_hidden or has_secret(given) else f" {as_text(given)[:100]!r}"
             raise StackValidationFailed(
                 f"Parameter '{self.name}' is invalid: the value{what} is no {self.type}"
             ) from error
 
 
 def values_of(
-    parameters: Mapping[str, Parameter], given: Mapping[str, Any], fallback: Mapping[str, Any]
+    parameters: Mapping[str, Parameter],
+    given: Mapping[str, Any],
+    fallback: Mapping[str, Any],
+    budget: Budget,
 ) -> dict[str, Any]:
     """Return the value of every parameter.
 
@@ -182,6 +164,7 @@ def values_of(
         parameters: those of a template.
         given: values for this template.
         fallback: defaults that replace the template's own, for parameters of these names.
+        budget: limits the work of checking constraints.
 
     Raises:
         StackValidationFailed: a value is missing, unknown or not allowed.
@@ -192,17 +175,32 @@ def values_of(
     found = {}
     for name, parameter in parameters.items():
         if given.get(name) is not None:
-            found[name] = parameter.read(given[name])
+            found[name] = _read(parameter, given[name], budget)
         elif name in fallback:
-            found[name] = parameter.read(fallback[name])
+            found[name] = _read(parameter, fallback[name], budget)
         elif parameter.has_default:
             with at("parameters", name, "default"):
                 found[name] = (
-                    None if parameter.default is None else parameter.read(parameter.default)
+                    None
+                    if parameter.default is None
+                    else _read(parameter, parameter.default, budget)
                 )
         else:
             raise UserParameterMissing(f"The Parameter ({name}) was not provided.")
     return found
+
+
+def _read(parameter: Parameter, given: Any, budget: Budget) -> Any:
+    if has_unknown(given):  # a nested stack is checked before its parent's resources exist
+        return given
+    values, characters = measure(given)
+    if parameter.type != STRING:  # a text may become many values
+        values += characters // 8
+    budget.spend(values)
+    for constraint in parameter.constraints:
+        budget.spend(values + characters // 512)
+        budget.spend(min(4 * characters, _MATCH_STEPS_MAX) if constraint.pattern else 0)
+    return parameter.read(given)
 
 
 def read_truth(given: Any) -> bool:
@@ -229,12 +227,12 @@ def read_number(given: Any) -> Any:
         return given
     text = str(given).strip()
     try:
-        return int(text)
+        return derived(int(text), given)
     except ValueError:
         number = Written(text)
         if number != number or number in (float("inf"), float("-inf")):
             raise ValueError("no number that JSON has") from None
-        return number
+        return derived(number, given)
 
 
 def read_list(given: Any) -> list[Any]:
@@ -247,7 +245,7 @@ def read_list(given: Any) -> list[Any]:
         return given
     if not isinstance(given, str):
         raise ValueError("no list")
-    return [part.strip() for part in given.split(",")] if given.strip() else []
+    return derived([part.strip() for part in split(given, ",")], given) if given.strip() else []
 
 
 def read_json(given: Any) -> Any:
@@ -256,7 +254,13 @@ def read_json(given: Any) -> Any:
     Raises:
         ValueError: it is neither.
     """
-    value = json.loads(given) if isinstance(given, str) and given.strip() else given or {}
+    value = given or {}
+    if isinstance(given, str) and given.strip():
+        try:
+            check_json(given, "The value")
+        except (InvalidError, TooLargeError) as error:
+            raise StackValidationFailed(str(error)) from error
+        value = derived(check(from_json(given)), given)
     if not isinstance(value, dict | list):
         raise ValueError("neither a mapping nor a list")
     return value

@@ -9,19 +9,23 @@ from __future__ import annotations
 
 import json
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import yaml
+from pydantic_core import to_json
 
+from atoll.failures import InvalidError, TooLargeError
+from atoll.json_input import check_json
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed
+from orchestration.template.limits import DEPTH_MAX, check
 from orchestration.template.values import Written
 
 SIZE_MAX: Final = 512 * 1024
 """Characters of a template: Heat's limit."""
 VALUES_MAX: Final = 50_000
 """Values of a template, each counted as often as an alias repeats it."""
-DEPTH_MAX: Final = 100
 
 _TRUTHS: Final = {"true": True, "True": True, "TRUE": True} | dict.fromkeys(
     ("false", "False", "FALSE"), False
@@ -53,12 +57,19 @@ def read(text: str, tags: Mapping[str, str]) -> Any:
         )
     if text.lstrip().startswith("{"):
         try:
-            return check(json.loads(text, object_pairs_hook=_unique, parse_float=Written))
-        except (ValueError, RecursionError):
+            check_json(text)
+            value = json.loads(text, object_pairs_hook=_unique, parse_float=Written)
+            to_json(value)  # an escape may be half of a surrogate pair, which cannot be stored
+        except StackValidationFailed:
+            raise
+        except (ValueError, InvalidError, TooLargeError):
             pass  # perhaps it is YAML, which may begin so too; otherwise its reader says where
+        else:
+            return check(value)
     try:
+        _check_events(text)
         node = yaml.compose(text, Loader=yaml.CSafeLoader)
-        return None if node is None else _Reading(tags).value(node, 0)
+        return None if node is None else check(_Reading(tags).value(node))
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         where = f" at line {mark.line + 1}, column {mark.column + 1}" if mark else ""
@@ -69,30 +80,29 @@ def read(text: str, tags: Mapping[str, str]) -> Any:
         elif "\u00a0" in "".join(line):
             reason = f"{reason}; the line has a no-break space, which is none to YAML"
         raise StackValidationFailed(f"Error parsing template{where}: {reason}") from error
-    except (yaml.YAMLError, RecursionError) as error:  # such as a character that YAML does not have
+    except (yaml.YAMLError, UnicodeError) as error:  # such as a character that YAML does not have
         reason = str(error).partition("\n")[0]
         raise StackValidationFailed(f"Error parsing template: {reason}") from error
 
 
-def check(value: Any, depth: int = 0) -> Any:
-    """Return a value that came as JSON, if it is not too deep.
-
-    Raises:
-        StackValidationFailed: it is.
-    """
-    if depth > DEPTH_MAX:
-        raise StackValidationFailed(f"Values lie within each other more than {DEPTH_MAX} deep.")
-    if isinstance(value, dict | list):
-        for one in value.values() if isinstance(value, dict) else value:
-            check(one, depth + 1)
-    return value
+def _check_events(text: str) -> None:
+    """Check depth and count on the parser's flat events: libyaml's composer recurses in C."""
+    depth = count = 0
+    for event in yaml.parse(text, Loader=yaml.CSafeLoader):
+        depth += isinstance(event, yaml.CollectionStartEvent)
+        depth -= isinstance(event, yaml.CollectionEndEvent)
+        count += isinstance(event, yaml.NodeEvent)
+        if depth > DEPTH_MAX:
+            reason = f"values are nested more than {DEPTH_MAX} deep"
+            raise _refusal(event, reason, RequestLimitExceeded)
+        if count > 2 * VALUES_MAX:  # keys are events too
+            raise _too_many(event)
 
 
 def _unique(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) < len(pairs):
-        names = [name for name, _ in pairs]
-        twice = next(name for name in names if names.count(name) > 1)
+        ((twice, _),) = Counter(name for name, _ in pairs).most_common(1)
         raise StackValidationFailed(f"Error parsing template: {twice!r} stands there twice.")
     return found
 
@@ -106,12 +116,10 @@ class _Reading:
         self._open: set[int] = set()
         self._count = 0
 
-    def value(self, node: yaml.Node, depth: int) -> Any:
+    def value(self, node: yaml.Node) -> Any:
         """Return the value of a node. One that an alias repeats is read once."""
         if id(node) in self._open:
             raise _refusal(node, "a value contains itself")
-        if depth > DEPTH_MAX:
-            raise _refusal(node, f"values lie within each other more than {DEPTH_MAX} deep")
         if id(node) in self._read:
             value, size = self._read[id(node)]
             self._add(node, size)
@@ -119,7 +127,7 @@ class _Reading:
         before = self._count
         self._add(node, 1)
         self._open.add(id(node))
-        value = self._tagged(node, depth)
+        value = self._tagged(node)
         self._open.discard(id(node))
         self._read[id(node)] = value, self._count - before
         return value
@@ -127,42 +135,42 @@ class _Reading:
     def _add(self, node: yaml.Node, size: int) -> None:
         self._count += size
         if self._count > VALUES_MAX:
-            raise _refusal(node, f"there are more than {VALUES_MAX} values up to here")
+            raise _too_many(node)
 
-    def _tagged(self, node: yaml.Node, depth: int) -> Any:
+    def _tagged(self, node: yaml.Node) -> Any:
         """Return the value of a node, within the function that its tag names, if any."""
         if node.tag in _KNOWN_TAGS:
-            return self._plain(node, depth)
+            return self._plain(node)
         name = self._tags.get(node.tag.removeprefix("!")) if node.tag.startswith("!") else None
         if name is None:
             raise _refusal(node, f"there is no tag {node.tag}")
-        value = self._plain(node, depth)
+        value = self._plain(node)
         if name == "Fn::GetAtt" and isinstance(value, str):
             value = value.split(".", 1)
         return {name: value}
 
-    def _plain(self, node: yaml.Node, depth: int) -> Any:
+    def _plain(self, node: yaml.Node) -> Any:
         if isinstance(node, yaml.MappingNode):
-            return self._mapping(node, depth)
+            return self._mapping(node)
         if isinstance(node, yaml.SequenceNode):
-            return [self.value(one, depth + 1) for one in node.value]
+            return [self.value(one) for one in node.value]
         is_quoted = isinstance(node, yaml.ScalarNode) and bool(node.style)
         if is_quoted or node.tag == f"{_YAML}str":
             return str(node.value)
         return _scalar(node.value)
 
-    def _mapping(self, node: yaml.MappingNode, depth: int) -> dict[str, Any]:
+    def _mapping(self, node: yaml.MappingNode) -> dict[str, Any]:
         found: dict[str, Any] = {}
         merged: dict[str, Any] = {}
         for key, inner in node.value:
             if not isinstance(key, yaml.ScalarNode):
                 raise _refusal(key, "a name must be a text")
-            value = self.value(inner, depth + 1)
+            value = self.value(inner)
             if key.tag == f"{_YAML}merge":
                 for one in value if isinstance(value, list) else [value]:
                     if not isinstance(one, dict):
                         raise _refusal(key, "only mappings can be merged")
-                    merged = {**one, **merged}
+                    merged |= {name: one[name] for name in one if name not in merged}
             elif key.value in found:
                 raise _refusal(key, f"{key.value!r} stands there twice")
             else:
@@ -181,7 +189,15 @@ def _scalar(text: str) -> Any:
     return Written(text) if _DECIMAL.fullmatch(text) else text
 
 
-def _refusal(node: yaml.Node, reason: str) -> StackValidationFailed:
-    mark = node.start_mark
+def _too_many(place: Any) -> StackValidationFailed:
+    reason = f"there are more than {VALUES_MAX} values up to here"
+    return _refusal(place, reason, RequestLimitExceeded)
+
+
+def _refusal(
+    place: Any, reason: str, kind: type[StackValidationFailed] = StackValidationFailed
+) -> StackValidationFailed:
+    """Return an error that names the line of a node or event."""
+    mark = place.start_mark
     where = f"line {mark.line + 1}, column {mark.column + 1}"
-    return StackValidationFailed(f"Error parsing template at {where}: {reason}")
+    return kind(f"Error parsing template at {where}: {reason}")

@@ -9,11 +9,13 @@ from typing import Any, Final
 
 from orchestration.errors import InvalidTemplateVersion, StackValidationFailed, at
 from orchestration.template import aws, hot
-from orchestration.template.declarations import aws_parameter, hot_parameter, renamed
+from orchestration.template.declarations import aws_parameter, check_counts, hot_parameter, renamed
 from orchestration.template.evaluating import Function
+from orchestration.template.limits import check
 from orchestration.template.parameters import Parameter
-from orchestration.template.reading import check, read
-from orchestration.template.values import as_text
+from orchestration.template.reading import read
+from orchestration.template.secrecy import redacting
+from orchestration.template.values import as_text, derived
 
 NAME_LENGTH_MAX: Final = 255
 HOT_VERSIONS: Final = (
@@ -113,10 +115,10 @@ def read_tree(written: str | Mapping[str, Any]) -> dict[str, Any]:
     Raises:
         StackValidationFailed: it is no template.
     """
-    tree = read(written, aws.TAGS) if isinstance(written, str) else check(dict(written))
+    tree = read(written, aws.TAGS) if isinstance(written, str) else check(written)
     if not isinstance(tree, dict):
         raise StackValidationFailed("Template format error: it is not a mapping with names.")
-    return tree
+    return derived(tree, written) if isinstance(written, str) else tree
 
 
 def parse(written: str | Mapping[str, Any]) -> Template:
@@ -128,7 +130,11 @@ def parse(written: str | Mapping[str, Any]) -> Template:
     Raises:
         StackValidationFailed: it is no template; the error names the place.
     """
-    tree = read_tree(written)
+    with redacting(written):
+        return _parse_tree(read_tree(written))
+
+
+def _parse_tree(tree: Mapping[str, Any]) -> Template:
     if "heat_template_version" in tree:
         version = as_text(tree["heat_template_version"])
         if version not in (*HOT_VERSIONS, *HOT_NAMES):
@@ -235,6 +241,7 @@ _AWS: Final = _Words(
 def _parse(tree: Mapping[str, Any], words: _Words) -> Template:
     found = renamed(tree, words.sections, words.silent)
     named = {name: _mapping(found, name) for name in ("parameters", "mappings", "conditions")}
+    check_counts(named["parameters"])
     read_parameter = hot_parameter if words is _HOT else aws_parameter
     return Template(
         is_hot=words is _HOT,
@@ -278,7 +285,7 @@ def _resource(words: _Words, name: str, members: Mapping[str, Any]) -> Resource:
         )
     before = found.get("depends_on") or ()
     before = [before] if isinstance(before, str) else before
-    if not all(isinstance(one, str) for one in before):
+    if not isinstance(before, list | tuple) or not all(isinstance(one, str) for one in before):
         raise StackValidationFailed("it must name resources", words_of(words, "depends_on"))
     return Resource(
         name=name,

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
-from typing import Any, Final
+from typing import Any, Final, TypeVar, cast
+
+T = TypeVar("T")
 
 
 class Written(float):
@@ -20,6 +22,57 @@ class Written(float):
         number = super().__new__(cls, text)
         number.text = text
         return number
+
+
+class Secret:
+    """Marks the value of a hidden parameter, and every value computed from one.
+
+    A marked text or number works like any other, so only code that shows a value needs to know
+    about it: see `secrecy`. Lists and mappings are marked by marking all that they contain.
+    """
+
+    __slots__ = ()
+
+
+class _SecretText(Secret, str):
+    __slots__ = ()
+
+
+class _SecretInteger(Secret, int):
+    pass
+
+
+class _SecretDecimal(Secret, Written):
+    pass
+
+
+def conceal(value: Any) -> Any:
+    """Return a value marked as secret. Python allows no mark on a boolean or None."""
+    if isinstance(value, Secret | bool):
+        return value
+    if isinstance(value, str):
+        return _SecretText(value)
+    if isinstance(value, int):
+        return _SecretInteger(value)
+    if isinstance(value, float):
+        return _SecretDecimal(as_text(value))
+    if isinstance(value, dict):
+        return {conceal(key): conceal(one) for key, one in value.items()}
+    return [conceal(one) for one in value] if isinstance(value, list) else value
+
+
+def has_secret(value: object) -> bool:
+    """Return whether any part of a value is secret."""
+    if isinstance(value, dict):
+        return any(map(has_secret, value)) or any(map(has_secret, value.values()))
+    if isinstance(value, list):
+        return any(map(has_secret, value))
+    return isinstance(value, Secret)
+
+
+def derived(result: T, *sources: object) -> T:
+    """Return a result, which is secret if anything that it was computed from is."""
+    return cast("T", conceal(result)) if any(map(has_secret, sources)) else result
 
 
 class _Special:
@@ -52,10 +105,10 @@ def as_text(value: object) -> str:
     if isinstance(value, str):
         return value
     if isinstance(value, Written):
-        return value.text
+        return derived(value.text, value)
     if isinstance(value, dict | list):
-        return json.dumps(value)
-    return "" if value is None else str(value)
+        return derived(json.dumps(value, default=repr), value)
+    return "" if value is None else derived(str(value), value)
 
 
 def as_json(value: Any) -> Any:

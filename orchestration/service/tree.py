@@ -1,0 +1,70 @@
+"""The tree of a stack and the stacks nested in it, and its limits."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from sqlalchemy import Select, func, select
+
+from orchestration.errors import RequestLimitExceeded
+from orchestration.model import resources, stacks
+from orchestration.service.work import Ref, Work
+
+NESTING_MAX: Final = 5
+RESOURCES_MAX: Final = 2000
+SIZE_BYTES_MAX: Final = 64 * 2**20
+"""Of templates, files and properties. Each nested stack stores its own copy of the files."""
+
+
+def check_limits(*, depth: int = 0, resource_count: int = 0, size_bytes: int = 0) -> None:
+    """Refuse a tree of this size.
+
+    Raises:
+        RequestLimitExceeded: it is too large.
+    """
+    if depth > NESTING_MAX:
+        raise RequestLimitExceeded(
+            f"Recursion depth exceeds {NESTING_MAX}: stacks are nested too deeply, or a template "
+            "includes itself."
+        )
+    if resource_count > RESOURCES_MAX:
+        raise RequestLimitExceeded(
+            f"A stack and its nested stacks have at most {RESOURCES_MAX} resources."
+        )
+    if size_bytes > SIZE_BYTES_MAX:
+        raise RequestLimitExceeded(
+            f"A stack and its nested stacks store at most {SIZE_BYTES_MAX} bytes."
+        )
+
+
+def lineage(work: Work, stack_id: str) -> list[Ref]:
+    """Return the id and action of a stack, then of each stack above it."""
+    found: list[Ref] = []
+    columns = select(stacks.c.id, stacks.c.parent_id, stacks.c.action)
+    while stack_id and (row := work.row(columns.where(stacks.c.id == stack_id))):
+        found.append(row)
+        stack_id = row["parent_id"]
+    return found
+
+
+def ids(stack_id: str) -> Select[Any]:
+    """Return a query for the ids of a stack and of all stacks below it that are not deleted."""
+    tree = select(stacks.c.id).where(stacks.c.id == stack_id).cte("tree", recursive=True)
+    below = select(stacks.c.id).where(stacks.c.parent_id == tree.c.id, stacks.c.deleted_at == "")
+    return select(tree.union_all(below).c.id)
+
+
+def check(work: Work, stack_id: str) -> None:
+    """Check the stored tree that a stack belongs to, after a transaction has added to it.
+
+    Raises:
+        RequestLimitExceeded: it is too large, so the transaction must be rolled back.
+    """
+    above = lineage(work, stack_id)
+    members, execute = ids(above[-1]["id"]), work.connection.execute
+    given = select(func.sum(func.length(stacks.c.sealed_wanted))).where(stacks.c.id.in_(members))
+    states = select(func.count(), func.sum(func.length(resources.c.sealed_state)))
+    is_current = resources.c.stack_id.in_(members) & ~resources.c.is_former
+    count, state_bytes = execute(states.where(is_current)).one()
+    size_bytes = int(execute(given).scalar() or 0) + int(state_bytes or 0)
+    check_limits(depth=len(above) - 1, resource_count=count, size_bytes=size_bytes)

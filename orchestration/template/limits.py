@@ -1,0 +1,128 @@
+"""Limits on the size of values, and on the work of evaluating a template.
+
+Work is counted, not timed, so a template that was accepted once is also accepted on a busy host.
+docs/orchestration.md lists the limits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator
+from contextlib import contextmanager
+from math import isfinite
+from typing import Any, Final, TypeVar
+
+from orchestration.errors import RequestLimitExceeded, StackValidationFailed
+from orchestration.template.values import Written
+
+DEPTH_MAX: Final = 100
+VALUES_MAX: Final = 100_000
+CHARACTERS_MAX: Final = 8 * 2**20
+"""Of one value, including everything nested in it."""
+STEPS_MAX: Final = 250_000
+PRODUCED_CHARACTERS_MAX: Final = 32 * 2**20
+"""Of all function results of one template together."""
+CHARACTERS_PER_STEP: Final = 2048
+"""Searching this much text takes about as long as evaluating one value."""
+
+T = TypeVar("T")
+
+
+def check_size(*, values: int = 0, characters: int = 0, depth: int = 0) -> None:
+    """Refuse a value of this size; call it before the value is built.
+
+    Raises:
+        RequestLimitExceeded: the value is too large.
+    """
+    if depth > DEPTH_MAX:
+        raise RequestLimitExceeded(f"Values are nested more than {DEPTH_MAX} deep.")
+    if values > VALUES_MAX:
+        raise RequestLimitExceeded(f"A value has more than {VALUES_MAX} entries.")
+    if characters > CHARACTERS_MAX:
+        raise RequestLimitExceeded(f"A value has more than {CHARACTERS_MAX} characters.")
+
+
+def measure(value: Any) -> tuple[int, int]:
+    """Return the entries and characters of a value, counting a shared part each time it occurs.
+
+    Raises:
+        StackValidationFailed: the value is too large, or contains an infinite number.
+    """
+    level, values, characters, depth = [value], 1, 0, 0
+    while level:
+        below: list[Any] = []
+        for one in level:
+            if isinstance(one, str):
+                characters += len(one)
+            elif isinstance(one, dict | list):
+                values += len(one)
+                check_size(values=values)
+                if isinstance(one, dict):
+                    characters += sum(map(len, one))
+                below += one.values() if isinstance(one, dict) else one
+            elif isinstance(one, int):
+                characters += one.bit_length() // 3
+            elif isinstance(one, float):
+                if not isfinite(one):
+                    raise StackValidationFailed("A number is too large for JSON.")
+                characters += len(one.text) if isinstance(one, Written) else 0
+        check_size(characters=characters, depth=depth)
+        level, depth = below, depth + 1
+    return values, characters
+
+
+def check(value: T) -> T:
+    """Return a value if it is within the limits; see `measure`."""
+    measure(value)
+    return value
+
+
+class Budget:
+    """The work spent on one template. Every method raises RequestLimitExceeded past a limit.
+
+    Attributes:
+        steps: values visited or produced.
+        characters: text produced.
+    """
+
+    def __init__(self) -> None:
+        """Start with nothing spent."""
+        self.steps = self.characters = self._depth = 0
+        self._costs: dict[Hashable, tuple[int, int]] = {}
+
+    def spend(self, steps: int, characters: int = 0) -> None:
+        """Count work; where its amount is known, do so before it is done."""
+        self.steps += steps
+        self.characters += characters
+        if self.steps > STEPS_MAX:
+            raise RequestLimitExceeded(
+                f"Evaluating the template takes more than {STEPS_MAX} steps."
+            )
+        if self.characters > PRODUCED_CHARACTERS_MAX:
+            raise RequestLimitExceeded(
+                f"The template's functions produce more than {PRODUCED_CHARACTERS_MAX} characters."
+            )
+
+    def __enter__(self) -> None:
+        """Take one step into a nested expression."""
+        self.spend(1)
+        check_size(depth=self._depth)
+        self._depth += 1
+
+    def __exit__(self, *_error: object) -> None:
+        """Leave the nested expression."""
+        self._depth -= 1
+
+    @contextmanager
+    def part(self, key: Hashable) -> Iterator[None]:
+        """Count the block in place of the last one with the same key.
+
+        The engine evaluates a part again whenever it knows more, which must not add up.
+        """
+        steps, characters = self._costs.pop(key, (0, 0))
+        self.steps -= steps
+        self.characters -= characters
+        steps, characters = self.steps, self.characters
+        try:
+            yield
+        finally:
+            self._costs[key] = self.steps - steps, self.characters - characters
