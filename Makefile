@@ -2,6 +2,7 @@
 #
 #   make up ARGS="--devices 3 --replicas 3"    flags of `atoll up`
 #   make install PYTHON=/opt/python3.13        a Python of your choice
+#   make check ARGS=compute                    the quick tests of a package
 #   make test SANDBOX=COMMAND                  run the tests inside of it, once all is installed
 
 BUILD_INPUTS := pyproject.toml setup.py constraints.txt tools/install.sh tools/uv.sh \
@@ -12,7 +13,7 @@ BIN := .venv/bin
 # Some machines forbid it; a cloud's processes would then all compile the same sources at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help up down status compile wheel install test test-long lint docs bench clean
+.PHONY: help up down status compile wheel install check test run-tests test-long lint docs bench clean
 
 help:
 	@echo "make up       build what is missing, start a cloud, print how to use it"
@@ -20,8 +21,10 @@ help:
 	@echo "make status   show its processes"
 	@echo "make compile  have the data path as machine code, for up to a third less CPU time; takes minutes"
 	@echo "make wheel    a wheel in dist/, with that machine code"
-	@echo "make test     build what is missing, run all checks and tests"
-	@echo "make test-long  clusters under faults, real guests, tempest and OpenTofu; takes hours"
+	@echo "make check    lint, and the quick tests of changed packages; under 2 minutes"
+	@echo "make test     build what is missing, run all checks and tests but the long ones"
+	@echo "make run-tests  the same tests, without the checks and without compiling"
+	@echo "make test-long  clusters under faults, real guests, tempest and OpenTofu; takes hours, resumes"
 	@echo "make lint     run the checks alone"
 	@echo "make docs     write the generated pages of docs/"
 	@echo "make bench    measure against references"
@@ -45,14 +48,18 @@ wheel: .venv/compiled
 
 install: .venv/installed-test
 
+check: lint
+	@$(BIN)/python tools/check.py $(ARGS)
+
+# The tests do not wait for the compiler here; those that start a cloud do (tests/schedule.py).
 test: .venv/installed-test
-	@$(MAKE) --no-print-directory --jobs=3 --output-sync=target lint .venv/compiled .venv-clients/installed \
-	    build/tiny.qcow2
+	@$(MAKE) --no-print-directory --jobs=4 .venv/compiled lint run-tests
+
+run-tests: .venv-clients/installed build/tiny.qcow2
 	$(SANDBOX) tools/test.sh $(ARGS)
 
-test-long: .venv/compiled .venv-clients/installed build/tiny.qcow2 build/8145d16/.venv/installed-run
-	@for script in $(wildcard tools/long/*.sh); do $$script || exit; done
-	$(BIN)/pytest -v -m long $(ARGS)
+test-long: .venv/compiled .venv-clients/installed build/tiny.qcow2
+	@$(BIN)/python tools/long.py $(ARGS)
 
 lint: .venv/installed-test
 	$(BIN)/ruff check
@@ -87,12 +94,8 @@ clean:
 build/tiny.qcow2: tools/servers.sh $(shell find compute/tiny -type f)
 	@tools/servers.sh $@
 
-# A released version, whose data folders this one has to open.
-build/%/.venv/installed-run: tools/released.sh .venv/installed-test
-	@tools/released.sh $*
-
 # The data path as machine code; interpreted it does the same, more slowly.
 .venv/compiled: .venv/installed-run $(COMPILED_INPUTS)
 	@echo "compile: the data path (takes some minutes)" >&2
-	@$(BIN)/python tools/compile.py >/dev/null
+	@flock .venv/compile.lock $(BIN)/python tools/compile.py >/dev/null
 	@touch $@

@@ -14,4 +14,11 @@ sys.dont_write_bytecode = False
 
 os.environ.setdefault("ATOLL_INTERPRETED", "1")  # before anything of Atoll is loaded
 
-pytest_plugins = ("tests.costs", "tests.flaky", "tests.garbage", "tests.migrated_databases")
+pytest_plugins = (
+    "tests.costs",
+    "tests.flaky",
+    "tests.garbage",
+    "tests.migrated_databases",
+    "tests.schedule",
+    "tests.tiers",
+)

@@ -17,6 +17,8 @@ sys.path.append(str(Path(__file__).parent / "sandbox"))  # for sandbox
 from sandbox import note_report, run_in_sandbox
 from told_secrets import told_secrets
 
+from tests.tiers import needs
+
 
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
     """Run tests that make networks in a machine of their own."""
@@ -45,6 +47,7 @@ def _log_stays_as_it_was(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture(scope="session")
+@needs("server")
 def postgresql_server() -> Iterator[object]:
     """One PostgreSQL for all tests of the session, started when the first one asks."""
     from postgresql import postgresql
@@ -54,6 +57,7 @@ def postgresql_server() -> Iterator[object]:
 
 
 @pytest.fixture(scope="session")
+@needs("server")
 def mariadb_server() -> Iterator[object]:
     """The same of MariaDB."""
     from mariadb import mariadb
@@ -62,7 +66,7 @@ def mariadb_server() -> Iterator[object]:
         yield server
 
 
-SHARED = ("postgresql", "mariadb")
+SHARED = [pytest.param(name, marks=pytest.mark.server) for name in ("postgresql", "mariadb")]
 """Databases that several machines can use at once."""
 
 

@@ -1,6 +1,11 @@
-# Sourced where programs of the machine are needed: installs Debian's packages.
+# Sourced, from the project's root, where programs are needed: installs Debian's packages.
+
+no_services=$PWD/tools/no-services
 
 # Install packages with apt-get, as root or through sudo: apt_install PACKAGE...
+#
+# Debian enables and starts the services of a new package, but Atoll and its tests run their own.
+# So the packages' scripts find tools/no-services/ first in their PATH.
 apt_install() {
     if ! command -v apt-get >/dev/null; then
         say "this machine needs $*; there is no apt-get here to install it with"
@@ -12,5 +17,6 @@ apt_install() {
     apt="$as_root env DEBIAN_FRONTEND=noninteractive apt-get -qq -o Dpkg::Use-Pty=0"
     apt="$apt -o DPkg::Lock::Timeout=600" # others may be installing
     $apt update
-    $apt install -y --no-install-recommends "$@" >/dev/null
+    $apt -o "DPkg::Path=$no_services:/usr/sbin:/usr/bin:/sbin:/bin" \
+        install -y --no-install-recommends "$@" >/dev/null
 }

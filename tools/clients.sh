@@ -39,11 +39,6 @@ command -v chromium >/dev/null || missing="$missing chromium fonts-dejavu-core f
 if [ -n "$missing" ]; then
     # shellcheck disable=SC2046,SC2086 # a list of words
     apt_install $(echo $missing | sed 's/fusermount/fuse3/')
-    for server in rabbitmq-server postgresql slapd nginx memcached openvswitch-switch; do  # tests run their own
-        case $missing in *$server*)
-            [ ! -d /run/systemd/system ] || $as_root systemctl --quiet disable --now $server ;;
-        esac
-    done
 fi
 
 for pins in tools/clients/*.txt; do

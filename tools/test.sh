@@ -2,11 +2,12 @@
 # Runs all tests but the long ones, on every core; `make test` calls it. Arguments go to pytest.
 cd "$(dirname "$0")/.." || exit
 
-.venv/bin/pytest -q -n auto --dist loadfile --no-loadscope-reorder -m "not long" --costs 20 "$@"
+.venv/bin/pytest -q -m "not long" --require-installed --costs 20 \
+    -n auto --dist loadfile --no-loadscope-reorder --longest-first "$@"
 status=$?
 if [ $status = 1 ]; then # tests failed; any other status means that not all of them ran
     echo "once more, alone: what failed beside others"
-    .venv/bin/pytest -q --lf --lfnf=none --alone -m "not long" "$@"
+    .venv/bin/pytest -q --lf --lfnf=none --alone -m "not long" --require-installed "$@"
     status=$?
 fi
 exit $status

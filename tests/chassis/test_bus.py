@@ -16,11 +16,13 @@ from atoll.bus.memory import MemoryBus, topic_pattern
 from atoll.bus.remote import HubAddress, RemoteBus
 from atoll.failures import ConflictError, UnavailableError
 from atoll.world import real_world
+from tests.tiers import needs
 
 PATIENCE_S = 30
 
 
 @pytest.fixture(scope="module")
+@needs("server")
 def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RabbitMQ]:
     if not IS_INSTALLED:
         pytest.skip("rabbitmq-server is not installed")

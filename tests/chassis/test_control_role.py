@@ -24,6 +24,8 @@ sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 
 from running_cloud import RunningCloud, wait_for
 
+from tests.tiers import needs
+
 pytestmark = pytest.mark.slow
 
 REGISTRY = ("--registry", "library_registry", "--workers", "1")
@@ -32,6 +34,7 @@ TOKEN = json.dumps({"user_id": "u", "project_id": "p", "roles": ["reader", "memb
 
 
 @pytest.fixture
+@needs("process")
 def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RunningCloud]:
     """A cloud that has not been started; its processes find the library."""
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parent))

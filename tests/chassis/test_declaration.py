@@ -16,6 +16,7 @@ from running_cloud import RunningCloud, wait_for
 
 from identity.folder import IdentityFolder
 from storage.node.running import run_on_cloud
+from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
 
@@ -23,6 +24,7 @@ FLAGS = ("--registry", "beside_identity", "--workers", "1", "--set", "control.li
 
 
 @pytest.fixture
+@needs("process")
 def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RunningCloud]:
     """A cloud whose processes find the library."""
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parent))

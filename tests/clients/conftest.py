@@ -20,6 +20,8 @@ sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 from clients import CLIENTS, FEATURES, ROOT
 from running_cloud import RunningCloud
 
+from tests.tiers import needs
+
 RESULTS_VARIABLE = "ATOLL_CLIENT_RESULTS"
 RESULTS = Path(os.environ.get(RESULTS_VARIABLE, ROOT / "build" / "client_results.json"))
 NOT_RUN = "not run"
@@ -27,6 +29,7 @@ _outcomes = pytest.StashKey[dict[tuple[str, str, str], str]]()
 
 
 @pytest.fixture(scope="session")
+@needs("process")
 def shared_cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     """A running cloud that all tests of clients share; nothing may surprise it."""
     cloud = RunningCloud(tmp_path_factory.mktemp("clients") / "data")

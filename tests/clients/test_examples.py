@@ -11,6 +11,8 @@ import pytest
 from clients import ROOT
 from running_cloud import RunningCloud
 
+from tests.tiers import needs
+
 pytestmark = pytest.mark.slow
 
 PROGRAMS = (Path(sys.executable).parent, *(ROOT / ".venv-clients").glob("*/bin"))
@@ -18,6 +20,7 @@ _SETTING_OUT = ("Try ", "Or ")
 
 
 @pytest.fixture
+@needs("process")
 def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
     """A cloud that has not been started, in the folder where `atoll up` makes one."""
     cloud = RunningCloud(tmp_path / "atoll-data")

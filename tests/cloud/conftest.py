@@ -7,12 +7,15 @@ from pathlib import Path
 import pytest
 from running_cloud import RunningCloud
 
+from tests.tiers import needs
+
 sys.path.append(str(Path(__file__).parents[1] / "storage" / "device"))  # for lmdb_pages
 
 LONG = "a folder whose path is longer than what the kernel takes as the address of a Unix socket"
 
 
 @pytest.fixture
+@needs("process")
 def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
     """A cloud that has not been started, far from the root; it must never be surprised."""
     (tmp_path / LONG).mkdir()
@@ -23,6 +26,7 @@ def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
 
 
 @pytest.fixture(scope="session")
+@needs("process")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     """A running cloud of two workers for tests that only ask it, each for its own containers."""
     cloud = RunningCloud(tmp_path_factory.mktemp("running") / "data")

@@ -24,6 +24,7 @@ from atoll.supervisor.answer import ask
 from atoll.supervisor.lock import holder
 from atoll.world import real_world
 from storage.data_folder import StorageFolder
+from tests.schedule import wait_for_compiler
 
 ATOLL = [sys.executable, "-c", "from atoll.cli import main; main()"]
 STORE = ("--services", "storage")
@@ -95,6 +96,7 @@ class RunningCloud:
     """
 
     def __init__(self, data: Path) -> None:
+        wait_for_compiler()
         self.folder = DataFolder(data)
         self.storage = StorageFolder(data)
         self.host = "127.0.0.1"

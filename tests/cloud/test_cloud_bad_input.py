@@ -11,6 +11,8 @@ from running_cloud import RunningCloud, wait_for
 from stopped_device import stopped_device
 from swift_client import Login, SwiftClient, log_in
 
+from tests.tiers import needs
+
 pytestmark = pytest.mark.slow
 
 OBJECT_SIZE_BYTES_MAX = 1_000_000
@@ -83,6 +85,7 @@ WRONG_PATHS: list[tuple[str, set[int]]] = [
 
 
 @pytest.fixture(scope="module")
+@needs("process")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[RunningCloud, Login]]:
     """A cloud with one object, for all bad input there is."""
     cloud = RunningCloud(tmp_path_factory.mktemp("bad") / "data")

@@ -7,11 +7,14 @@ import pytest
 from running_cloud import RunningCloud
 from swift_client import SwiftClient
 
+from tests.tiers import needs
+
 pytestmark = pytest.mark.slow
 FLAGS = ("--workers", "1", "--devices", "3", "--policy", "2", "--policy", "cold=ec:2+1")
 
 
 @pytest.fixture(scope="module")
+@needs("process")
 def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     cloud = RunningCloud(tmp_path_factory.mktemp("moves") / "data")
     try:

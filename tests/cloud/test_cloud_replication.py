@@ -11,6 +11,8 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from running_cloud import RunningCloud, wait_for
 
+from tests.tiers import needs
+
 pytestmark = pytest.mark.slow
 
 ARN = "arn:atoll:replication::there:copies"
@@ -27,6 +29,7 @@ RULE = {
 
 
 @pytest.fixture
+@needs("process")
 def there(tmp_path: Path) -> Iterator[RunningCloud]:
     """A second cloud that has not been started."""
     cloud = RunningCloud(tmp_path / "there")

@@ -9,12 +9,15 @@ import pytest
 from running_cloud import RunningCloud, wait_for
 from swift_client import SwiftClient
 
+from tests.tiers import needs
+
 pytestmark = pytest.mark.slow
 
 NAMES = [f"{side}-{number}" for side in ("here", "there") for number in range(20)]
 
 
 @pytest.fixture
+@needs("process")
 def there(tmp_path: Path) -> Iterator[RunningCloud]:
     """A second cloud that has not been started."""
     cloud = RunningCloud(tmp_path / "there")

@@ -10,8 +10,11 @@ sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 
 from running_cluster import RunningCluster
 
+from tests.tiers import needs
+
 
 @pytest.fixture(scope="module")
+@needs("process")
 def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCluster]:
     """A running cluster; nothing that tests do to it may surprise it."""
     cluster = RunningCluster(tmp_path_factory.mktemp("cluster") / "data")

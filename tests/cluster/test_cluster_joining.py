@@ -14,6 +14,7 @@ from swift_client import SwiftClient, log_in
 from atoll.cluster import create_cluster
 from atoll.world import real_world
 from storage.node.founding import join_token
+from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
 
@@ -31,6 +32,7 @@ def free_address() -> str:
 
 
 @pytest.fixture
+@needs("process")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[RunningCloud]]:
     """Three folders that are not there yet."""
     folder = tmp_path_factory.mktemp("nodes")  # paths of sockets are short

@@ -51,7 +51,7 @@ class VsphereRig(QemuRig):
 
     def __init__(self, folder: Path, image: Path) -> None:
         if not VCSIM.exists():
-            pytest.skip("tools/long/vcsim.sh has not built the simulator")
+            pytest.skip("vcsim is not installed; see tools/long/vcsim.sh")
         super().__init__(folder, image)
         authority, trust, key = trustme.CA(), folder / "trust.pem", folder / "server.pem"
         authority.cert_pem.write_to_path(trust)

@@ -26,7 +26,7 @@ from compute.driver.interface import Console, Driver, DriverError, Feature, Foun
 from compute.streams import Buffered, SocketEnd
 from compute.wanted import Guest
 
-QEMU = pytest.param("qemu", marks=[pytest.mark.sandbox, pytest.mark.slow])
+QEMU = pytest.param("qemu", marks=[pytest.mark.sandbox, pytest.mark.guest, pytest.mark.slow])
 ADAPTED = {"xen": XenRig, "vsphere": VsphereRig}
 OPTIONAL = {"libvirt": LibvirtRig, **ADAPTED}
 LONG = [pytest.param(name, marks=[pytest.mark.sandbox, pytest.mark.long]) for name in OPTIONAL]

@@ -18,6 +18,8 @@ sys.path += [str(Path(__file__).parents[1] / name) for name in ("chassis", "comp
 from dashboard_cloud import ALL_BUT_THE_STORE, QCOW2, DashboardCloud, dashboard_cloud
 from walking import Walk, chromium
 
+from tests.tiers import needs
+
 
 @pytest.fixture
 async def cloud(tmp_path: Path) -> AsyncIterator[DashboardCloud]:
@@ -34,6 +36,7 @@ async def small(tmp_path: Path) -> AsyncIterator[DashboardCloud]:
 
 
 @pytest.fixture(scope="module")
+@needs("browser")
 def browser() -> Iterator[Browser]:
     with chromium() as browser:
         yield browser

@@ -11,11 +11,13 @@ from running_cloud import RunningCloud
 
 from atoll.world import real_world
 from identity.bootstrap import first_passwords, secret_of
+from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
+@needs("process")
 def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(str(tmp_path / "authority.pem"))

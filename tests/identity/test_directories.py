@@ -23,6 +23,7 @@ from identity.driver.kvs import KvsDirectory
 from identity.driver.sql import SqlDirectory
 from identity.passwords import FOR_MACHINES, hash_secret
 from identity.query import ALL, where
+from tests.tiers import needs
 
 PEOPLE = ("ann", "bob", "cy")
 MEMBERS = {"all": ["ann", "bob", "cy"], "some": ["bob"]}
@@ -77,6 +78,7 @@ def kvs(tmp_path: Path) -> Iterator[Directory]:
 
 
 @pytest.fixture(scope="module")
+@needs("server")
 def ldap_url() -> Iterator[str]:
     with slapd(LDIF) as url:
         yield url
@@ -88,7 +90,7 @@ def ldap(ldap_url: str, tables: Connection) -> Iterator[Directory]:
         yield directory
 
 
-@pytest.fixture(params=["sql", "kvs", "ldap"])
+@pytest.fixture(params=["sql", "kvs", pytest.param("ldap", marks=pytest.mark.server)])
 def directory(request: pytest.FixtureRequest) -> Directory:
     found: Directory = request.getfixturevalue(request.param)
     return found

@@ -26,6 +26,7 @@ from web_server import WebServer
 from atoll.world import real_world
 from image.stores.s3 import S3Store
 from storage.s3.replication.remote import RemoteBucket
+from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
 
@@ -52,6 +53,7 @@ def web() -> Iterator[WebServer]:
 
 
 @pytest.fixture(scope="module")
+@needs("process")
 def cloud(tmp_path_factory: pytest.TempPathFactory, web: WebServer) -> Iterator[ImageCloud]:
     folder = tmp_path_factory.mktemp("images")
     stores = f'image.stores={{folder={{kind="file", folder="{folder}/store"}}}}'
@@ -60,6 +62,7 @@ def cloud(tmp_path_factory: pytest.TempPathFactory, web: WebServer) -> Iterator[
 
 
 @pytest.fixture(scope="module")
+@needs("process")
 def with_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ImageCloud]:
     folder, authority = tmp_path_factory.mktemp("tls"), trustme.CA()
     pem = folder / "server.pem"

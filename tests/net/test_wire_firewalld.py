@@ -15,7 +15,7 @@ UNPACKED = Path(__file__).parents[2] / "build" / "firewalld"
 pytestmark = [
     pytest.mark.long,
     pytest.mark.sandbox,
-    pytest.mark.skipif(not UNPACKED.exists(), reason="tools/long/firewalld.sh unpacks it"),
+    pytest.mark.skipif(not UNPACKED.exists(), reason="firewalld is not installed"),
 ]
 
 SOCKET = "/run/test-bus"

@@ -13,6 +13,7 @@ from botocore.exceptions import ClientError, WaiterError
 from running_cloud import RunningCloud
 
 from identity.folder import IdentityFolder
+from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
 
@@ -49,6 +50,7 @@ outputs:
 
 
 @pytest.fixture(scope="module")
+@needs("process")
 def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     cloud = RunningCloud(tmp_path_factory.mktemp("stacks") / "data")
     cloud.start(*FLAGS)

@@ -12,12 +12,15 @@ sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 from running_cloud import RunningCloud
 from stored import FLAGS
 
+from tests.tiers import needs
+
 HERE = Path(__file__).parent
 
 
 @pytest.fixture(
     params=sorted(HERE.glob("*/*.tar.xz")), ids=lambda path: path.parent.name + path.name
 )
+@needs("process")
 def released(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[RunningCloud]:
     """A running cloud of today on a data folder of then: one node, or four."""
     with tarfile.open(request.param) as archive:

@@ -17,6 +17,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from tests.schedule import wait_for_compiler
+
 DEADLINE_S = 600
 LONG_DEADLINE_S = 1800
 REPORTS = "ATOLL_SANDBOX_REPORTS"
@@ -40,7 +42,9 @@ def run_in_sandbox(item: pytest.Item, following: pytest.Item | None) -> bool:
     if item.get_closest_marker("sandbox") is None or REPORTS in os.environ:
         return False
     if item.path not in _done:
-        ids = [one.nodeid for one in item.session.items if one.path == item.path]
+        wait_for_compiler()  # outside of the deadline
+        module = [one for one in item.session.items if one.path == item.path]
+        ids = [one.nodeid for one in module if one.get_closest_marker("sandbox")]
         deadline_s = LONG_DEADLINE_S if item.get_closest_marker("long") else DEADLINE_S
         deadline_s = item.get_closest_marker("sandbox").kwargs.get("deadline_s", deadline_s)
         _done[item.path] = _run_module(item.config, ids, deadline_s)

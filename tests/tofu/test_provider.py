@@ -36,7 +36,7 @@ LB_FLAVOR = "lb.acctest"
 pytestmark = [
     pytest.mark.long,
     pytest.mark.sandbox(deadline_s=3 * 3600),
-    pytest.mark.skipif(not SUITE.exists(), reason="tools/long/tofu.sh builds it"),
+    pytest.mark.skipif(not SUITE.exists(), reason="the provider's suite is not installed"),
 ]
 
 LEFT_OUT = {

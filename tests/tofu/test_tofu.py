@@ -26,7 +26,7 @@ PROVIDER = "terraform-provider-openstack/openstack"
 pytestmark = [
     pytest.mark.long,
     pytest.mark.sandbox,
-    pytest.mark.skipif(not TOOLS.exists(), reason="tools/long/tofu.sh installs OpenTofu"),
+    pytest.mark.skipif(not TOOLS.exists(), reason="OpenTofu is not installed"),
 ]
 
 

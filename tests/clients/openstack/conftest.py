@@ -10,8 +10,11 @@ sys.path.append(str(Path(__file__).parents[2] / "cloud"))  # for running_cloud
 
 from running_cloud import RunningCloud
 
+from tests.tiers import needs
+
 
 @pytest.fixture(scope="module")
+@needs("process")
 def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     """A cloud that serves; it must never be surprised."""
     cloud = RunningCloud(tmp_path_factory.mktemp("openstack") / "data")

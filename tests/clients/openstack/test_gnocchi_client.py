@@ -11,6 +11,8 @@ import pytest
 import requests
 from running_cloud import RunningCloud, wait_for
 
+from tests.tiers import needs
+
 pytestmark = pytest.mark.slow
 
 CLIENTS = Path(__file__).parents[3] / ".venv-clients"
@@ -30,6 +32,7 @@ NAME = '=HYPERLINK("http://x";"demo")'
 
 
 @pytest.fixture(scope="module")
+@needs("process")
 def metered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     """A cloud that counts, and looks after the store often."""
     cloud = RunningCloud(tmp_path_factory.mktemp("metered") / "data")

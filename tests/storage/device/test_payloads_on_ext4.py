@@ -23,7 +23,7 @@ def mounted(request, tmp_path):
     device, folder = tmp_path / "device", tmp_path / "mounted"
     folder.mkdir()
     if not shutil.which("mkfs.ext4"):
-        pytest.skip("needs e2fsprogs")
+        pytest.skip("e2fsprogs is not installed")
     run("mkfs.ext4", "-O", request.param, device, "16M")
     if run("mount", "-o", "loop", device, folder, check=False).returncode:
         pytest.skip("needs the right to mount")

@@ -13,6 +13,7 @@ from storage.s3.events.amqp import AmqpTarget
 from storage.s3.events.errand import ErrandFailedError
 from storage.s3.events.targets import make_target
 from storage.s3.settings import check_targets
+from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
 installed = pytest.mark.skipif(not IS_INSTALLED, reason="rabbitmq-server is not installed")
@@ -21,6 +22,7 @@ TIMEOUT_S = 20.0
 
 
 @pytest.fixture(scope="module")
+@needs("server")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RabbitMQ]:
     with rabbitmq(tmp_path_factory.mktemp("rabbitmq")) as running:
         yield running

@@ -1,0 +1,140 @@
+"""Runs the long tests part by part, and resumes an earlier run; `make test-long` calls it.
+
+A part is a script of tools/long/ or a file with long tests. Arguments select tests as pytest's do.
+Results are kept in build/long.json: delete it to run everything again.
+"""
+
+import hashlib
+import json
+import subprocess
+import sys
+import time
+from collections import defaultdict
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from xml.etree import ElementTree
+
+RESULTS = Path("build/long.json")
+FORMAT = 1
+PYTEST = (sys.executable, "-m", "pytest", "-m", "long")
+PART_DEADLINE_S = 9 * 3600
+"""Above the longest deadline of a sandbox, which reports its tests one by one."""
+
+
+@dataclass(frozen=True)
+class Result:
+    """The outcome of a part.
+
+    Attributes:
+        commit: see `current_commit`.
+        tests: the ids of the tests that ran; none for a script.
+    """
+
+    commit: str
+    has_passed: bool
+    seconds: float
+    tests: list[str]
+    skipped: int = 0
+
+
+def current_commit() -> str:
+    """Return the commit's id, followed by a digest of the uncommitted changes if there are any."""
+
+    def git(*arguments: str) -> bytes:
+        return subprocess.check_output(["git", *arguments])
+
+    commit = git("rev-parse", "HEAD").decode().strip()
+    untracked = git("ls-files", "-z", "--others", "--exclude-standard").decode().split("\0")
+    changes = git("diff", "--binary", "HEAD") + b"".join(
+        name.encode() + Path(name).read_bytes() for name in untracked if Path(name).is_file()
+    )
+    return f"{commit}+{hashlib.sha256(changes).hexdigest()[:12]}" if changes else commit
+
+
+def load() -> dict[str, Result]:
+    """Return the results of earlier runs by part."""
+    stored = json.loads(RESULTS.read_text()) if RESULTS.exists() else {}
+    parts = stored["parts"] if stored.get("format") == FORMAT else {}
+    return {name: Result(**fields) for name, fields in parts.items()}
+
+
+def save(results: dict[str, Result]) -> None:
+    """Replace the stored results atomically."""
+    parts = {name: asdict(result) for name, result in results.items()}
+    RESULTS.parent.mkdir(exist_ok=True)
+    draft = RESULTS.with_suffix(".new")
+    draft.write_text(json.dumps({"format": FORMAT, "parts": parts}, indent=1))
+    draft.replace(RESULTS)
+
+
+def run(*command: str) -> tuple[bool, float]:
+    """Return whether a command succeeds, and how many seconds it takes."""
+    start_s = time.monotonic()
+    try:
+        status = subprocess.run(command, timeout=PART_DEADLINE_S, check=False).returncode
+    except (subprocess.TimeoutExpired, OSError) as error:
+        print(f"long: {error}", file=sys.stderr)
+        status = 1
+    return status == 0, time.monotonic() - start_s
+
+
+def collect(arguments: list[str]) -> tuple[bool, dict[str, list[str]]]:
+    """Return whether pytest could collect all files, and the ids of the long tests by file."""
+    command = (*PYTEST, "--collect-only", *arguments, "--verbosity=-1")
+    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode:
+        print(done.stdout)
+    files = defaultdict(list)
+    for test in done.stdout.partition("\n\n")[0].splitlines():
+        if "::" in test:
+            files[test.partition("::")[0]].append(test)
+    return done.returncode == 0, files
+
+
+def run_tests(commit: str, tests: list[str]) -> Result:
+    """Run the tests of one file."""
+    with TemporaryDirectory() as folder:
+        report = Path(folder, "junit.xml")
+        outcome = run(*PYTEST, "-v", "-rfEs", "--require-installed", f"--junitxml={report}", *tests)
+        skips = ".//skipped[@type='pytest.skip']"
+        skipped = len(ElementTree.parse(report).findall(skips)) if report.exists() else 0  # noqa: S314
+    return Result(commit, *outcome, tests, skipped)
+
+
+def print_table(results: dict[str, Result], resumed: set[str]) -> None:
+    """Print one line for each part, and a total."""
+    print(f"\n{'result':<15} seconds  tests  skipped  part")
+    for name, result in results.items():
+        word = "passed earlier" if name in resumed else "passed" if result.has_passed else "FAILED"
+        print(f"{word:<15} {result.seconds:7.0f} {len(result.tests):6} {result.skipped:8}  {name}")
+    failed = sum(not result.has_passed for result in results.values())
+    print(f"{failed} of {len(results)} parts failed")
+
+
+def main(arguments: list[str]) -> int:
+    """Run the parts that have not passed at this commit; return the exit status."""
+    commit, stored = current_commit(), load()
+    results: dict[str, Result] = {}
+    resumed = set()
+    # These run every time: they install what the machine lacks, and return at once otherwise.
+    for script in sorted(Path("tools/long").glob("*.sh")):
+        results[str(script)] = Result(commit, *run(str(script)), [])
+    is_collected, files = collect(arguments)
+    if not is_collected:
+        results["collecting the tests"] = Result(commit, False, 0, [])
+    for name, tests in files.items():
+        last = stored.get(name)
+        is_done = last and last.commit == commit and last.has_passed
+        if is_done and set(tests) <= set(last.tests):
+            resumed.add(name)
+        else:
+            stored[name] = run_tests(commit, tests)
+            save(stored)
+        results[name] = stored[name]
+    print_table(results, resumed)
+    return int(not all(result.has_passed for result in results.values()))
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

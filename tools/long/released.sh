@@ -1,0 +1,18 @@
+#!/bin/sh
+# Builds each released version into build/<commit>, so that tests can fill data folders with it.
+#
+# Each is a git worktree. A version that a shallow clone's history lacks is not built.
+set -eu
+cd "$(dirname "$0")/../.."
+
+for version in 8145d16 df910c93; do
+    folder=build/$version
+    [ ! -e $folder/.venv/installed-run ] || continue
+    if ! git cat-file -e "$version^{commit}" 2>/dev/null; then
+        echo "released: skipping $version, which is not in this clone's history" >&2
+        continue
+    fi
+    # --force: after `make clean` git still knows the folder.
+    [ -e $folder/.git ] || git worktree add --quiet --force --detach $folder $version
+    $folder/tools/install.sh run
+done

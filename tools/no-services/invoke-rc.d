@@ -1,0 +1,2 @@
+#!/bin/sh
+# Runs no init script.
