@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import json
 import os
-import shlex
-import ssl
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
 from urllib.parse import urlencode
-from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 import trio
 
+from atoll.client.session import Session, read_credentials
 from atoll.errors import OperatorError
+from atoll.world import real_world
 from storage.data_folder import StorageFolder
 
 VERSION = "2.87"
@@ -34,71 +31,27 @@ class Operator:
             OperatorError: there are no credentials, or the cloud does not take them.
         """
         path = StorageFolder(data.absolute()).credentials
-        words = shlex.split(path.read_text()) if path.exists() else []
-        told = dict(word.split("=", 1) for word in words if "=" in word)
-        self._told = told if "OS_PASSWORD" in told else dict(os.environ)
-        if (
-            not {"OS_AUTH_URL", "OS_USERNAME", "OS_PASSWORD", "OS_PROJECT_NAME"}
-            <= self._told.keys()
-        ):
+        stored = read_credentials(path) if path.exists() else {}
+        variables = stored if "OS_PASSWORD" in stored else os.environ
+        if "OS_AUTH_URL" not in variables:
             raise OperatorError(f"neither {path} nor the environment names an administrator")
-        trust = ssl.create_default_context(cafile=self._told.get("OS_CACERT"))
-        self._opener = build_opener(ProxyHandler({}), HTTPSHandler(context=trust))
-        self._token = ""
-        self._url = self._log_in()
+        self._session = Session(real_world(), variables, timeout_s=ANSWER_S)
+        trio.run(self._session.log_in)
+        self._url = self._session.endpoint("compute")
 
-    def _log_in(self) -> str:
-        """Have a new token; return where servers are served."""
-        told = self._told
-
-        def named(kind: str, name: str) -> dict[str, object]:
-            return {
-                "name": told[name],
-                "domain": {"id": told.get(f"OS_{kind}_DOMAIN_ID", "default")},
-            }
-
-        user = {**named("USER", "OS_USERNAME"), "password": told["OS_PASSWORD"]}
-        identity = {"methods": ["password"], "password": {"user": user}}
-        auth = {"identity": identity, "scope": {"project": named("PROJECT", "OS_PROJECT_NAME")}}
-        token = self._send("POST", f"{told['OS_AUTH_URL']}/auth/tokens", {"auth": auth})["token"]
-        for service in token["catalog"]:
-            for place in service["endpoints"]:
-                if (service["type"], place["interface"]) == (
-                    "compute",
-                    told.get("OS_INTERFACE", "public"),
-                ):
-                    return str(place["url"])
-        raise OperatorError("this cloud has no servers; see control.services")
-
-    def _send(self, method: str, url: str, body: object) -> Any:
-        headers = {
-            "content-type": "application/json",
-            "openstack-api-version": f"compute {VERSION}",
-            "x-auth-token": self._token,
-        }
-        data = None if body is None else json.dumps(body).encode()
-        request = Request(url, data, headers, method=method)  # noqa: S310 - the cloud's own address
-        try:
-            with self._opener.open(request, timeout=ANSWER_S) as answer:
-                self._token = answer.headers.get("x-subject-token", self._token)
-                return json.loads(answer.read() or "null")
-        except HTTPError as error:
-            with error:
-                is_ours = error.headers.get_content_type() == "application/json"
-                reason = next(iter(json.load(error).values()))["message"] if is_ours else error
-            raise OperatorError(str(reason)) from error
-        except OSError as error:
-            raise OperatorError(f"the cloud does not answer at {url}: {error}") from error
+    async def _request(self, method: str, url: str, body: object = None) -> Any:
+        headers = {"OpenStack-API-Version": f"compute {VERSION}"}
+        return await self._session.request(method, url, body, headers)
 
     def ask(self, method: str, path: str, body: object = None) -> Any:
         """Return what an operation below /v2.1 answers; raises OperatorError."""
-        return self._send(method, f"{self._url}/{path}", body)
+        return trio.run(self._request, method, f"{self._url}/{path}", body)
 
     def listing(self, path: str, name: str, **query: str) -> Iterator[dict[str, Any]]:
         """Yield all that a listing has, page by page."""
         pages = [f"{self._url}/{path}?{urlencode(query)}"]
         while pages:
-            page = self._send("GET", pages.pop(), None)
+            page = trio.run(self._request, "GET", pages.pop())
             yield from page[name]
             pages += [link["href"] for link in page.get(f"{name}_links", ())]
 
@@ -115,7 +68,6 @@ class Operator:
         self.ask("PUT", f"os-services/{service['id']}", off)
         left, there = 0, partial(self.listing, "servers", "servers", host=host, all_tenants="1")
         for server in [*there(), *there(status="SOFT_DELETED")]:
-            self._log_in()  # a move may outlast a token
             try:
                 outcome = self._move(f"servers/{server['id']}", host, service["state"] == "up")
             except OperatorError as error:
@@ -144,7 +96,7 @@ class Operator:
         """Return a server once nothing is being done to it."""
         with trio.move_on_after(MOVE_S):
             while True:
-                server = (await trio.to_thread.run_sync(self.ask, "GET", path))["server"]
+                server = (await self._request("GET", f"{self._url}/{path}"))["server"]
                 if not server["OS-EXT-STS:task_state"]:
                     return server
                 await trio.sleep(LOOK_S)

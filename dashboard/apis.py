@@ -6,29 +6,16 @@ from the command line, and the audit log names who did it, and from where.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
-from urllib.parse import quote, urlencode
 
-from pydantic_core import from_json
 from starlette.requests import Request
 
+from atoll.client.internal import InternalClient, ServiceError, api_path
 from atoll.web import HttpError
 from atoll.web.operations import Operations, Reply
 
-ROOTS: Final[Mapping[str, tuple[str, ...]]] = {
-    "admin": ("v1",),
-    "identity": ("v3",),
-    "image": ("v2",),
-    "network": ("v2.0",),
-    "load-balancer": ("v2", "lbaas"),
-    "volume": ("v3", "{project_id}"),
-    "compute": ("v2.1",),
-    "metering": ("v1",),
-    "orchestration": ("v1", "{project_id}"),
-}
-"""Service → the path of its API. `{project_id}` is that of the token."""
 VERSIONS: Final = {"compute": {"openstack-api-version": "compute 2.47"}}
 """From this microversion on, a server has its size in it, also if the flavor is gone."""
 
@@ -86,39 +73,16 @@ async def ask(
         raise HttpError(404, f"The service {question.service} does not run in this cloud.")
     if not all(question.path):  # the request would be one about the whole list
         raise HttpError(400, "Nothing was chosen. Choose something first.")
-    root = (one.format(project_id=project_id) for one in ROOTS.get(question.service, ()))
-    path = "".join(f"/{quote(one, safe='')}" for one in (*root, *question.path))
-    is_binary = isinstance(question.body, AsyncGenerator | Request)
-    media_type = "application/octet-stream" if is_binary else "application/json"
-    reply = await operations.ask(
-        question.service,
-        question.method,
-        f"{path}?{urlencode(question.query, doseq=True)}",
-        token=token,
-        body=question.body,
-        headers={
-            "content-type": media_type,
-            **VERSIONS.get(question.service, {}),
-            **question.headers,
-        },
-        client=request,
-        knows_administrators=request.scope["atoll"].get("knows_administrators", True),
-    )
-    if reply.status >= 400:
-        told = {name: reply.headers[name] for name in PASSED_ON if name in reply.headers}
-        raise HttpError(reply.status, reason_of(reply.body), told)
-    return reply
-
-
-def reason_of(body: bytes) -> str:
-    """Return the sentence of a refusal, which each API puts elsewhere in its JSON."""
+    service = question.service
+    path = api_path(service, *question.path, project_id=project_id, query=question.query)
+    headers = {**VERSIONS.get(service, {}), **question.headers}
+    client = InternalClient.for_request(operations, request, token)
     try:
-        told = from_json(body)
-    except ValueError:
-        return body.decode("utf-8", "replace")[:500]
-    inner = told.values() if isinstance(told, dict) else ()
-    for key in ("message", "description"):
-        for one in (told, *inner):
-            if isinstance(one, dict) and key in one:
-                return str(one[key])
-    return str(told)[:500]
+        return await client.request(
+            service, question.method, path, body=question.body, headers=headers
+        )
+    except ServiceError as error:
+        passed_on = {
+            name: value for name, value in error.reply.headers.items() if name in PASSED_ON
+        }
+        raise HttpError(error.status, str(error), passed_on) from error

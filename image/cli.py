@@ -11,11 +11,12 @@ from urllib.parse import quote
 import click
 import trio
 
+from atoll.client.session import CloudError, read_credentials
 from atoll.errors import OperatorError
 from atoll.failures import InvalidError
 from atoll.world import real_world
 from image.catalog import read_catalog
-from image.client.glance import CloudError, Glance, read_credentials
+from image.client.glance import Glance
 from image.client.replication import replicate
 from image.client.uploading import upload_file
 

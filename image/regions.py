@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from pydantic_core import from_json
 
+from atoll.client.internal import InternalClient, ServiceError
 from atoll.failures import InvalidError
 from atoll.jobs.job import Order
 from atoll.sealer import Sealer
@@ -119,13 +120,12 @@ class Regions:
         )
 
     async def _ask(self, original: Original, service: str, method: str, path: str) -> Reply:
-        token, knows = self._token(original), original.knows_administrators
-        reply = await self.operations.ask(
-            service, method, path, token=token, knows_administrators=knows
-        )
-        if reply.status >= 400:
-            raise InvalidError(f"With the user's token, {path} answered {reply.status}.")
-        return reply
+        token = self._token(original)
+        client = InternalClient(self.operations, token, original.knows_administrators)
+        try:
+            return await client.request(service, method, path)
+        except ServiceError as error:
+            raise InvalidError(f"With the user's token, {path} answered {error.status}.") from error
 
     def _token(self, original: Original) -> str:
         return self.sealer.open(bytes.fromhex(original.sealed_token), b"").decode()

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, TypeAlias
 
+from atoll.client.session import CloudError
 from image.attributes import settable_of
-from image.client.glance import CloudError, Glance
+from image.client.glance import Glance
 from image.client.uploading import send_parts
 
 Image: TypeAlias = Mapping[str, Any]

@@ -9,9 +9,10 @@ from typing import Any, Final, TypeAlias
 
 import trio
 
+from atoll.client.session import CloudError
 from atoll.errors import OperatorError
 from atoll.jobs.job import BROKE_OFF
-from image.client.glance import CloudError, Glance
+from image.client.glance import Glance
 
 FAILURES_MAX: Final = 8
 """In a row, without a part getting through."""

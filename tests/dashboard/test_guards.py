@@ -12,7 +12,7 @@ from dashboard_cloud import DashboardCloud
 from furnishing import furnish
 from text_browser import Browser, Page, form_of
 
-from dashboard.apis import reason_of
+from atoll.client.errors import error_message
 from dashboard.commands import command
 from dashboard.rendering import STATIC
 from dashboard.service import ROUTES
@@ -201,7 +201,7 @@ async def test_refusals_are_pages_that_say_why(cloud: DashboardCloud) -> None:
     ],
 )
 def test_reasons_are_found_in_every_form(body: bytes, reason: str) -> None:
-    assert reason_of(body) == reason
+    assert error_message(body) == reason
 
 
 def test_commands_can_be_pasted() -> None:

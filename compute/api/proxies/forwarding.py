@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import quote, urlencode
 
+from atoll.client.internal import InternalClient, ServiceError, api_path
 from atoll.web import Call, HttpError, Route
 from compute.api.calls import Handler, caller_of, route
 from compute.errors import MissingError
 from compute.service.compute import Compute
 
-_ROOTS = {"image": "/v2", "network": "/v2.0", "volume": "/v3/{}"}
-_PATCH = "application/openstack-images-v2.1-json-patch"
+_PATCH = {"content-type": "application/openstack-images-v2.1-json-patch"}
 
 
 async def forward(
@@ -29,24 +28,17 @@ async def forward(
     Raises:
         HttpError: it refuses, with its status and its sentence.
     """
-    root = _ROOTS[service].format(caller_of(call).project_id)
-    target = "/".join((root, *(quote(part, safe="") for part in path)))
-    reply = await compute.operations.ask(
-        service,
-        method,
-        f"{target}?{urlencode(query or {}, doseq=True)}",
-        token=call.request.headers["x-auth-token"],
-        body=body,
-        headers={"content-type": _PATCH if method == "PATCH" else "application/json"},
-        client=call.request,
-        knows_administrators=call.request.scope["atoll"].get("knows_administrators", True),
-    )
-    if reply.status >= 400:
-        told = reply.json if "message" in reply.json else next(iter(reply.json.values()))
-        status = reply.status
+    token = call.request.headers["x-auth-token"]
+    client = InternalClient.for_request(compute.operations, call.request, token)
+    target = api_path(service, *path, project_id=caller_of(call).project_id, query=query)
+    headers = _PATCH if method == "PATCH" else None
+    try:
+        reply = await client.request(service, method, target, body=body, headers=headers)
+    except ServiceError as error:
+        status = error.status
         if (service, status) == ("network", 409):  # Nova has other statuses for Neutron's conflicts
-            status = 403 if told["type"] == "OverQuota" else 400
-        raise HttpError(status, told["message"])
+            status = 403 if error.reply.json["NeutronError"]["type"] == "OverQuota" else 400
+        raise HttpError(status, str(error)) from error
     return reply.json
 
 
