@@ -11,6 +11,7 @@ from sqlalchemy import (
     update,
 )
 
+from atoll.agent.loop import wake_up
 from atoll.json_types import Json
 from atoll.sql import notify
 from atoll.sql.transaction import SYSTEM, Caller, Transaction
@@ -57,4 +58,4 @@ class Work(Transaction):
     def finish(self) -> None:
         """Notify the hosts whose desired state changed."""
         if self.hosts:
-            notify(self.connection, CHANGED, {"hosts": sorted(self.hosts)})
+            notify(self.connection, CHANGED, wake_up(self.hosts))

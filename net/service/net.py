@@ -5,6 +5,7 @@ from __future__ import annotations
 import trio
 from sqlalchemy import Connection
 
+from atoll.agent.loop import wake_up
 from atoll.sealer import Sealer
 from atoll.sql import notify
 from atoll.sql.runner import TransactionRunner
@@ -29,7 +30,7 @@ class _NotifyingWork(Work):
     def finish(self) -> None:
         commit_changes(self)
         if self.woken:
-            notify(self.connection, CHANGED, {"hosts": sorted(self.woken)})
+            notify(self.connection, CHANGED, wake_up(self.woken))
 
 
 class Net(TransactionRunner[Work]):

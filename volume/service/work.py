@@ -7,6 +7,7 @@ from typing import TypeAlias
 
 from sqlalchemy import Table
 
+from atoll.agent.loop import wake_up
 from atoll.json_types import Json
 from atoll.sql import notify
 from atoll.sql.transaction import SYSTEM, Caller, Transaction
@@ -45,4 +46,4 @@ class Work(Transaction):
     def finish(self) -> None:
         """Notify the back ends whose tasks changed."""
         if self.woken:
-            notify(self.connection, CHANGED, {"hosts": sorted(self.woken)})
+            notify(self.connection, CHANGED, wake_up(self.woken))
