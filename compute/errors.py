@@ -8,30 +8,26 @@ from __future__ import annotations
 from atoll.failures import (
     ConflictError,
     ForbiddenError,
+    FormattedFailure,
     InvalidError,
     NotFoundError,
 )
 
 
-class MissingError(NotFoundError):
-    """There is no such thing, or none that the caller sees."""
-
-    def __init__(self, sentence: str) -> None:
-        self.args = (sentence,)
+class MissingError(FormattedFailure, NotFoundError):
+    """A resource was not found. Nova words each case differently, so this takes the message."""
 
 
 class ServerMissingError(MissingError):
-    """There is no such server."""
+    """The server with the given id was not found."""
 
-    def __init__(self, server_id: str) -> None:
-        super().__init__(f"Instance {server_id} could not be found.")
+    template = "Instance {} could not be found."
 
 
 class FlavorMissingError(MissingError):
-    """There is no such flavor."""
+    """The flavor with the given id was not found."""
 
-    def __init__(self, flavor_id: str) -> None:
-        super().__init__(f"Flavor {flavor_id} could not be found.")
+    template = "Flavor {} could not be found."
 
 
 class StateError(ConflictError):

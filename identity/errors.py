@@ -58,19 +58,7 @@ class ForbiddenError(failures.ForbiddenError):
         super().__init__(message)
 
 
-class MissingError(NotFoundError):
-    """There is no such thing.
-
-    Args:
-        kind: the kind of the missing resource.
-        key: the id or name that was looked for.
-        message: replaces the message that is made of the other two.
-    """
-
-    def __init__(self, kind: str, key: str, message: str = "") -> None:
-        super().__init__(kind, key)
-        if message:
-            self.args = (message,)
+MissingError = NotFoundError
 
 
 class ConflictError(failures.ConflictError):

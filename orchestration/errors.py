@@ -1,14 +1,17 @@
-"""What Heat says when it does not do what it was asked.
-
-Clients tell errors apart by the names of these classes, which are Heat's.
-"""
+"""Heat's errors. Clients tell them apart by `wire_name`, which is the name that Heat uses."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError
+from atoll.failures import (
+    ConflictError,
+    ForbiddenError,
+    FormattedFailure,
+    InvalidError,
+    NotFoundError,
+)
 
 
 class StackValidationFailed(InvalidError):
@@ -18,6 +21,8 @@ class StackValidationFailed(InvalidError):
         reason: what is wrong.
         place: where: names from the top of the template down.
     """
+
+    wire_name = "StackValidationFailed"
 
     def __init__(self, reason: str, *place: str | int) -> None:
         self.reason = reason
@@ -42,46 +47,57 @@ def at(*place: str | int) -> Iterator[None]:
 class InvalidTemplateVersion(StackValidationFailed):
     """The template does not say in a known way what kind of template it is."""
 
+    wire_name = "InvalidTemplateVersion"
+
 
 class InvalidTemplateSection(StackValidationFailed):
     """The template has a part that there is none of."""
+
+    wire_name = "InvalidTemplateSection"
 
 
 class UserParameterMissing(StackValidationFailed):
     """A parameter has no value."""
 
+    wire_name = "UserParameterMissing"
+
 
 class UnknownUserParameter(StackValidationFailed):
     """A value was given for a parameter that the template does not have."""
+
+    wire_name = "UnknownUserParameter"
 
 
 class RequestLimitExceeded(StackValidationFailed):
     """The template is larger than a stack may be."""
 
-
-class EntityNotFound(NotFoundError):
-    """There is no such thing, or none that the caller sees."""
-
-    def __init__(self, entity: str, name: str) -> None:
-        self.args = (f"The {entity} ({name}) could not be found.",)
+    wire_name = "RequestLimitExceeded"
 
 
-class ResourceNotFound(NotFoundError):
-    """A stack has no such resource."""
+class EntityNotFound(FormattedFailure, NotFoundError):
+    """Something was not found; takes its kind and its name."""
 
-    def __init__(self, name: str, stack: str) -> None:
-        self.args = (f"The Resource ({name}) could not be found in Stack {stack}.",)
+    wire_name = "EntityNotFound"
+    template = "The {} ({}) could not be found."
 
 
-class NotFound(NotFoundError):
-    """There is no such thing; the sentence says which."""
+class ResourceNotFound(FormattedFailure, NotFoundError):
+    """A stack has no such resource; takes the names of the resource and the stack."""
 
-    def __init__(self, sentence: str) -> None:
-        self.args = (sentence,)
+    wire_name = "ResourceNotFound"
+    template = "The Resource ({}) could not be found in Stack {}."
+
+
+class NotFound(FormattedFailure, NotFoundError):
+    """Something was not found; takes the message."""
+
+    wire_name = "NotFound"
 
 
 class StackExists(ConflictError):
     """Another stack has the name."""
+
+    wire_name = "StackExists"
 
     def __init__(self, name: str) -> None:
         super().__init__(f"The Stack ({name}) already exists.")
@@ -90,6 +106,8 @@ class StackExists(ConflictError):
 class ActionInProgress(ConflictError):
     """The stack is being changed."""
 
+    wire_name = "ActionInProgress"
+
     def __init__(self, name: str, action: str) -> None:
         super().__init__(f"Stack {name} already has an action ({action}) in progress.")
 
@@ -97,6 +115,10 @@ class ActionInProgress(ConflictError):
 class NotSupported(InvalidError):
     """This cloud does not do that."""
 
+    wire_name = "NotSupported"
+
 
 class Forbidden(ForbiddenError):
     """The caller may not do this."""
+
+    wire_name = "Forbidden"

@@ -9,11 +9,9 @@ from atoll.failures import InvalidError, NotFoundError, TooLargeError, Unavailab
 
 
 class MissingError(NotFoundError):
-    """There is no such thing, or none that the caller sees."""
+    """A resource was not found, in Cinder's wording."""
 
-    def __init__(self, kind: str, id_: str) -> None:
-        self.kind, self.name = kind, id_
-        self.args = (f"{kind} {id_} could not be found.",)
+    template = "{kind} {name} could not be found."
 
 
 class StateError(InvalidError):

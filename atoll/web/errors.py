@@ -19,6 +19,7 @@ from atoll.failures import (
     TooManyError,
     UnauthenticatedError,
     UnavailableError,
+    wire_name_of,
 )
 
 STATUSES: Mapping[type[Failure], int] = {
@@ -43,6 +44,7 @@ class HttpError(Exception):
         code: what the protocol calls it, if it has names of its own.
     """
 
+    wire_name = "HttpError"
     code = ""
 
     def __init__(self, status: int, message: str, headers: Mapping[str, str] | None = None) -> None:
@@ -53,6 +55,8 @@ class HttpError(Exception):
 
 class UnknownActionError(HttpError):
     """The path has no such action."""
+
+    wire_name = "UnknownActionError"
 
     def __init__(self, action: str) -> None:
         super().__init__(400, f"There is no such action: {action[:64]}.")
@@ -65,7 +69,7 @@ class Problem:
     Attributes:
         status: a code from 400 on.
         message: what the caller can do about it, or that it is not the caller's fault.
-        kind: name of the failure, such as "NotFoundError".
+        kind: wire name of the failure, such as "NotFoundError".
         request_id: the id with which an operator finds the details in the log.
         headers: further headers of the response.
         code: what the protocol calls the failure, if it has names of its own.
@@ -88,9 +92,34 @@ ErrorBody: TypeAlias = Callable[[Problem], Mapping[str, object]]
 """Encodes an error in the format that a service's clients expect."""
 
 
+FAULT_NAMES: Mapping[int, str] = {
+    400: "badRequest",
+    401: "unauthorized",
+    403: "forbidden",
+    404: "itemNotFound",
+    405: "badMethod",
+    409: "conflictingRequest",
+    413: "overLimit",
+    429: "overLimit",
+    503: "serviceUnavailable",
+}
+"""The key under which both Nova and Cinder report an error of each status."""
+
+
+def fault_body(problem: Problem, names: Mapping[int, str] = FAULT_NAMES) -> Mapping[str, object]:
+    """Encode an error as Nova and Cinder do."""
+    fault = {"code": problem.status, "message": problem.message}
+    return {names.get(problem.status, "computeFault"): fault}
+
+
+def plain_body(problem: Problem) -> Mapping[str, object]:
+    """Encode an error for an API that has no format of its own."""
+    return {"error": {"code": problem.status, "message": problem.message}}
+
+
 def problem_of(error: Failure | HttpError, request_id: str) -> Problem:
     """Return the report of an error for the client."""
-    kind, code = type(error).__name__, error.code
+    kind, code = wire_name_of(error), error.code
     if isinstance(error, HttpError):
         return Problem(error.status, str(error), kind, request_id, error.headers, code)
     status = next(STATUSES[one] for one in type(error).__mro__ if one in STATUSES)

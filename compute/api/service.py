@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 
@@ -13,7 +13,8 @@ from atoll.bus import Body, Message
 from atoll.cluster import read_cluster
 from atoll.errors import RefusedError
 from atoll.failures import InvalidError
-from atoll.web import CatalogEntry, Duty, Problem, Service, ServiceContext
+from atoll.web import CatalogEntry, Duty, Service, ServiceContext
+from atoll.web.errors import FAULT_NAMES, fault_body
 from compute.api import flavors, fleet, groups, key_pairs, limits, proxies, servers, usage, versions
 from compute.api.calls import VERSION
 from compute.api.permissions import PERMISSIONS
@@ -50,25 +51,7 @@ SAGAS = (
     *(live_migration.MIGRATE, evacuating.EVACUATE, evacuating.RECOVER),
     *(shelving.SHELVE, shelving.OFFLOAD, shelving.UNSHELVE, rescuing.RESCUE, rescuing.UNRESCUE),
 )
-_ENVELOPES = {
-    400: "badRequest",
-    401: "unauthorized",
-    403: "forbidden",
-    404: "itemNotFound",
-    405: "badMethod",
-    409: "conflictingRequest",
-    413: "overLimit",
-    415: "badMediaType",
-    429: "overLimit",
-    501: "notImplemented",
-    503: "serviceUnavailable",
-}
-
-
-def error_body(problem: Problem) -> Mapping[str, object]:
-    """Write an error as Nova does."""
-    told = {"code": problem.status, "message": problem.message}
-    return {_ENVELOPES.get(problem.status, "computeFault"): told}
+_FAULT_NAMES = {**FAULT_NAMES, 415: "badMediaType", 501: "notImplemented"}
 
 
 async def answer(compute: Compute, message: Message) -> Body:
@@ -124,7 +107,7 @@ def service(
         open=opened,
         routes=ROUTES,
         permissions=PERMISSIONS,
-        error_body=error_body,
+        error_body=partial(fault_body, names=_FAULT_NAMES),
         schema=SCHEMA,
         microversions=versions.MICROVERSIONS,
         canonical_path=versions.canonical_path,

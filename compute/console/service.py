@@ -16,7 +16,8 @@ from atoll.config import ServerSettings
 from atoll.failures import NotFoundError, UnavailableError
 from atoll.http import tls_context
 from atoll.node_tls import NodesSettings
-from atoll.web import Call, Problem, Route, Service, ServiceContext
+from atoll.web import Call, Route, Service, ServiceContext
+from atoll.web.errors import plain_body
 from atoll.world import Disk, read_file
 from compute.console.proxy import Proxy
 from compute.console.viewers import serve_viewer
@@ -113,11 +114,6 @@ async def open_consoles(context: ServiceContext) -> AsyncIterator[Consoles]:
         nursery.cancel_scope.cancel()
 
 
-def error_body(problem: Problem) -> Mapping[str, object]:
-    """Write an error."""
-    return {"error": {"code": problem.status, "message": problem.message}}
-
-
 _OPEN = "console:open"
 _STATIC = [
     "/static" + "".join(f"/{{part{number}}}" for number in range(depth + 1))
@@ -132,5 +128,5 @@ SERVICE = Service(
         *(Route("GET", path, get_file, _OPEN) for path in _STATIC),
     ),
     permissions={_OPEN: "public"},
-    error_body=error_body,
+    error_body=plain_body,
 )

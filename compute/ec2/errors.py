@@ -12,6 +12,7 @@ import compute.errors
 import net.errors
 import volume.errors
 from atoll.failures import (
+    CodedError,
     ConflictError,
     Failure,
     ForbiddenError,
@@ -24,12 +25,10 @@ from atoll.failures import (
 from atoll.web import HttpError, Problem
 
 
-class Refusal(InvalidError):
-    """A request that EC2 refuses, with the code of the refusal."""
+class Refusal(CodedError):
+    """A rejected request. Clients see EC2's error code, not the name of this class."""
 
-    def __init__(self, code: str, message: str) -> None:
-        self.code = code
-        super().__init__(message)
+    wire_name = "Refusal"
 
 
 class DryRunError(HttpError):

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, cast
@@ -18,7 +18,8 @@ from atoll.failures import ConflictError, UnavailableError
 from atoll.listing import Listing
 from atoll.reconciler import Report
 from atoll.sql import DatabaseError
-from atoll.web import Call, Json, Problem, Route, Service, ServiceContext
+from atoll.web import Call, Json, Route, Service, ServiceContext
+from atoll.web.errors import plain_body
 from atoll.world import wall_s
 from dashboard.admin import capacity
 from dashboard.admin.audit import AuditIndex
@@ -204,16 +205,11 @@ async def open_admin(context: ServiceContext) -> AsyncIterator[Admin]:
         nursery.cancel_scope.cancel()
 
 
-def error_body(problem: Problem) -> Mapping[str, object]:
-    """Write an error."""
-    return {"error": {"code": problem.status, "message": problem.message}}
-
-
 SERVICE: Service[Admin] = Service(
     kind="admin",
     open=open_admin,
     routes=ROUTES,
     permissions=PERMISSIONS,
-    error_body=error_body,
+    error_body=plain_body,
     schema=SCHEMA,
 )

@@ -51,7 +51,7 @@ def checked_pools(pools: Sequence[Ref], range_: Range, gateway: Address | None) 
     """Return pools that lie in their subnet, and apart from each other and the gateway.
 
     Raises:
-        NetFailure: they do not.
+        Failure: they do not.
     """
     first, last = usable(range_)
     spans = []
@@ -110,7 +110,7 @@ def assign(work: Work, port: Ref, subnets: Sequence[Ref], wanted: Sequence[Ref])
         wanted: each with `subnet_id`, `ip_address`, or both.
 
     Raises:
-        NetFailure: an address is taken or belongs elsewhere, or there is none left.
+        Failure: an address is taken or belongs elsewhere, or there is none left.
     """
     for id_ in {one.get("subnet_id") for one in wanted} - {None, *(one["id"] for one in subnets)}:
         if not work.count(model.subnets, id=id_):

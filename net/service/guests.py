@@ -81,7 +81,7 @@ def check_network(work: Work, network_id: str, address: str = "") -> None:
         address: that the guest is to have there; empty for any.
 
     Raises:
-        NetFailure: there is no such network, or the address is not to be had.
+        Failure: there is no such network, or the address is not to be had.
         InvalidError: it has no addresses for guests.
     """
     ports.usable_network(work, network_id)
@@ -98,7 +98,7 @@ def check_port(work: Work, port_id: str) -> None:
     """See that a guest of the caller's project can have a port.
 
     Raises:
-        NetFailure: there is no such port, or something else has it.
+        Failure: there is no such port, or something else has it.
     """
     port = PORTS.own(work, port_id)
     if port["device_id"]:
@@ -203,7 +203,7 @@ def change_groups(work: Work, guest: Guest, *, join: str = "", leave: str = "") 
     """Put all ports of a guest into a security group, or take them out of one.
 
     Raises:
-        NetFailure: there is no such group.
+        Failure: there is no such group.
         ConflictError: the guest is not in the one that it is to leave.
     """
     group_id = find_group(work, join or leave)
@@ -223,7 +223,7 @@ def add_address(work: Work, guest: Guest, network_id: str) -> None:
     """Give a guest one more address in a network that it is in.
 
     Raises:
-        NetFailure: there is no address left.
+        Failure: there is no address left.
         InvalidError: the guest is not in the network.
     """
     for row in _of_guest(work, guest):

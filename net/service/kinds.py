@@ -8,11 +8,12 @@ from dataclasses import dataclass
 
 from sqlalchemy import ColumnElement, Connection, Table, delete, insert, or_, select, true
 
+from atoll.failures import FormattedFailure
 from atoll.listing import ALL, Page
 from atoll.sql import TableOperations
 from atoll.sql.paging import read_page
 from net import model
-from net.errors import NetFailure, NotYours
+from net.errors import NotYours
 from net.service.sharing import SHARED, follow_flags, granted
 from net.service.work import Ref, Work
 
@@ -27,7 +28,7 @@ class Kind(TableOperations[Work]):
         also: condition of what else the caller sees.
     """
 
-    lost: type[NetFailure] = NetFailure
+    lost: type[FormattedFailure] = FormattedFailure
     object_type: str = ""
     also: Callable[[Work], ColumnElement[bool]] | None = None
 
@@ -35,7 +36,7 @@ class Kind(TableOperations[Work]):
         """Return the connection of a transaction."""
         return work.connection
 
-    def missing(self, resource_id: str) -> NetFailure:  # type: ignore[override]
+    def missing(self, resource_id: str) -> FormattedFailure:  # type: ignore[override]
         """Return the error for an id that nothing has."""
         return self.lost(resource_id)
 
@@ -72,7 +73,7 @@ class Kind(TableOperations[Work]):
         """Return a resource that the caller sees.
 
         Raises:
-            NetFailure: there is none.
+            FormattedFailure: there is none.
         """
         row = self.get(work, resource_id)
         if not work.owns(row) and not work.exists(self.table.c.id == resource_id, self.seen(work)):
@@ -83,7 +84,7 @@ class Kind(TableOperations[Work]):
         """Return a resource that the caller may change.
 
         Raises:
-            NetFailure: there is none, or it is only shared with them.
+            FormattedFailure: there is none, or it is only shared with them.
         """
         row = self.see(work, resource_id)
         if not work.owns(row):

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from atoll.failures import InvalidError
+from atoll.failures import CodedError
 
 
-class Refusal(InvalidError):
-    """A request that is refused, with CloudFormation's code of the refusal."""
+class Refusal(CodedError):
+    """A rejected request. Clients see CloudFormation's error code, not the name of this class."""
 
-    def __init__(self, code: str, message: str) -> None:
-        self.code = code
-        super().__init__(message)
+    wire_name = "Refusal"
 
 
 def missing(name: str) -> Refusal:

@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 
 import trio
 
-from atoll.failures import Failure, InvalidError, UnavailableError
+from atoll.failures import Failure, InvalidError, UnavailableError, wire_name_of
 from atoll.log import get_logger
 from atoll.sql import DatabaseError
 from orchestration.engine.asking import Asker
@@ -99,9 +99,9 @@ class Maker:
         except Exception as error:  # a type of resources may be anybody's
             properties = dict(row.state.properties)
             chain = None if has_secret(properties) else error  # any link may quote a secret
-            reason = redact(f"{type(error).__name__}: {error}", properties)
+            reason = redact(f"{wire_name_of(error)}: {error}", properties)
             log.error("a resource failed", chain, type=row.type, resource=row.name, reason=reason)
-            reason = f"{type(error).__name__}: resources.{row.name}: {error}"
+            reason = f"{wire_name_of(error)}: resources.{row.name}: {error}"
             await self._fail(row, f"{reason} (the log of the cloud has more)")
 
     async def _create(self, kind: Kind, row: Row, is_new: bool) -> None:
@@ -240,9 +240,7 @@ def _word(failure: Failure) -> str:
     """Return what Heat's clients know an error by."""
     if isinstance(failure, RefusedError):
         return _WORDS.get(failure.status, "Error")
-    return (
-        "Property error" if isinstance(failure, StackValidationFailed) else type(failure).__name__
-    )
+    return "Property error" if isinstance(failure, StackValidationFailed) else wire_name_of(failure)
 
 
 _WORDS: Final = {

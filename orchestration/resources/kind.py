@@ -38,6 +38,8 @@ class RefusedError(Failure):
         status: of HTTP.
     """
 
+    wire_name = "RefusedError"
+
     def __init__(self, status: int, message: str) -> None:
         self.status = status
         super().__init__(message)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from itertools import chain
 
@@ -12,7 +12,8 @@ from atoll.bus import Body, Message
 from atoll.cluster import read_cluster
 from atoll.errors import RefusedError
 from atoll.failures import InvalidError
-from atoll.web import CatalogEntry, Duty, Problem, Service, ServiceContext
+from atoll.web import CatalogEntry, Duty, Service, ServiceContext
+from atoll.web.errors import fault_body
 from volume import model
 from volume.api import (
     actions,
@@ -115,23 +116,6 @@ _SUBJECTS = (
     *(services, pools, managing, messages),
 )
 ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
-_ENVELOPES = {
-    400: "badRequest",
-    401: "unauthorized",
-    403: "forbidden",
-    404: "itemNotFound",
-    405: "badMethod",
-    409: "conflictingRequest",
-    413: "overLimit",
-    429: "overLimit",
-    503: "serviceUnavailable",
-}
-
-
-def error_body(problem: Problem) -> Mapping[str, object]:
-    """Write an error as Cinder does."""
-    told = {"code": problem.status, "message": problem.message}
-    return {_ENVELOPES.get(problem.status, "computeFault"): told}
 
 
 async def hear(state: Volumes, message: Message) -> Body:
@@ -186,7 +170,7 @@ SERVICE: Service[Volumes] = Service(
     open=open_volumes,
     routes=ROUTES,
     permissions=PERMISSIONS,
-    error_body=error_body,
+    error_body=fault_body,
     schema=SCHEMA,
     microversions=versions.MICROVERSIONS,
     catalog=(CatalogEntry(quotas.KIND, "cinder", "/v3/$(project_id)s", aliases=("volumev3",)),),

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from atoll.failures import FormattedFailure
 from net import model
-from net.errors import BalancerNotFound, BalancerQuota, NetFailure, TooMany
+from net.errors import BalancerNotFound, BalancerQuota, TooMany
 from net.service.kinds import Kind
 from net.service.work import Ref, Work
 
@@ -26,7 +27,7 @@ class Part(Kind):
 
     count_max: int = 1000
 
-    def missing(self, resource_id: str) -> NetFailure:  # type: ignore[override]
+    def missing(self, resource_id: str) -> FormattedFailure:  # type: ignore[override]
         """Return the error for an id that nothing has."""
         return BalancerNotFound(self.name, resource_id)
 
