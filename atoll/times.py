@@ -10,7 +10,6 @@ class TimeFormat(StrEnum):
     """The variants of ISO 8601 that OpenStack's APIs use."""
 
     SECONDS = "%Y-%m-%dT%H:%M:%SZ"
-    SECONDS_NO_ZONE = "%Y-%m-%dT%H:%M:%S"
     MICROSECONDS = "%Y-%m-%dT%H:%M:%S.%fZ"
     MICROSECONDS_NO_ZONE = "%Y-%m-%dT%H:%M:%S.%f"
 
@@ -38,3 +37,13 @@ def parse_datetime(text: str) -> datetime:
 def parse_time(text: str) -> float:
     """Parse a time as `parse_datetime` does, and return it in seconds."""
     return parse_datetime(text).timestamp()
+
+
+def parse_time_ms(text: str) -> int:
+    """Parse a time as `parse_datetime` does, and return it in milliseconds."""
+    return int(parse_time(text) * 1000)
+
+
+def earlier(text: str, seconds: float) -> str:
+    """Return the time some seconds before a formatted time, in the default format."""
+    return format_time(parse_time(text) - seconds)

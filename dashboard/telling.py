@@ -8,6 +8,8 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
+from atoll.times import parse_datetime
+
 SPACE: Final = "\N{NO-BREAK SPACE}"
 
 
@@ -175,8 +177,7 @@ def size(size_bytes: float) -> str:
 
 def parse_time(text: str) -> datetime:
     """Return a time of an API; all of them are in UTC, and few say so."""
-    found = datetime.fromisoformat(text)
-    return found if found.tzinfo else found.replace(tzinfo=UTC)
+    return parse_datetime(text)
 
 
 def moment(text: str, now_s: float) -> str:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from atoll.times import TimeFormat, format_time
 from identity.query import Ref
 from identity.roles import DOMAIN, PROJECT, SYSTEM
 from identity.roster.bearer import Bearer, find_delegation, find_project, find_user
@@ -18,7 +19,6 @@ from identity.roster.entries import (
     unpack_fields,
 )
 from identity.roster.file import RosterView
-from identity.times import iso, iso_plain
 from identity.tokens.claim import Claim
 
 _PLACEHOLDER = re.compile(r"[$%]\((\w+)\)s")
@@ -30,8 +30,8 @@ def token_body(view: RosterView, claim: Claim, bearer: Bearer, *, with_catalog: 
         "methods": list(claim.methods),
         "user": _user(view, bearer.user_id),
         "audit_ids": list(claim.audit_ids),
-        "expires_at": iso(claim.expires_s),
-        "issued_at": iso(claim.issued_s),
+        "expires_at": format_time(claim.expires_s, TimeFormat.MICROSECONDS),
+        "issued_at": format_time(claim.issued_s, TimeFormat.MICROSECONDS),
     }
     if not claim.target:
         return body
@@ -68,8 +68,8 @@ def receipt_body(view: RosterView, claim: Claim) -> Ref:
     return {
         "methods": list(claim.methods),
         "user": {name: user[name] for name in ("id", "name", "domain") if name in user},
-        "expires_at": iso(claim.expires_s),
-        "issued_at": iso(claim.issued_s),
+        "expires_at": format_time(claim.expires_s, TimeFormat.MICROSECONDS),
+        "issued_at": format_time(claim.issued_s, TimeFormat.MICROSECONDS),
     }
 
 
@@ -134,7 +134,9 @@ def _user(view: RosterView, user_id: str) -> Ref:
         "domain": _domain(view, user.domain_id),
         "id": user_id,
         "name": user.name,
-        "password_expires_at": None if expires_s is None else iso_plain(expires_s),
+        "password_expires_at": None
+        if expires_s is None
+        else format_time(expires_s, TimeFormat.MICROSECONDS_NO_ZONE),
     }
 
 

@@ -6,11 +6,11 @@ from collections.abc import AsyncIterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
-from uuid import UUID
 
 from sqlalchemy import Connection
 
 from atoll.failures import InvalidError, NotFoundError
+from atoll.ids import new_uuid
 from atoll.jobs.job import Order
 from atoll.sql import Database, Ref
 from atoll.world import World
@@ -57,7 +57,7 @@ class Images:
 
     def new_id(self) -> str:
         """Return an id for an image or a task."""
-        return str(UUID(bytes=self.world.random.randbytes(16), version=4))
+        return new_uuid(self.world.random)
 
     def add(
         self, connection: Connection, asker: Asker, told: Mapping[str, Any], limits: Limits

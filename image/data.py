@@ -27,6 +27,7 @@ from atoll.log import get_logger
 from atoll.object_store import PARTS_MAX, Account
 from atoll.reconciler import Report
 from atoll.sql import Database, DatabaseError, Ref
+from atoll.times import format_time
 from atoll.together import together
 from atoll.world import World, wall_s
 from image.jobs.bundle import Bundle
@@ -37,7 +38,6 @@ from image.service.locations import State
 from image.service.quotas import Limits
 from image.settings import CACHE, OWN_STORE, ImageSettings
 from image.stores.own import CONTAINER, RELAYED, Part
-from image.times import iso
 
 CLEANUP_DEADLINE_S: Final = 30.0
 RENEWAL_INTERVAL_S: Final = 5.0
@@ -76,7 +76,7 @@ class Data:
 
     def now(self) -> str:
         """Return the time as the API shows it."""
-        return iso(wall_s(self.world.clock))
+        return format_time(wall_s(self.world.clock))
 
     def new_location(self, image_id: str, store: str) -> Ref:
         """Return a location that is in no table yet."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 from typing import Any
 
 from sqlalchemy import (
-    JSON,
     BigInteger,
     Boolean,
     Column,
@@ -17,41 +16,28 @@ from sqlalchemy import (
     ForeignKey,
     Integer,
     LargeBinary,
-    MetaData,
     String,
     Table,
     UniqueConstraint,
 )
 
 from atoll.sql import Schema
-
-ID_LENGTH = 36
-NAME_LENGTH = 255
-METADATA = MetaData(
-    naming_convention={
-        "ix": "ix_%(column_0_N_label)s",
-        "uq": "uq_%(table_name)s_%(column_0_N_name)s",
-        "fk": "fk_%(table_name)s_%(column_0_N_name)s_%(referred_table_name)s",
-        "pk": "pk_%(table_name)s",
-    }
+from atoll.sql.columns import (
+    ID_LENGTH,
+    json_value,
+    key,
+    new_metadata,
+    number,
+    text,
 )
 
-
-def _text(name: str, length: int = NAME_LENGTH, **more: Any) -> Column[str]:
-    return Column(name, String(length), nullable=False, default="", **more)
-
-
-def _number(name: str, **more: Any) -> Column[int]:
-    return Column(name, BigInteger, nullable=False, default=0, **more)
-
-
-def _json(name: str, default: object) -> Column[Any]:
-    return Column(name, JSON, nullable=False, default=default)
+NAME_LENGTH = 255
+METADATA = new_metadata()
 
 
 def _made() -> tuple[Column[Any], ...]:
     """Return whose something is: the cloud's own has no user."""
-    return (_text("created_by_user_id", 64), _text("created_by_project_id", 64, index=True))
+    return (text("created_by_user_id", 64), text("created_by_project_id", 64, index=True))
 
 
 policies = Table(
@@ -59,8 +45,8 @@ policies = Table(
     METADATA,
     Column("name", String(NAME_LENGTH), primary_key=True),
     Column("back_window", Integer, nullable=False, default=0),
-    _json("definition", []),
-    _json("aggregation_methods", []),
+    json_value("definition", []),
+    json_value("aggregation_methods", []),
 )
 """`definition` has [granularity in seconds, points] for each rollup that is kept."""
 
@@ -68,7 +54,7 @@ rules = Table(
     "archive_policy_rule",
     METADATA,
     Column("name", String(NAME_LENGTH), primary_key=True),
-    _text("metric_pattern"),
+    text("metric_pattern"),
     Column(
         "archive_policy_name",
         String(NAME_LENGTH),
@@ -82,7 +68,7 @@ types = Table(
     "resource_type",
     METADATA,
     Column("name", String(NAME_LENGTH), primary_key=True),
-    _json("attributes", {}),
+    json_value("attributes", {}),
     *_made(),
     Column("is_shared", Boolean, nullable=False, default=False),
 )
@@ -91,16 +77,16 @@ types = Table(
 resources = Table(
     "resource",
     METADATA,
-    Column("id", String(ID_LENGTH), primary_key=True),
+    key(),
     Column("type", String(NAME_LENGTH), nullable=False, index=True),
-    _text("original_resource_id"),
+    text("original_resource_id"),
     Column("project_id", String(NAME_LENGTH), index=True),
     Column("user_id", String(NAME_LENGTH)),
-    _number("started_at"),
+    number("started_at"),
     Column("ended_at", BigInteger, index=True),
-    _number("revision_start"),
+    number("revision_start"),
     *_made(),
-    _json("attributes", {}),
+    json_value("attributes", {}),
 )
 """Times are in microseconds since 1970. `attributes` are those of the resource's type."""
 
@@ -115,15 +101,15 @@ revisions = Table(
         nullable=False,
         index=True,
     ),
-    _number("revision_end"),
-    _json("content", {}),
+    number("revision_end"),
+    json_value("content", {}),
 )
 """What resources were before they were changed."""
 
 metrics = Table(
     "metric",
     METADATA,
-    Column("id", String(ID_LENGTH), primary_key=True),
+    key(),
     Column("name", String(NAME_LENGTH), index=True),
     Column("unit", String(31)),
     Column(
@@ -151,13 +137,13 @@ rollups = Table(
     ),
     Column("granularity_s", Integer, primary_key=True, autoincrement=False),
     Column("begin_s", BigInteger, primary_key=True, autoincrement=False),
-    _number("points"),
+    number("points"),
     *(
         Column(name, Double, nullable=False, default=0.0)
         for name in ("weight", "total", "spread", "low", "high", "first", "last")
     ),
-    _number("first_ms"),
-    _number("last_ms"),
+    number("first_ms"),
+    number("last_ms"),
 )
 """Measures of a period; see `metering.rollup`."""
 
@@ -165,11 +151,11 @@ tallies = Table(
     "tally",
     METADATA,
     Column("resource_id", String(ID_LENGTH), primary_key=True),
-    _text("kind", 64, index=True),
-    _json("changes", []),
-    _number("counted_ms"),
-    _number("seen_ms"),
-    _json("events", {}),
+    text("kind", 64, index=True),
+    json_value("changes", []),
+    number("counted_ms"),
+    number("seen_ms"),
+    json_value("events", {}),
     Column("is_over", Boolean, nullable=False, default=False, index=True),
 )
 """What was told of each thing, until when it is counted (`metering.timeline`), and when it was last
@@ -179,11 +165,11 @@ readings = Table(
     "reading",
     METADATA,
     Column("number", BigInteger, primary_key=True, autoincrement=False),
-    _text("resource_id", ID_LENGTH),
-    _text("project_id", 64),
-    _number("at_ms"),
-    _number("duration_ms"),
-    _json("amounts", {}),
+    text("resource_id", ID_LENGTH),
+    text("project_id", 64),
+    number("at_ms"),
+    number("duration_ms"),
+    json_value("amounts", {}),
 )
 """What was counted (`metering.readings`). Rows are added and dropped, and never changed."""
 
@@ -191,9 +177,9 @@ batches = Table(
     "batch",
     METADATA,
     Column("number", BigInteger, primary_key=True, autoincrement=False),
-    _number("first"),
-    _number("count"),
-    _number("sealed_ms"),
+    number("first"),
+    number("count"),
+    number("sealed_ms"),
     *(
         Column(name, LargeBinary, nullable=False, default=b"")
         for name in ("previous", "digests", "content", "signature")
@@ -206,7 +192,7 @@ totals = Table(
     Column("project_id", String(64), primary_key=True),
     Column("month", String(7), primary_key=True),
     Column("metric", String(NAME_LENGTH), primary_key=True),
-    _text("amount", 64),
+    text("amount", 64),
 )
 """What projects used in a month, "2026-12". `amount` is a whole number of units times milliseconds,
 or of events. It is text, because it can exceed 64 bits."""
@@ -215,43 +201,43 @@ anchors = Table(
     "anchor",
     METADATA,
     Column("boot", String(64), primary_key=True),
-    _number("wall_ms"),
-    _number("steady_ms"),
-    _number("axis_ms"),
+    number("wall_ms"),
+    number("steady_ms"),
+    number("axis_ms"),
 )
 """Where each boot stands on the axis of time (`metering.axis`)."""
 
 alarms = Table(
     "alarm",
     METADATA,
-    Column("id", String(ID_LENGTH), primary_key=True),
-    _text("name", index=True),
-    _text("type", 64),
-    _text("description"),
-    _text("severity", 16),
+    key(),
+    text("name", index=True),
+    text("type", 64),
+    text("description"),
+    text("severity", 16),
     Column("enabled", Boolean, nullable=False, default=True),
     Column("repeat_actions", Boolean, nullable=False, default=False),
-    _text("state", 32),
-    _text("state_reason"),
-    _text("state_timestamp", 26),
-    _text("timestamp", 26),
-    _text("project_id", 64, index=True),
-    _text("user_id", 64),
-    _json("rule", {}),
-    _json("actions", {}),
+    text("state", 32),
+    text("state_reason"),
+    text("state_timestamp", 26),
+    text("timestamp", 26),
+    text("project_id", 64, index=True),
+    text("user_id", 64),
+    json_value("rule", {}),
+    json_value("actions", {}),
 )
 """`actions` has the URLs that are called when an alarm gets into a state."""
 
 alarm_changes = Table(
     "alarm_change",
     METADATA,
-    Column("id", String(ID_LENGTH), primary_key=True),
-    _text("alarm_id", ID_LENGTH, index=True),
-    _text("type", 32),
-    _json("detail", {}),
-    _text("project_id", 64, index=True),
-    _text("user_id", 64),
-    _text("timestamp", 26, index=True),
+    key(),
+    text("alarm_id", ID_LENGTH, index=True),
+    text("type", 32),
+    json_value("detail", {}),
+    text("project_id", 64, index=True),
+    text("user_id", 64),
+    text("timestamp", 26, index=True),
 )
 """What became of alarms, also of deleted ones."""
 
@@ -260,9 +246,9 @@ alarm_calls = Table(
     METADATA,
     Column("number", BigInteger().with_variant(Integer, "sqlite"), primary_key=True),
     Column("url", String(2048), nullable=False),
-    _json("body", {}),
-    _number("tries"),
-    _number("due_ms"),
+    json_value("body", {}),
+    number("tries"),
+    number("due_ms"),
 )
 """Calls of alarms that nobody has answered yet."""
 

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from atoll.failures import InvalidError
+from atoll.times import parse_time
 
 _UNITS: Final = {
     "": 1.0,
@@ -76,8 +77,7 @@ def read_time_s(value: object, now_s: float) -> float:
     except ValueError:
         pass
     try:
-        moment = datetime.fromisoformat(text)
-        return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
+        return parse_time(text)
     except (ValueError, OverflowError) as error:
         raise InvalidError(f"Invalid time {text[:50]!r}: use ISO 8601, or seconds.") from error
 

@@ -10,9 +10,11 @@ from typing import Annotated, Any, TypeAlias
 
 from starlette.responses import Response
 
+from atoll.booleans import parse_boolean
 from atoll.failures import InvalidError
 from atoll.policy import permits
 from atoll.sql.typed_table import RowT
+from atoll.times import TimeFormat, format_time_ms, parse_datetime
 from atoll.web import Call, Json, Listing, Microversion, Page, Route, enclosed
 from atoll.web.dialect import JSON
 from compute.api.bodies import check_version
@@ -23,10 +25,6 @@ from compute.service.work import Caller, Ref
 VERSION = "/v2.1"
 SERVER = "servers/{server_id}"
 _PAGING = ("limit", "marker", "sort_key", "sort_dir")
-_TRUTHS = {
-    **dict.fromkeys(("", "1", "t", "true", "y", "yes", "on"), True),
-    **dict.fromkeys(("0", "f", "false", "n", "no", "off"), False),
-}
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
 Handler: TypeAlias = Callable[[Compute, Call[Any]], Awaitable[Json | Response]]
@@ -185,11 +183,11 @@ def page_of(call: Call[Any], rows: Sequence[RowT], key: str = "id") -> Sequence[
 
 
 def flag(call: Call[Any], name: str) -> bool:
-    """Return a truth of the query; a name without a value is true."""
+    """Return a boolean query parameter. A name without a value is true."""
     text = call.request.query_params.get(name, "0").lower()
-    if text not in _TRUTHS:
+    if (value := parse_boolean(text, empty=True)) is None:
         raise InvalidError(f"Invalid {name} filter [{text[:50]}]")
-    return _TRUTHS[text]
+    return value
 
 
 def number(call: Call[Any], name: str) -> int:
@@ -203,8 +201,7 @@ def number(call: Call[Any], name: str) -> int:
 def parse_ms(text: str) -> int:
     """Return a time of ISO 8601 in milliseconds since 1970; one without a zone is in UTC."""
     try:
-        time = datetime.fromisoformat(text.strip())
-        time = time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
+        time = parse_datetime(text.strip()).astimezone(UTC)
     except (ValueError, OverflowError) as error:
         raise InvalidError(f"Datetime is in invalid format: {text[:50]!r}") from error
     return max(0, (time - _EPOCH) // timedelta(milliseconds=1))
@@ -224,4 +221,4 @@ def changes_ms(call: Call[Any]) -> tuple[int, int]:
 
 def moment(time_ms: int) -> str | None:
     """Return a time as most of Nova shows it: in UTC, without saying so."""
-    return f"{_EPOCH + timedelta(milliseconds=time_ms):%Y-%m-%dT%H:%M:%S.%f}" if time_ms else None
+    return format_time_ms(time_ms, TimeFormat.MICROSECONDS_NO_ZONE) if time_ms else None

@@ -7,8 +7,8 @@ gateway with the router's own UUID.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from uuid import UUID
 
+from atoll.ids import new_uuid
 from compute.ec2.account import Account, tag_set, tags_for
 from compute.ec2.addresses import external_network
 from compute.ec2.errors import Refusal
@@ -69,7 +69,7 @@ class CreateInternetGateway(Tagged):
 async def create_internet_gateway(account: Account, asked: CreateInternetGateway) -> Answer:
     """Create an internet gateway, which leads nowhere until it is attached."""
     tags = tags_for(GATEWAY, asked.tag_specification)
-    gateway_id = str(UUID(bytes=account.ec2.world.random.randbytes(16), version=4))
+    gateway_id = new_uuid(account.ec2.world.random)
     await account.note(Fact.GATEWAY, {gateway_id: ""})
     await account.tag(GATEWAY, [gateway_id], tags)
     return {"internetGateway": {**_show(account, gateway_id, ""), "tagSet": tag_set(tags)}}

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 from typing import Final
-from uuid import UUID
 
 from sqlalchemy import Connection
 
@@ -20,6 +19,7 @@ from atoll.failures import (
     TooLargeError,
     UnavailableError,
 )
+from atoll.ids import new_uuid
 from atoll.log import get_logger
 from atoll.reconciler import Report
 from compute.ec2 import manifests, records
@@ -53,7 +53,7 @@ async def begin_copy(account: Account, bucket: str, name: str, told: Mapping[str
     """
     ec2, project_id = account.ec2, account.project_id
     disk_format = await _look(ec2, project_id, bucket, name)
-    image_id = str(UUID(bytes=ec2.world.random.randbytes(16), version=4))
+    image_id = new_uuid(ec2.world.random)
     formats = {"disk_format": disk_format, "container_format": "bare"}
     new = {"id": image_id, **formats, **told}
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from atoll.times import format_time
 from atoll.world import wall_s
 from compute.ec2.account import Account, named
 from compute.ec2.ids import (
@@ -107,8 +107,7 @@ class Surroundings:
 
 async def find_instances(account: Account) -> list[Ref]:
     """Return the project's servers, and those that were deleted a while ago."""
-    now = datetime.fromtimestamp(wall_s(account.ec2.world.clock), UTC)
-    since = f"{now - timedelta(seconds=TERMINATED_S):%Y-%m-%dT%H:%M:%SZ}"
+    since = format_time(wall_s(account.ec2.world.clock) - TERMINATED_S)
     return await account.read_compute(servers.of_project, gone_since=since)
 
 

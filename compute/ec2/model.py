@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from sqlalchemy import Column, MetaData, String, Table, UniqueConstraint
+from sqlalchemy import Column, String, Table, UniqueConstraint
 
 from atoll.sql import Schema
+from atoll.sql.columns import (
+    new_metadata,
+)
 
 SHORT_ID_LENGTH = 32
 RESOURCE_ID_LENGTH = 64
 TAG_KEY_LENGTH, TAG_VALUE_LENGTH = 128, 256
-METADATA = MetaData(
-    naming_convention={
-        "ix": "ix_%(column_0_N_label)s",
-        "uq": "uq_%(table_name)s_%(column_0_N_name)s",
-        "pk": "pk_%(table_name)s",
-    }
-)
+METADATA = new_metadata()
 
 short_ids = Table(
     "short_id",

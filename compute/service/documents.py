@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from sqlalchemy import or_, select
 
 from atoll.agent.revisions import fill_page
+from atoll.booleans import WORDS, parse_boolean
 from atoll.bus import Body
 from compute import model
 from compute.service import migrations, servers
@@ -19,7 +20,6 @@ DOCUMENTS_MAX = 1000
 """In one answer."""
 SERIAL_LENGTH = 20
 _GIB = 2**30
-_YES = ("1", "true", "yes", "on")
 
 
 def tell(work: Work, cloud: str, epoch: int, host: str, since: int) -> Ref:
@@ -96,4 +96,6 @@ def _migration(work: Work, row: Ref, host: str) -> Migration:
 def has_option(server: Ref, name: str) -> bool:
     """Return whether a server's flavor (`hw:NAME`), or else its image (`hw_NAME`), says yes."""
     of_image = server["image_properties"].get(f"hw_{name}")
-    return str(server["flavor"]["extra_specs"].get(f"hw:{name}", of_image)).lower() in _YES
+    return bool(
+        parse_boolean(str(server["flavor"]["extra_specs"].get(f"hw:{name}", of_image)), WORDS)
+    )

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from datetime import datetime
 from typing import Final
 
 from sqlalchemy import or_, select
 
-from atoll.times import format_time_ms
+from atoll.times import format_time_ms, parse_time_ms
 from atoll.usage import Usage, tell_usage
 from compute import model
 from compute.service.work import Ref, Work
@@ -50,10 +49,8 @@ def usage_of(server: Ref) -> Usage:
         project_id=server["project_id"],
         user_id=server["user_id"],
         amounts={} if server["deleted_at"] else has,
-        since_ms=_ms(server["deleted_at"] or flavor.get("since") or server["launched_at"]),
+        since_ms=parse_time_ms(
+            server["deleted_at"] or flavor.get("since") or server["launched_at"]
+        ),
         about={"display_name": server["name"], "flavor_name": flavor["name"]},
     )
-
-
-def _ms(time: str) -> int:
-    return int(datetime.fromisoformat(time).timestamp() * 1000)

@@ -6,16 +6,14 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
+from atoll.booleans import WORDS_AND_YN, parse_boolean
 from identity.names import NAME_LENGTH_MAX, SHORT_NAME_LENGTH_MAX
-
-_TRUE = frozenset(("true", "1", "y", "on", "yes"))
-_FALSE = frozenset(("false", "0", "n", "off", "no", ""))
 
 
 def _read_flag(value: object) -> object:
     """Convert the words for true and false that Keystone accepts."""
-    text = value.lower() if isinstance(value, str) else None
-    return True if text in _TRUE else False if text in _FALSE else value
+    parsed = parse_boolean(value, WORDS_AND_YN, empty=False) if isinstance(value, str) else None
+    return value if parsed is None else parsed
 
 
 def _left_out() -> Any:

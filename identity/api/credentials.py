@@ -10,6 +10,7 @@ from pydantic_core import to_json
 from starlette.responses import Response
 
 from atoll.failures import NotFoundError
+from atoll.times import parse_time
 from atoll.web import Call, Json, Route, attributes, enclosed
 from identity.api.answers import collection, member
 from identity.api.bodies import CredentialChanges, NewCredential, NewKey
@@ -27,7 +28,6 @@ from identity.service.methods import Proof
 from identity.service.scopes import Scope
 from identity.service.work import Work
 from identity.signatures import is_ec2_signature, is_s3_signature
-from identity.times import parse_iso
 from identity.token_body import token_body
 
 _ALL, _ONE = "/v3/credentials", "/v3/credentials/{credential_id}"
@@ -204,7 +204,7 @@ def _check_age(identity: Identity, described: Mapping[str, Any]) -> None:
     params, headers = described.get("params") or {}, described.get("headers") or {}
     date = params.get("Timestamp") or headers.get("X-Amz-Date") or params.get("X-Amz-Date")
     try:
-        is_old = date and identity.now_s() > parse_iso(str(date)) + SIGNATURE_LIFETIME_S
+        is_old = date and identity.now_s() > parse_time(str(date)) + SIGNATURE_LIFETIME_S
     except ValueError as error:
         raise UnknownCallerError("the time of the signature is none") from error
     if is_old:

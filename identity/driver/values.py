@@ -14,13 +14,10 @@ from dataclasses import field, fields
 from pathlib import Path
 from typing import Any, TypeAlias, TypeVar
 
+from atoll.booleans import WORDS, parse_boolean
+
 Read: TypeAlias = Callable[[Any], Any]
 T = TypeVar("T")
-
-_FLAGS: Mapping[str, bool] = {
-    **dict.fromkeys(("true", "1", "on", "yes"), True),
-    **dict.fromkeys(("false", "0", "off", "no"), False),
-}
 
 
 class OptionError(ValueError):
@@ -74,7 +71,7 @@ def name(value: object) -> str:
 
 def flag(value: object) -> bool:
     """Return a boolean, which may be given as a word."""
-    found = _FLAGS.get(str(value).strip().lower())
+    found = parse_boolean(str(value).strip(), WORDS)
     if found is None or not isinstance(value, str | bool | int):
         raise OptionError(f"must be true or false, not {value!r:.50}")
     return found

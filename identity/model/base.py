@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sqlalchemy import JSON, Column, ForeignKey, MetaData, String
+from sqlalchemy import Column, ForeignKey, MetaData, String
 
 METADATA = MetaData(
     naming_convention={
@@ -38,13 +38,3 @@ def reference(name: str, to: str, *, is_key: bool = False) -> Column[str]:
         nullable=False,
         index=not is_key,
     )
-
-
-def text_column(name: str, length: int = NAME_LENGTH_MAX) -> Column[str]:
-    """Return a text column that is empty by default."""
-    return Column(name, String(length), nullable=False, default="")
-
-
-def json_column(name: str) -> Column[dict[str, object]]:
-    """Return a column for a JSON object."""
-    return Column(name, JSON, nullable=False, default=dict)

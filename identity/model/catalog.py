@@ -4,15 +4,11 @@ from __future__ import annotations
 
 from sqlalchemy import Boolean, Column, ForeignKey, String, Table, Text
 
-from identity.model.base import (
-    ID_LENGTH_MAX,
-    METADATA,
-    NAME_LENGTH_MAX,
-    id_column,
-    json_column,
-    reference,
-    text_column,
+from atoll.sql.columns import (
+    json_value,
+    text,
 )
+from identity.model.base import ID_LENGTH_MAX, METADATA, NAME_LENGTH_MAX, id_column, reference
 
 regions = Table(
     "region",
@@ -20,28 +16,28 @@ regions = Table(
     Column("id", String(NAME_LENGTH_MAX), primary_key=True),
     Column("description", Text, nullable=False, default=""),
     Column("parent_region_id", String(NAME_LENGTH_MAX), ForeignKey("region.id")),
-    json_column("extra"),
+    json_value("extra", dict),
 )
 
 services = Table(
     "service",
     METADATA,
     id_column(),
-    text_column("type"),
+    text("type"),
     Column("enabled", Boolean, nullable=False, default=True),
-    json_column("extra"),
+    json_value("extra", dict),
 )
 
 endpoints = Table(
     "endpoint",
     METADATA,
     id_column(),
-    text_column("interface", 8),
+    text("interface", 8),
     Column("region_id", String(NAME_LENGTH_MAX), ForeignKey("region.id"), index=True),
     reference("service_id", "service.id"),
     Column("url", Text, nullable=False),
     Column("enabled", Boolean, nullable=False, default=True),
-    json_column("extra"),
+    json_value("extra", dict),
 )
 
 published_endpoints = Table(
@@ -59,9 +55,9 @@ endpoint_groups = Table(
     "endpoint_group",
     METADATA,
     id_column(),
-    text_column("name"),
+    text("name"),
     Column("description", Text),
-    json_column("filters"),
+    json_value("filters", dict),
 )
 
 project_endpoints = Table(
@@ -82,9 +78,9 @@ policies = Table(
     "policy",
     METADATA,
     id_column(),
-    text_column("type"),
+    text("type"),
     Column("blob", Text, nullable=False),
-    json_column("extra"),
+    json_value("extra", dict),
 )
 
 policy_associations = Table(

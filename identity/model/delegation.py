@@ -15,25 +15,21 @@ from sqlalchemy import (
     UniqueConstraint,
 )
 
-from identity.model.base import (
-    ID_LENGTH_MAX,
-    METADATA,
-    NAME_LENGTH_MAX,
-    id_column,
-    json_column,
-    reference,
-    text_column,
+from atoll.sql.columns import (
+    json_value,
+    text,
 )
+from identity.model.base import ID_LENGTH_MAX, METADATA, NAME_LENGTH_MAX, id_column, reference
 
 credentials = Table(
     "credential",
     METADATA,
     id_column(),
-    text_column("type"),
+    text("type"),
     Column("user_id", String(ID_LENGTH_MAX), nullable=False, index=True),
     Column("project_id", String(ID_LENGTH_MAX), index=True),
     Column("sealed_blob", LargeBinary, nullable=False),
-    json_column("extra"),
+    json_value("extra", dict),
 )
 """`sealed_blob` is encrypted. The user may belong to another server's directory."""
 
@@ -51,7 +47,7 @@ trusts = Table(
     Column("remaining_uses", Integer),
     Column("redelegated_trust_id", String(ID_LENGTH_MAX)),
     Column("redelegation_count", Integer, nullable=False, default=0),
-    json_column("extra"),
+    json_value("extra", dict),
 )
 """`role_ids` are separated by spaces.
 
@@ -62,7 +58,7 @@ application_credentials = Table(
     "application_credential",
     METADATA,
     id_column(),
-    text_column("name"),
+    text("name"),
     Column("user_id", String(ID_LENGTH_MAX), nullable=False, index=True),
     reference("project_id", "project.id"),
     Column("description", Text),
@@ -78,9 +74,9 @@ access_rules = Table(
     METADATA,
     id_column(),
     Column("user_id", String(ID_LENGTH_MAX), nullable=False, index=True),
-    text_column("service", 64),
-    text_column("method", 16),
-    text_column("path", 128),
+    text("service", 64),
+    text("method", 16),
+    text("path", 128),
     UniqueConstraint("user_id", "service", "method", "path"),
 )
 
@@ -97,7 +93,7 @@ consumers = Table(
     id_column(),
     Column("description", Text),
     Column("sealed_secret", LargeBinary, nullable=False),
-    json_column("extra"),
+    json_value("extra", dict),
 )
 
 registered_limits = Table(
@@ -106,7 +102,7 @@ registered_limits = Table(
     id_column(),
     reference("service_id", "service.id"),
     Column("region_id", String(NAME_LENGTH_MAX), nullable=False, default=""),
-    text_column("resource_name"),
+    text("resource_name"),
     Column("default_limit", Integer, nullable=False),
     Column("description", Text),
     UniqueConstraint("service_id", "region_id", "resource_name"),

@@ -16,28 +16,25 @@ from sqlalchemy import (
     UniqueConstraint,
 )
 
-from identity.model.base import (
-    ID_LENGTH_MAX,
-    METADATA,
-    id_column,
-    json_column,
-    reference,
-    text_column,
+from atoll.sql.columns import (
+    json_value,
+    text,
 )
+from identity.model.base import ID_LENGTH_MAX, METADATA, id_column, reference
 
 projects = Table(
     "project",
     METADATA,
     id_column(),
-    text_column("name"),
-    text_column("domain_id", ID_LENGTH_MAX),
+    text("name"),
+    text("domain_id", ID_LENGTH_MAX),
     Column("parent_id", String(ID_LENGTH_MAX), nullable=False, default="", index=True),
     Column("is_domain", Boolean, nullable=False, default=False),
     Column("enabled", Boolean, nullable=False, default=True),
     Column("description", Text, nullable=False, default=""),
     Column("tags", JSON, nullable=False, default=list),
-    json_column("options"),
-    json_column("extra"),
+    json_value("options", dict),
+    json_value("extra", dict),
     UniqueConstraint("domain_id", "name"),
 )
 """Projects with `is_domain` are domains. They have no parent and no domain of their own."""
@@ -56,12 +53,12 @@ users = Table(
     "user",
     METADATA,
     id_column(),
-    text_column("name"),
-    text_column("domain_id", ID_LENGTH_MAX),
+    text("name"),
+    text("domain_id", ID_LENGTH_MAX),
     Column("enabled", Boolean, nullable=False, default=True),
     Column("default_project_id", String(ID_LENGTH_MAX)),
-    json_column("options"),
-    json_column("extra"),
+    json_value("options", dict),
+    json_value("extra", dict),
     Column("passwords", JSON, nullable=False),
     Column("created_s", Float, nullable=False),
     Column("active_s", Float, nullable=False),
@@ -81,10 +78,10 @@ groups = Table(
     "group",
     METADATA,
     id_column(),
-    text_column("name"),
-    text_column("domain_id", ID_LENGTH_MAX),
+    text("name"),
+    text("domain_id", ID_LENGTH_MAX),
     Column("description", Text, nullable=False, default=""),
-    json_column("extra"),
+    json_value("extra", dict),
     UniqueConstraint("domain_id", "name"),
 )
 
@@ -118,11 +115,11 @@ roles = Table(
     "role",
     METADATA,
     id_column(),
-    text_column("name"),
-    text_column("domain_id", ID_LENGTH_MAX),
+    text("name"),
+    text("domain_id", ID_LENGTH_MAX),
     Column("description", Text),
-    json_column("options"),
-    json_column("extra"),
+    json_value("options", dict),
+    json_value("extra", dict),
     UniqueConstraint("domain_id", "name"),
 )
 

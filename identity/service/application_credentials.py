@@ -12,6 +12,7 @@ from sqlalchemy.exc import IntegrityError
 from atoll.listing import Page
 from atoll.sql.integrity import is_duplicate
 from atoll.sql.paging import by_name, read_page
+from atoll.times import TimeFormat, format_time, parse_time
 from identity.errors import ForbiddenError, InvalidError, MissingError, duplicate
 from identity.model.delegation import (
     access_rules,
@@ -23,7 +24,6 @@ from identity.roster.entries import Kind as Letter
 from identity.service.kinds import ROLES
 from identity.service.role_names import named_roles
 from identity.service.work import Work
-from identity.times import iso_plain, parse_iso
 
 SECRET_RANDOM_BYTES = 64
 
@@ -188,7 +188,7 @@ def _expiry(text: str | None, now_s: float) -> float | None:
     if not text:
         return None
     try:
-        expires_s = parse_iso(text)
+        expires_s = parse_time(text)
     except ValueError as error:
         raise InvalidError("Timestamp not in expected format.") from error
     if expires_s <= now_s:
@@ -205,7 +205,9 @@ def _show(work: Work, row: Any) -> Ref:
         "user_id": row.user_id,
         "project_id": row.project_id,
         "system": None,
-        "expires_at": None if row.expires_s is None else iso_plain(row.expires_s),
+        "expires_at": None
+        if row.expires_s is None
+        else format_time(row.expires_s, TimeFormat.MICROSECONDS_NO_ZONE),
         "unrestricted": row.unrestricted,
         "roles": [
             {name: role[name] for name in ("id", "name", "domain_id")}

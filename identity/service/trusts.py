@@ -6,6 +6,7 @@ from typing import Any
 
 from sqlalchemy import ColumnElement, insert, select, true, update
 
+from atoll.times import TimeFormat, format_time, parse_time
 from identity.errors import ForbiddenError, InvalidError, MissingError, UnknownCallerError
 from identity.model.delegation import trusts
 from identity.query import Ref
@@ -16,7 +17,6 @@ from identity.service.kinds import ROLES
 from identity.service.role_assignments import roles_on
 from identity.service.role_names import named_roles
 from identity.service.work import Work
-from identity.times import iso, parse_iso
 
 _OWN_FIELDS = frozenset(trusts.c.keys()) | {"roles", "expires_at", "allow_redelegation"}
 
@@ -144,7 +144,9 @@ def _show(work: Work, row: Any) -> Ref:
         "trustee_user_id": row.trustee_user_id,
         "project_id": row.project_id,
         "impersonation": row.impersonation,
-        "expires_at": None if row.expires_s is None else iso(row.expires_s),
+        "expires_at": None
+        if row.expires_s is None
+        else format_time(row.expires_s, TimeFormat.MICROSECONDS),
         "deleted_at": None,
         "remaining_uses": row.remaining_uses,
         "redelegated_trust_id": row.redelegated_trust_id,
@@ -157,7 +159,7 @@ def _expiry(text: str | None, now_s: float) -> float | None:
     if text is None:
         return None
     try:
-        expires_s = parse_iso(text)
+        expires_s = parse_time(text)
     except ValueError as error:
         raise InvalidError(
             "Timestamp not in expected format. The server could not comply with the request since "
@@ -197,7 +199,7 @@ def _handed_on(row: Ref, source: Ref, ref: Ref) -> Ref:
         ForbiddenError: it would give more rights than that one.
     """
     left = source["redelegation_count"] - 1
-    expires_s = None if source["expires_at"] is None else parse_iso(source["expires_at"])
+    expires_s = None if source["expires_at"] is None else parse_time(source["expires_at"])
     is_longer = expires_s is not None and (row["expires_s"] or 0) > expires_s
     has_more = not set(row["role_ids"].split()) <= {role["id"] for role in source["roles"]}
     asks_depth = ref.get("redelegation_count") not in (None, 0, left)

@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterable
 
 from atoll.listing import Page
+from atoll.times import TimeFormat, format_time
 from identity.driver.interface import NameTakenError, Password, ReadOnlyError, User
 from identity.errors import ForbiddenError, InvalidError, MissingError, duplicate
 from identity.passwords import SECRET_SIZE_BYTES_MAX, is_secret
@@ -26,7 +27,6 @@ from identity.service.options import (
 )
 from identity.service.work import Work
 from identity.settings import IdentitySettings
-from identity.times import iso_plain
 
 DAY_S = 86_400
 _OWN_FIELDS = frozenset(("id", "name", "domain_id", "enabled", "default_project_id", "options"))
@@ -42,7 +42,9 @@ def show(user: User) -> Ref:
         "domain_id": user.domain_id,
         "enabled": user.enabled,
         "options": user.options,
-        "password_expires_at": None if expires_s is None else iso_plain(expires_s),
+        "password_expires_at": None
+        if expires_s is None
+        else format_time(expires_s, TimeFormat.MICROSECONDS_NO_ZONE),
     }
     if user.default_project_id:
         ref["default_project_id"] = user.default_project_id

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from datetime import datetime
 from typing import Final
 
 from atoll.failures import InvalidError
+from atoll.times import parse_time
 from atoll.web import Call, Json, Route
 from image.api.calls import own_image
 from image.asking import Images
@@ -22,8 +22,8 @@ async def list_cache(images: Images, _call: Call[None]) -> Json:
     cached = [
         {
             **{name: one[name] for name in ("image_id", "size", "hits")},
-            "last_accessed": datetime.fromisoformat(one["touched_at"]).timestamp(),
-            "last_modified": datetime.fromisoformat(one["created_at"]).timestamp(),
+            "last_accessed": parse_time(one["touched_at"]),
+            "last_modified": parse_time(one["created_at"]),
         }
         for one in held
         if one["state"] == State.READY

@@ -12,6 +12,7 @@ from sqlalchemy import Connection
 from atoll.failures import InvalidError
 from atoll.listing import where
 from atoll.sql import Ref
+from atoll.times import earlier
 from atoll.web import Call, Json, Route
 from image.api.calls import IMAGE, asker_of, own_image, page_links, protections_of, stores_of
 from image.api.listing import read_page
@@ -21,7 +22,6 @@ from image.checksums import read_checksum
 from image.regions import Original
 from image.service import locations, tasks, uploads
 from image.service.tasks import TASKS, Plan
-from image.times import earlier
 from image.web import check_url
 
 IMAGE_IMPORT, LOCATION_IMPORT, IMPORT = TYPES = ("api_image_import", "location_import", "import")

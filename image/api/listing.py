@@ -5,13 +5,14 @@ from __future__ import annotations
 import csv
 import re
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC
 from typing import Final
 
 from starlette.datastructures import QueryParams
 
 from atoll.failures import InvalidError
 from atoll.listing import VALUES_MAX, Filter, Listing, Page
+from atoll.times import parse_datetime
 from image.service import Query
 from image.service.members import STATUSES
 
@@ -87,8 +88,7 @@ def _time_filter(name: str, value: str) -> Filter:
     if operator not in ("eq", "neq", "gt", "gte", "lt", "lte"):
         operator, text = "eq", value
     try:
-        time = datetime.fromisoformat(text)
-        time = time.replace(tzinfo=time.tzinfo or UTC).astimezone(UTC)
+        time = parse_datetime(text).astimezone(UTC)
     except (ValueError, OverflowError) as error:
         raise InvalidError(f"Invalid {name}: write it like gte:2026-12-24T05:00:00Z.") from error
     return Filter(name, operator, (f"{time.isoformat()[:19]}Z",))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
 from typing import Any, Final
 
 from sqlalchemy import ColumnElement, Connection, delete, insert, or_, select, update
@@ -12,6 +11,7 @@ from sqlalchemy import ColumnElement, Connection, delete, insert, or_, select, u
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError
 from atoll.listing import Page, where
 from atoll.sql import Ref, TableResource, notify
+from atoll.times import parse_time_ms
 from atoll.usage import Usage, tell_usage
 from image.attributes import check
 from image.model import deleted_images, images, members, tags, tasks
@@ -247,7 +247,7 @@ def usage_of(image: Ref, *, is_gone: bool = False) -> Usage:
         id=image["id"],
         project_id=image["owner"],
         amounts={} if is_gone else {"image.size": image["size"] or 0},
-        since_ms=int(datetime.fromisoformat(image["updated_at"]).timestamp() * 1000),
+        since_ms=parse_time_ms(image["updated_at"]),
         about={"display_name": image["name"] or ""},
     )
 

@@ -15,13 +15,13 @@ from sqlalchemy import ColumnElement, Connection, delete, update
 from atoll.failures import ConflictError, InvalidError
 from atoll.listing import ALL, Page, where
 from atoll.sql import Ref, TableResource
+from atoll.times import earlier
 from image.model import tasks
 from image.service import images, locations, quotas, uploads
 from image.service.images import ACTIVE, IMAGES, IMPORTING, QUEUED, UPLOADING, Asker
 from image.service.locations import State
 from image.service.quotas import Limits
 from image.settings import CACHE
-from image.times import earlier
 
 PENDING, PROCESSING, SUCCESS, FAILURE = STATUSES = ("pending", "processing", "success", "failure")
 DIRECT, WEB, COPY, REGION = METHODS = (

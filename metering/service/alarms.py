@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -87,7 +86,7 @@ def create(work: Work, told: Mapping[str, Any], hosts: Sequence[str]) -> Ref:
         **_checked(work, told, hosts),
         "id": work.new_id(),
         "state_reason": "Not evaluated yet",
-        "state_timestamp": _now(work),
+        "state_timestamp": work.now(),
     }
     work.connection.execute(insert(ALARMS).values(row))
     _note(work, row, "creation", {"name": row["name"], "type": row["type"], "rule": row["rule"]})
@@ -246,7 +245,7 @@ def _checked(
         **owner,
         "actions": told["actions"],
         "rule": check_rule(told["type"], told["rule"]),
-        "timestamp": _now(work),
+        "timestamp": work.now(),
     }
 
 
@@ -263,7 +262,7 @@ def _check_actions(urls: Sequence[str], hosts: Sequence[str]) -> None:
 
 
 def _transit(work: Work, alarm: Ref, state: str, reason: str) -> None:
-    values = {"state": state, "state_reason": reason, "state_timestamp": _now(work)}
+    values = {"state": state, "state_reason": reason, "state_timestamp": work.now()}
     work.connection.execute(update(ALARMS).where(ALARMS.c.id == alarm["id"]).values(values))
     _note(work, alarm, "state transition", {"state": state, "transition_reason": reason})
 
@@ -277,7 +276,7 @@ def _note(work: Work, alarm: Ref, type_: str, detail: Mapping[str, Any]) -> None
         "detail": dict(detail),
         "project_id": alarm["project_id"],
         "user_id": work.caller.user_id,
-        "timestamp": _now(work),
+        "timestamp": work.now(),
     }
     work.connection.execute(insert(CHANGES).values(row))
     mine = CHANGES.c.alarm_id == alarm["id"]
@@ -285,8 +284,3 @@ def _note(work: Work, alarm: Ref, type_: str, detail: Mapping[str, Any]) -> None
     if oldest := work.row(newest.offset(CHANGES_MAX).limit(1)):
         is_old = CHANGES.c.timestamp <= oldest["timestamp"]
         work.connection.execute(delete(CHANGES).where(mine, is_old))
-
-
-def _now(work: Work) -> str:
-    """Return the time as alarms have it: "2026-12-24T08:00:00.000000"."""
-    return f"{datetime.fromtimestamp(work.moment.wall_ms / 1000, UTC):%Y-%m-%dT%H:%M:%S.%f}"

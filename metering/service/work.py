@@ -11,6 +11,7 @@ from sqlalchemy import ColumnElement, Table, func, or_, select, true
 
 from atoll.json_types import Json
 from atoll.sql.transaction import SYSTEM, Caller, Transaction
+from atoll.times import TimeFormat
 from atoll.world import Moment
 from metering.errors import TooManyThingsError
 
@@ -38,6 +39,8 @@ class Work(Transaction):
     Attributes:
         moment: the transaction's time on both the wall clock and the monotonic clock.
     """
+
+    TIME_FORMAT = TimeFormat.MICROSECONDS_NO_ZONE
 
     moment: Moment
     now_ms: int = field(init=False)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from datetime import UTC, datetime
 from functools import partial
 
+from atoll.times import format_time
 from net import naming
 from net.agent import plan
 from net.agent.host import UPLINKS, Host
@@ -87,7 +87,7 @@ def _ports(host: Host, _: Report) -> Rows:
 def _leases(host: Host, _: Report) -> Rows:
     for id_, network in host.networks().items():
         for port, lease in leased(host.cloud, id_, network):
-            until = f"{datetime.fromtimestamp(lease.expiry_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
+            until = format_time(lease.expiry_s)
             yield {"port": port.id, "network": id_, "address": str(lease.address), "until": until}
 
 

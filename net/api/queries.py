@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 
 from sqlalchemy import ColumnElement, Table, func, select
 
+from atoll.booleans import STRICT, parse_boolean
 from atoll.failures import InvalidError
 from atoll.listing import Listing
 from atoll.sql.paging import read_page
@@ -102,9 +103,9 @@ def flag(call: Call[Any], name: str) -> bool:
 
 def truth(text: str) -> bool:
     """Return the value of a query that is true or false."""
-    if text.lower() not in ("true", "1", "false", "0"):
+    if (value := parse_boolean(text, STRICT)) is None:
         raise InvalidError(f"{text[:50]!r} cannot be converted to boolean.")
-    return text.lower() in ("true", "1")
+    return value
 
 
 def _link(call: Call[Any], relation: str, **place: str) -> Ref:

@@ -12,18 +12,13 @@ from sqlalchemy import (
     Table,
 )
 
-from net.model.columns import (
+from atoll.sql.columns import (
     ID_LENGTH,
-    METADATA,
-    array,
     flag,
-    link,
-    mapping,
     number,
-    reference,
-    standard,
     text,
 )
+from net.model.columns import METADATA, array, link, mapping, reference, standard
 
 
 def _part(name: str, *columns: Column[Any]) -> Table:

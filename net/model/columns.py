@@ -5,45 +5,26 @@ from __future__ import annotations
 from typing import Any
 
 from sqlalchemy import (
-    JSON,
-    BigInteger,
-    Boolean,
     Column,
     ForeignKey,
     Integer,
-    MetaData,
     String,
 )
 
-ID_LENGTH = 36
-METADATA = MetaData(
-    naming_convention={
-        "ix": "ix_%(column_0_N_label)s",
-        "uq": "uq_%(table_name)s_%(column_0_N_name)s",
-        "fk": "fk_%(table_name)s_%(column_0_N_name)s_%(referred_table_name)s",
-        "pk": "pk_%(table_name)s",
-    }
+from atoll.sql.columns import (
+    ID_LENGTH,
+    json_value,
+    key,
+    new_metadata,
+    text,
 )
 
-
-def key() -> Column[str]:
-    """Return the id of a row."""
-    return Column("id", String(ID_LENGTH), primary_key=True)
-
-
-def text(name: str, length: int = 255, *, index: bool = False) -> Column[str]:
-    """Return a column of text, empty by default."""
-    return Column(name, String(length), nullable=False, default="", index=index)
-
-
-def flag(name: str, *, default: bool) -> Column[bool]:
-    """Return a column that is true or false."""
-    return Column(name, Boolean, nullable=False, default=default)
+METADATA = new_metadata()
 
 
 def array(name: str) -> Column[Any]:
     """Return a column with a JSON list."""
-    return Column(name, JSON, nullable=False, default=[])
+    return json_value(name, [])
 
 
 def reference(
@@ -73,14 +54,9 @@ def standard() -> tuple[Column[Any], ...]:
     )
 
 
-def number(name: str, default: int = 0) -> Column[int]:
-    """Return a column that always has a number."""
-    return Column(name, BigInteger, nullable=False, default=default)
-
-
 def mapping(name: str) -> Column[Any]:
     """Return a column with a JSON object."""
-    return Column(name, JSON, nullable=False, default={})
+    return json_value(name, {})
 
 
 def link(name: str) -> Column[str]:

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from sqlalchemy import Column, Integer, String, Table
 
-from net.model.columns import METADATA, flag, link, number, reference, standard, text
+from atoll.sql.columns import (
+    flag,
+    number,
+    text,
+)
+from net.model.columns import METADATA, link, reference, standard
 
 ENDS = ("source", "destination")
 

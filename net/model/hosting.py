@@ -10,16 +10,13 @@ from sqlalchemy import (
     Table,
 )
 
-from net.model.columns import (
-    METADATA,
-    array,
+from atoll.sql.columns import (
     flag,
     key,
-    mapping,
     number,
-    reference,
     text,
 )
+from net.model.columns import METADATA, array, mapping, reference
 
 deliveries = Table(
     "delivery",

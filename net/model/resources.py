@@ -15,18 +15,13 @@ from sqlalchemy import (
     UniqueConstraint,
 )
 
-from net.model.columns import (
+from atoll.sql.columns import (
     ID_LENGTH,
-    METADATA,
-    array,
     flag,
-    link,
-    mapping,
     number,
-    reference,
-    standard,
     text,
 )
+from net.model.columns import METADATA, array, link, mapping, reference, standard
 
 networks = Table(
     "network",

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import datetime
 
 from sqlalchemy import select
 
+from atoll.times import parse_time_ms
 from atoll.usage import Usage, tell_usage
 from net import model
 from net.errors import (
@@ -103,7 +103,7 @@ def usage_of(row: Ref, *, is_gone: bool = False) -> Usage:
         id=row["id"],
         project_id=row["project_id"],
         amounts={} if is_gone else {"ip.floating": 1},
-        since_ms=int(datetime.fromisoformat(row["created_at"]).timestamp() * 1000),
+        since_ms=parse_time_ms(row["created_at"]),
         about={"display_name": row["floating_ip_address"]},
     )
 

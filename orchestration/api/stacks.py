@@ -10,6 +10,7 @@ import trio
 from sqlalchemy import select
 from starlette.responses import RedirectResponse
 
+from atoll.booleans import WORDS, parse_boolean
 from atoll.failures import ConflictError, InvalidError
 from atoll.sql.paging import read_page
 from atoll.web import Call, Json, Limits, Listing, Route
@@ -56,12 +57,11 @@ _LISTING: Final = Listing(
     ),
     sort=("created_at", "name", "status", "updated_at", "id"),
 )
-_TRUE: Final = frozenset(("true", "1", "yes", "on"))
 
 
 def is_asked(call: Call[Any], name: str) -> bool:
-    """Return whether a query has a truth."""
-    return call.request.query_params.get(name, "").lower() in _TRUE
+    """Return whether a boolean query parameter is true."""
+    return bool(parse_boolean(call.request.query_params.get(name, ""), WORDS))
 
 
 async def list_stacks(state: Orchestration, call: Call[None]) -> Json:

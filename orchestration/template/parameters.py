@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from pydantic_core import from_json
 
+from atoll.booleans import parse_boolean
 from atoll.failures import InvalidError, TooLargeError
 from atoll.json_input import check_json
 from atoll.patterns import Pattern
@@ -38,8 +39,6 @@ STRING, NUMBER, LIST, JSON, BOOLEAN = (
 )
 _MATCH_STEPS_MAX: Final = 10_000
 """What the slowest match of a pattern counts as."""
-TRUE: Final = frozenset(("true", "t", "1", "on", "y", "yes"))
-FALSE: Final = frozenset(("false", "f", "0", "off", "n", "no"))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -209,10 +208,9 @@ def read_truth(given: Any) -> bool:
     Raises:
         ValueError: it says none.
     """
-    word = str(given).strip().lower()
-    if word not in TRUE | FALSE:
+    if (value := parse_boolean(str(given).strip())) is None:
         raise ValueError("neither true nor false")
-    return word in TRUE
+    return value
 
 
 def read_number(given: Any) -> Any:

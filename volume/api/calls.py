@@ -11,6 +11,7 @@ from pydantic import BaseModel
 from sqlalchemy import Table
 from starlette.responses import Response
 
+from atoll.booleans import parse_boolean
 from atoll.failures import InvalidError
 from atoll.policy import permits
 from atoll.web import Call, HttpError, Json, Microversion, Route, enclosed
@@ -20,7 +21,6 @@ from volume.volumes import Volumes
 
 VERSION = "/v3"
 OF_PROJECT = f"{VERSION}/{{project_id}}"
-_TRUE, _FALSE = ("true", "1", "yes", "on", "y", "t"), ("false", "0", "no", "off", "n", "f", "")
 
 Handler = Callable[[Volumes, Call[Any]], Awaitable[Json | Response]]
 Function = Callable[[Work, Call[Any]], Json | Response]
@@ -131,11 +131,11 @@ def needs(call: Call[Any], minor: int, /, **attributes: object) -> None:
 
 
 def flag(call: Call[Any], name: str) -> bool:
-    """Return a truth of the query; raises InvalidError if it is none."""
+    """Return a boolean query parameter; raises InvalidError for any other value."""
     value = call.request.query_params.get(name, "").lower()
-    if value not in (*_TRUE, *_FALSE):
+    if (parsed := parse_boolean(value, empty=False)) is None:
         raise InvalidError(f"Value '{value[:50]}' for '{name}' is not a boolean.")
-    return value in _TRUE
+    return parsed
 
 
 def sees_all(work: Work, call: Call[Any]) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC
 from typing import Any
 
 from sqlalchemy import ColumnElement, Select, Table, func, select
@@ -13,6 +13,7 @@ from sqlalchemy import ColumnElement, Select, Table, func, select
 from atoll.failures import InvalidError
 from atoll.listing import Listing, Page, next_query
 from atoll.sql.paging import narrowed
+from atoll.times import parse_datetime
 from atoll.web import Call
 from volume.api.calls import flag, sees_all, since
 from volume.errors import MissingError
@@ -125,8 +126,7 @@ def _comparison(text: str) -> str:
     """Return "gt:TIME" and the like with the time as it is kept."""
     operator, _, time = text.partition(":") if text[:1].isalpha() else ("eq", "", text)
     try:
-        parsed = datetime.fromisoformat(time)
-        utc = parsed.astimezone(UTC).replace(tzinfo=None) if parsed.tzinfo else parsed
+        utc = parse_datetime(time).astimezone(UTC).replace(tzinfo=None)
     except (ValueError, OverflowError) as error:
         raise InvalidError(f"Invalid time {text[:50]!r}.") from error
     return f"{operator}:{utc.isoformat(timespec='microseconds')}".removeprefix("eq:")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
+from atoll.times import parse_datetime
 from atoll.web import Call, Json
 from volume import model
 from volume.api.calls import links, operation, transaction
@@ -21,7 +22,8 @@ def _show(call: Call[Any], row: Ref) -> Ref:
         **{name: row[name] for name in ("id", "created_at", *LISTER.filters)},
         "user_message": row["text"],
         "message_level": "ERROR",
-        "guaranteed_until": datetime.fromisoformat(row["created_at"]) + timedelta(DAYS_KEPT),
+        "guaranteed_until": parse_datetime(row["created_at"]).replace(tzinfo=None)
+        + timedelta(DAYS_KEPT),
         "links": links(call, f"messages/{row['id']}"),
     }
 

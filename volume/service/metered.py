@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
-
 from sqlalchemy import select
 
+from atoll.times import parse_time_ms
 from atoll.usage import Usage, tell_usage
 from volume.model import volumes
 from volume.service.work import Ref, Work
@@ -25,13 +24,12 @@ def list_usage(work: Work) -> list[Usage]:
 
 def usage_of(volume: Ref, *, is_gone: bool = False) -> Usage:
     """Return what a volume uses."""
-    created = datetime.fromisoformat(volume["created_at"]).replace(tzinfo=UTC)
     return Usage(
         kind="volume",
         id=volume["id"],
         project_id=volume["project_id"],
         user_id=volume["user_id"],
         amounts={} if is_gone else {"volume.size": volume["size_gib"]},
-        since_ms=int(created.timestamp() * 1000),
+        since_ms=parse_time_ms(volume["created_at"]),
         about={"display_name": volume["name"] or ""},
     )
