@@ -12,6 +12,7 @@ from sqlalchemy import Connection
 from atoll.failures import InvalidError, NotFoundError
 from atoll.ids import new_uuid
 from atoll.jobs.job import Order
+from atoll.quotas import Limits
 from atoll.sql import Database, Ref
 from atoll.world import World
 from image.attributes import check_names
@@ -22,7 +23,6 @@ from image.parts import Parts
 from image.regions import Regions
 from image.service import images, locations, quotas
 from image.service.images import IMAGES, Asker
-from image.service.quotas import Limits
 from image.settings import OWN_STORE, ImageSettings
 from image.stores.own import CONTAINER, RELAYED
 

@@ -25,6 +25,7 @@ from atoll.jobs.asking import Jobs
 from atoll.jobs.job import Order
 from atoll.log import get_logger
 from atoll.object_store import PARTS_MAX, Account
+from atoll.quotas import Limits
 from atoll.reconciler import Report
 from atoll.sql import Database, DatabaseError, Ref
 from atoll.times import format_time
@@ -35,7 +36,6 @@ from image.jobs.intake import check_size
 from image.service import images, locations, quotas, uploads
 from image.service.images import IMAGES, SAVING, UPLOADING, Asker
 from image.service.locations import State
-from image.service.quotas import Limits
 from image.settings import CACHE, OWN_STORE, ImageSettings
 from image.stores.own import CONTAINER, RELAYED, Part
 

@@ -14,6 +14,7 @@ from sqlalchemy import Connection
 from atoll.failures import Failure, InvalidError, UnavailableError
 from atoll.jobs.job import Order
 from atoll.log import get_logger
+from atoll.quotas import Limits
 from atoll.reconciler import Duties, Report
 from atoll.saga import LeaseQueue
 from atoll.sql import DatabaseError, Ref
@@ -22,7 +23,6 @@ from image.regions import Original, Regions
 from image.service import builds, locations, quotas, tasks, uploads
 from image.service.images import IMAGES
 from image.service.locations import LOCATIONS, State
-from image.service.quotas import Limits
 from image.service.tasks import Plan
 from image.settings import OWN_STORE
 from image.stores.own import CONTAINER

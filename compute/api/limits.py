@@ -8,6 +8,7 @@ from typing import Annotated, Any
 from pydantic import Field, create_model
 
 from atoll.failures import InvalidError
+from atoll.quotas import below_usage, quota_details
 from atoll.web import Call, Json, enclosed
 from compute.api.bodies import Body
 from compute.api.calls import Query, asked, route, until
@@ -126,10 +127,7 @@ async def get_quota_details(compute: Compute, call: Call[None]) -> Json:
         await _limits(compute, call, project_id, _user(call)),
         await _used(compute, call, project_id),
     )
-    shown = {
-        name: {"limit": limit[name], "in_use": has.get(name, 0), "reserved": 0} for name in limit
-    }
-    return {"quota_set": {"id": project_id, **shown}}
+    return {"quota_set": {"id": project_id, **quota_details(limit, has)}}
 
 
 def _wanted(call: Call[Any]) -> dict[str, int]:
@@ -149,8 +147,9 @@ async def set_quotas(compute: Compute, call: Call[Any]) -> Json:
     """Set quotas of a project, or of a user in it; below what is used only with `force`."""
     project_id, user_id, wanted = _project(call), _user(call), _wanted(call)
     has = await _used(compute, call, project_id)
+    too_low = [] if asked(call).force else below_usage(wanted, has)
     for name, limit in wanted.items():
-        if 0 <= limit < has.get(name, 0) and not asked(call).force:
+        if name in too_low:
             raise InvalidError(
                 f"Quota limit {limit} for {name} must be greater than or equal to already used and "
                 f"reserved {has[name]}."

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from base64 import b64decode
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 from types import MappingProxyType
 
 from sqlalchemy import select
 
+from atoll import quotas
 from compute import model
 from compute.errors import QuotaError
 from compute.service.work import Ref, Work
@@ -53,9 +55,9 @@ def of_user(work: Work, project_id: str, user_id: str) -> dict[str, int]:
     return next(iter(work.column(found)), {})
 
 
-def set_of_user(work: Work, project_id: str, user_id: str, quotas: Mapping[str, int]) -> None:
+def set_of_user(work: Work, project_id: str, user_id: str, limits: Mapping[str, int]) -> None:
     """Add to the quotas of a user in a project."""
-    merged = {**of_user(work, project_id, user_id), **quotas}
+    merged = {**of_user(work, project_id, user_id), **limits}
     reset_users(work, project_id, user_id)
     work.insert(OF_USERS, project_id=project_id, user_id=user_id, quotas=merged)
 
@@ -82,21 +84,11 @@ def admit(
         QuotaError: fewer than are needed.
     """
     whose = owner or {"project_id": work.caller.project_id, "user_id": work.caller.user_id}
-    for name, limit, has in _limits(work, each, whose["project_id"], whose["user_id"]):
-        most = min(most, (limit - has) // each[name])
-        if most < least:
-            raise QuotaError(name, each[name] * least, has, limit)
-    return most
-
-
-def _limits(
-    work: Work, each: Mapping[str, int], project_id: str, user_id: str
-) -> Iterator[tuple[str, int, int]]:
-    """Yield name, limit and use of each quota that more is wanted of."""
+    project_id, user_id = whose["project_id"], whose["user_id"]
     for limits, user in ((work.caller.quotas, ""), (of_user(work, project_id, user_id), user_id)):
-        names = [name for name in each if each[name] > 0 and limits.get(name, -1) >= 0]
-        has = used(work, project_id, user) if names else {}
-        yield from ((name, limits[name], has[name]) for name in names)
+        usage = partial(used, work, project_id, user)
+        most = quotas.admit(limits, each, usage, QuotaError, least=least, most=most)
+    return most
 
 
 def check_contents(work: Work, attributes: Ref) -> None:

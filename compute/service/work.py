@@ -13,6 +13,7 @@ from sqlalchemy import (
 
 from atoll.agent.loop import wake_up
 from atoll.json_types import Json
+from atoll.quotas import check_quota
 from atoll.sql import notify
 from atoll.sql.transaction import SYSTEM, Caller, Transaction
 from compute import model
@@ -45,15 +46,9 @@ class Work(Transaction):
             self.connection.execute(insert(table).values(id=1, revision=1))
         return int(self.connection.scalar(select(table.c.revision)) or 0)
 
-    def check_quota(self, name: str, wanted: int, used: int) -> None:
-        """See that the caller's project may have more of something.
-
-        Raises:
-            QuotaError: it may not.
-        """
-        limit = self.caller.quotas.get(name, -1)
-        if limit >= 0 and used + wanted > limit:
-            raise QuotaError(name, wanted, used, limit)
+    def check_quota(self, name: str, amount: int, used: int) -> None:
+        """Raise `QuotaError` unless the caller's project may add an amount to what is used."""
+        check_quota(self.caller.quotas, name, lambda: used, QuotaError, amount)
 
     def finish(self) -> None:
         """Notify the hosts whose desired state changed."""

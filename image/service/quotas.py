@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from sqlalchemy import Connection, func, select
 
 from atoll.failures import TooLargeError
+from atoll.quotas import Limits, limit_of, remaining
 from image.model import images, locations
 from image.service.images import IMPORTING, SAVING, UPLOADING
 from image.service.locations import State
 from image.settings import CACHE
-
-Limits: TypeAlias = Mapping[str, int]
 
 COUNT: Final = "image_count_total"
 UPLOADS: Final = "image_count_uploading"
@@ -21,7 +19,6 @@ SIZE: Final = "image_size_total"
 STAGE: Final = "image_stage_total"
 DEFAULTS: Final = {COUNT: 10_000, UPLOADS: 32, SIZE: 4 * 2**20, STAGE: 2**20}
 _UNITS: Final = {COUNT: 1, UPLOADS: 1, SIZE: 2**20, STAGE: 2**20}
-_NO_LIMIT: Final = 2**62
 
 
 def usage(connection: Connection, project_id: str) -> dict[str, int]:
@@ -35,8 +32,8 @@ def room(connection: Connection, limits: Limits, project_id: str, name: str) -> 
     Raises:
         TooLargeError: it has more than it may.
     """
-    limit = limits.get(name, -1)
-    left = _NO_LIMIT if limit < 0 else limit * _UNITS[name] - _used(connection, project_id, name)
+    limit = limit_of(limits, name)
+    left = remaining(limit * _UNITS[name], _used(connection, project_id, name))
     if left < 0:
         unit = " MiB" if _UNITS[name] > 1 else ""
         raise TooLargeError(f"Project {project_id} would be over its quota {name}: {limit}{unit}.")

@@ -14,13 +14,13 @@ from sqlalchemy import ColumnElement, Connection, delete, update
 
 from atoll.failures import ConflictError, InvalidError
 from atoll.listing import ALL, Page, where
+from atoll.quotas import Limits
 from atoll.sql import Ref, TableResource
 from atoll.times import earlier
 from image.model import tasks
 from image.service import images, locations, quotas, uploads
 from image.service.images import ACTIVE, IMAGES, IMPORTING, QUEUED, UPLOADING, Asker
 from image.service.locations import State
-from image.service.quotas import Limits
 from image.settings import CACHE
 
 PENDING, PROCESSING, SUCCESS, FAILURE = STATUSES = ("pending", "processing", "success", "failure")

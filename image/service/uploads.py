@@ -12,6 +12,7 @@ from typing import Any, Final
 from sqlalchemy import Connection
 
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError, TooLargeError
+from atoll.quotas import Limits
 from atoll.sql import Ref, notify
 from atoll.times import earlier
 from atoll.usage import tell_usage
@@ -20,7 +21,6 @@ from image.content import Content
 from image.service import images, locations, quotas
 from image.service.images import ACTIVE, IMAGES, IMPORTING, QUEUED, SAVING, UPLOADING, Asker
 from image.service.locations import LOCATIONS, State
-from image.service.quotas import Limits
 
 SILENCE_S_MAX: Final = 60.0
 """After which a writer or an import counts as dead: its process was killed."""

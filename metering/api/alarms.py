@@ -13,6 +13,7 @@ from starlette.responses import Response
 
 from atoll.failures import InvalidError
 from atoll.listing import Listing, Page
+from atoll.quotas import limit_of
 from atoll.web import Call, Json, Route
 from metering.api.calls import caller_of, json, maker_of, page_of
 from metering.metering import Metering
@@ -174,7 +175,7 @@ async def get_quotas(metering: Metering, call: Call[None]) -> Json:
     """Show how many alarms the caller's project may have, or another one."""
     project_id = call.request.query_params.get("project_id") or call.caller.project_id
     call.allow(project=project_id)
-    limit = (await metering.quotas(project_id)).get("alarms", -1)
+    limit = limit_of(await metering.quotas(project_id), "alarms")
     return {"project_id": project_id, "quotas": [{"resource": "alarms", "limit": limit}]}
 
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, TypeAlias
 from uuid import UUID, uuid5
 
-from sqlalchemy import ColumnElement, Table, func, or_, select, true
+from sqlalchemy import ColumnElement, Table, or_, true
 
 from atoll.json_types import Json
+from atoll.quotas import check_quota
 from atoll.sql.transaction import SYSTEM, Caller, Transaction
 from atoll.times import TimeFormat
 from atoll.world import Moment
@@ -62,22 +64,10 @@ class Work(Transaction):
         }
 
     def check_quota(self, quota: str, table: Table, owner: str = "created_by_project_id") -> None:
-        """See that the caller's project may make one more thing.
-
-        Args:
-            quota: its name.
-            table: of such things.
-            owner: the column that says whose they are.
-
-        Raises:
-            TooManyThingsError: it may not.
-        """
-        limit = self.caller.quotas.get(quota, -1)
-        if limit >= 0:
-            mine = table.c[owner] == self.caller.project_id
-            count = self.connection.scalar(select(func.count()).select_from(table).where(mine)) or 0
-            if count >= limit:
-                raise TooManyThingsError(quota, limit)
+        """Raise `TooManyThingsError` unless the caller's project may own one more row of a table."""
+        count = partial(self.count, table, **{owner: self.caller.project_id})
+        limits = self.caller.quotas
+        check_quota(limits, quota, count, lambda *_: TooManyThingsError(quota, limits[quota]))
 
     def sees(self, table: Table) -> ColumnElement[bool]:
         """Return the condition of what the caller sees: their project's, and what it made."""

@@ -9,6 +9,7 @@ from typing import Annotated, Any
 from pydantic import BaseModel, Field, create_model
 from sqlalchemy import Table
 
+from atoll.quotas import below_usage, quota_details
 from atoll.web import Call, Json, Route
 from identity.service import limits
 from net.api.bodies import Body
@@ -77,20 +78,17 @@ class Quotas:
     async def get_quota_details(self, net: Net, call: Call[None]) -> Json:
         """Show a project's quotas, and what of them is used."""
         used, limit = await self._used(net, _project(call)), await self._limits(net, _project(call))
-        return {
-            "quota": {
-                name: {"limit": limit[name], "used": used[name], "reserved": 0} for name in used
-            }
-        }
+        return {"quota": quota_details({name: limit[name] for name in used}, used, "used")}
 
     async def set_quota(self, net: Net, call: Call[Any]) -> Json:
         """Set quotas of a project; with `check_limit`, none below what it uses."""
         project_id, said = _project(call), call.body.quota
         wanted = said.model_dump(exclude_none=True, include=set(self.defaults))
         if said.check_limit and not said.force:
-            for name, used in (await self._used(net, project_id)).items():
-                if 0 <= wanted.get(name, -1) < used:
-                    raise BadRequest("quota", f"the limit of {name} is below the {used} in use")
+            used = await self._used(net, project_id)
+            if too_low := below_usage(wanted, used):
+                name = too_low[0]
+                raise BadRequest("quota", f"the limit of {name} is below the {used[name]} in use")
         await net.identity.write(limits.set_of_project, self.service, project_id, wanted)
         return await self.get_quota(net, call)
 

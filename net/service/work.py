@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TypeAlias
 
 from sqlalchemy import (
@@ -13,6 +14,7 @@ from sqlalchemy import (
 )
 
 from atoll.json_types import Json
+from atoll.quotas import check_quota
 from atoll.sealer import Sealer
 from atoll.sql.transaction import Transaction
 from net import model
@@ -80,14 +82,9 @@ class Work(Transaction):
         return self.is_admin or row["project_id"] == self.project_id
 
     def check_quota(self, resource: str, table: Table, project_id: str) -> None:
-        """See that a project may have one more of something.
-
-        Raises:
-            OverQuota: it may not.
-        """
-        limit = self.caller.quotas.get(resource, -1)
-        if limit >= 0 and self.count(table, project_id=project_id) >= limit:
-            raise OverQuota([resource])
+        """Raise `OverQuota` unless a project may have one more row in a table."""
+        count = partial(self.count, table, project_id=project_id)
+        check_quota(self.caller.quotas, resource, count, lambda *_: OverQuota([resource]))
 
     def next_revision(self) -> int:
         """Return the revision from which on documents include this transaction; at first 1."""

@@ -12,6 +12,7 @@ from starlette.responses import RedirectResponse
 
 from atoll.booleans import WORDS, parse_boolean
 from atoll.failures import ConflictError, InvalidError
+from atoll.quotas import limit_of, remaining
 from atoll.sql.paging import read_page
 from atoll.web import Call, Json, Limits, Listing, Route
 from orchestration.api import leaving, previews, views
@@ -148,7 +149,7 @@ async def create_stack(state: Orchestration, call: Call[NewStack]) -> Json:
     project_id, identity = project_of(call), state.neighbours.identity
     body, things = await state.read(leaving.adopted, project_id, call.body)
     given = replace(await state.compute(given_by, body), things=things)
-    limit = (await identity.quotas("orchestration", project_id)).get(STACKS_QUOTA, -1)
+    limit = limit_of(await identity.quotas("orchestration", project_id), STACKS_QUOTA)
     await state.read(_check_new, project_id, body.stack_name, limit)
     stack_id = await state.read(Work.new_id)
     design = await _checked(state, call, given, body.stack_name, stack_id)
@@ -180,7 +181,7 @@ def _check_new(work: Work, project_id: str, name: str, limit: int) -> None:
     mine = (table.c.project_id == project_id) & (table.c.deleted_at == "")
     if work.row(select(table.c.id).where(mine, table.c.name == name)):
         raise StackExists(name)
-    if 0 <= limit <= work.count(select(table.c.id).where(mine, table.c.parent_id == "")):
+    if remaining(limit, work.count(select(table.c.id).where(mine, table.c.parent_id == ""))) < 1:
         raise ConflictError(f"You have reached the maximum stacks per project, {limit}.")
 
 

@@ -8,6 +8,7 @@ from pydantic import ConfigDict, Field
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
+from atoll.quotas import limit_of, quota_details
 from atoll.web import Call, Json, enclosed
 from identity.service import limits
 from identity.service.work import Work as IdentityWork
@@ -43,7 +44,7 @@ async def _of(state: Volumes, call: Call[Any], project_id: str) -> dict[str, int
     kinds = await state.read(caller_of(call), types.list_types, is_public=None)
     by_type = (f"{name}_{kind['name']}" for kind in kinds for name in usage.BY_TYPE)
     quotas = await state.quotas(project_id)
-    return {name: quotas.get(name, -1) for name in (*usage.QUOTAS, *by_type)}
+    return {name: limit_of(quotas, name) for name in (*usage.QUOTAS, *by_type)}
 
 
 async def _asked(state: Volumes, call: Call[Any]) -> dict[str, int]:
@@ -76,7 +77,7 @@ async def get_quotas(state: Volumes, call: Call[None]) -> Json:
     shown: Ref = await _of(state, call, project_id)
     if flag(call, "usage"):
         has = await state.read(ITSELF, usage.used, project_id)
-        shown = {one: {"limit": shown[one], "in_use": has[one], "reserved": 0} for one in shown}
+        shown = quota_details(shown, has)
     return {"quota_set": {"id": project_id, **shown}}
 
 

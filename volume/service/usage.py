@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from functools import partial
 from types import MappingProxyType
 
 from sqlalchemy import bindparam, func, select
 
+from atoll.failures import TooLargeError
+from atoll.quotas import admit, limit_of, remaining
 from volume.errors import NoSpaceLeftError, TooLargeVolumeError, TooManyThingsError
 from volume.model import backups, groups, snapshots, types, volumes
 from volume.service.work import Ref, Work
@@ -76,18 +79,17 @@ def check_type(work: Work, type_id: str, more: Mapping[str, int]) -> None:
 
 
 def _check(work: Work, more: Mapping[str, int]) -> None:
-    limits = work.caller.quotas
-    limited = [name for name in more if more[name] and limits.get(name, -1) >= 0]
-    has = used(work, work.caller.project_id) if limited else Counter()
-    for name in limited:
-        if has[name] + more[name] > limits[name]:
-            if name.startswith(("gigabytes", "backup_gigabytes")):
-                raise NoSpaceLeftError(name, more[name], has[name], limits[name])
-            raise TooManyThingsError(name, limits[name])
+    admit(work.caller.quotas, more, partial(used, work, work.caller.project_id), _over_quota)
+
+
+def _over_quota(name: str, requested: int, in_use: int, limit: int) -> TooLargeError:
+    if name.startswith(("gigabytes", "backup_gigabytes")):
+        return NoSpaceLeftError(name, requested, in_use, limit)
+    return TooManyThingsError(name, limit)
 
 
 def check_size(work: Work, size_gib: int) -> None:
     """See that a volume may be so large; raises as `check`."""
-    most = work.caller.quotas.get("per_volume_gigabytes", -1)
-    if 0 <= most < size_gib:
-        raise TooLargeVolumeError(size_gib, most)
+    limit = limit_of(work.caller.quotas, "per_volume_gigabytes")
+    if remaining(limit, size_gib) < 0:
+        raise TooLargeVolumeError(size_gib, limit)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from atoll.failures import FormattedFailure
+from atoll.quotas import check_quota
 from net import model
 from net.errors import BalancerNotFound, BalancerQuota, TooMany
 from net.service.kinds import Kind
@@ -33,12 +35,8 @@ class Part(Kind):
 
     def create(self, work: Work, ref: Ref) -> Ref:
         """Keep something new, if the project may have it."""
-        if (
-            0
-            <= work.caller.quotas.get(self.table.name, -1)
-            <= work.count(self.table, project_id=ref["project_id"])
-        ):
-            raise BalancerQuota(self.name)
+        count = partial(work.count, self.table, project_id=ref["project_id"])
+        check_quota(work.caller.quotas, self.table.name, count, lambda *_: BalancerQuota(self.name))
         _revise(work, ref)
         return Kind.create(self, work, ref)
 
