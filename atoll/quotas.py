@@ -17,7 +17,7 @@ _UNBOUNDED: Final = 2**62
 Limits: TypeAlias = Mapping[str, int]
 """Limits by resource name. A resource that is missing is unlimited."""
 OverQuota: TypeAlias = Callable[[str, int, int, int], Failure]
-"""Returns an API's error from the resource's name, the amounts requested and used, and the limit."""
+"""Builds an API's error from the resource's name, the amounts requested and used, and the limit."""
 
 
 def limit_of(limits: Limits, name: str) -> int:

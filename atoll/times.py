@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from enum import StrEnum
+
+_EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 class TimeFormat(StrEnum):
@@ -21,7 +23,7 @@ def format_time(time_s: float, time_format: TimeFormat = TimeFormat.SECONDS) -> 
 
 def format_time_ms(time_ms: int, time_format: TimeFormat = TimeFormat.SECONDS) -> str:
     """Format a time in milliseconds."""
-    return format_time(time_ms / 1000, time_format)
+    return (_EPOCH + timedelta(milliseconds=time_ms)).strftime(time_format)  # floats would round
 
 
 def parse_datetime(text: str) -> datetime:

@@ -26,6 +26,8 @@ class UnknownCallerError(UnauthenticatedError):
         reason: what was wrong.
     """
 
+    wire_name = "UnknownCallerError"
+
     def __init__(self, reason: str, message: str = "") -> None:
         self.reason = reason
         super().__init__(message or "The request you have made requires authentication.")
@@ -40,6 +42,8 @@ class MoreMethodsError(UnknownCallerError):
         rules: sets of methods; one complete set is enough.
     """
 
+    wire_name = "MoreMethodsError"
+
     def __init__(
         self, user_id: str, methods: tuple[str, ...], rules: Sequence[Sequence[str]]
     ) -> None:
@@ -52,17 +56,24 @@ class MoreMethodsError(UnknownCallerError):
 class ForbiddenError(failures.ForbiddenError):
     """The caller lacks the permission, or the present state forbids it for everyone."""
 
+    wire_name = "ForbiddenError"
+
     def __init__(
         self, message: str = "You are not authorized to perform the requested action."
     ) -> None:
         super().__init__(message)
 
 
-MissingError = NotFoundError
+class MissingError(NotFoundError):
+    """A resource of identity was not found."""
+
+    wire_name = "MissingError"
 
 
 class ConflictError(failures.ConflictError):
     """The request contradicts an existing resource."""
+
+    wire_name = "ConflictError"
 
     def __init__(self, kind: str, details: str) -> None:
         super().__init__(f"Conflict occurred attempting to store {kind} - {details}.")

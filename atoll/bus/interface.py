@@ -42,6 +42,8 @@ finished. After any other error a cast or a notification is retried a few times.
 class CallTimeoutError(UnavailableError):
     """Nobody answered in time. The requested work may have been done all the same."""
 
+    wire_name = "CallTimeoutError"
+
 
 class Bus(Protocol):
     """Delivers messages, each at least once."""

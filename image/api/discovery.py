@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 from urllib.parse import urlsplit
 
+from atoll.quotas import limit_of
 from atoll.sql import Ref
 from atoll.web import Call, Json, Route
 from image.asking import Images
@@ -56,7 +57,9 @@ async def get_usage(images: Images, call: Call[None]) -> Json:
     """Show the project's quotas, and what it uses of them."""
     limits = await images.data.limits(call.own_project())
     used = await images.database.read(quotas.usage, call.own_project())
-    return {"usage": {name: {"limit": limits.get(name, -1), "usage": used[name]} for name in used}}
+    return {
+        "usage": {name: {"limit": limit_of(limits, name), "usage": used[name]} for name in used}
+    }
 
 
 ROUTES = (

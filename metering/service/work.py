@@ -64,7 +64,7 @@ class Work(Transaction):
         }
 
     def check_quota(self, quota: str, table: Table, owner: str = "created_by_project_id") -> None:
-        """Raise `TooManyThingsError` unless the caller's project may own one more row of a table."""
+        """Raise `TooManyThingsError` unless the caller's project may add a row to a table."""
         count = partial(self.count, table, **{owner: self.caller.project_id})
         limits = self.caller.quotas
         check_quota(limits, quota, count, lambda *_: TooManyThingsError(quota, limits[quota]))

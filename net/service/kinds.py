@@ -73,7 +73,7 @@ class Kind(TableOperations[Work]):
         """Return a resource that the caller sees.
 
         Raises:
-            FormattedFailure: there is none.
+            Failure: there is none.
         """
         row = self.get(work, resource_id)
         if not work.owns(row) and not work.exists(self.table.c.id == resource_id, self.seen(work)):
@@ -84,7 +84,7 @@ class Kind(TableOperations[Work]):
         """Return a resource that the caller may change.
 
         Raises:
-            FormattedFailure: there is none, or it is only shared with them.
+            Failure: there is none, or it is only shared with them.
         """
         row = self.see(work, resource_id)
         if not work.owns(row):

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from sqlalchemy import select
 
+from atoll.quotas import limit_of
 from orchestration.cloudformation.asking import Account, Answer, reads, stack_arn
 from orchestration.cloudformation.errors import Refusal
 from orchestration.cloudformation.forms import (
@@ -275,7 +276,7 @@ async def describe_account_limits(account: Account, _asked: OfAnyStack) -> Answe
     """Show how many stacks the project may have."""
     identity = account.state.neighbours.identity
     limits = await identity.quotas("orchestration", account.project_id)
-    return {"AccountLimits": [{"Name": "StackLimit", "Value": limits.get("stacks", -1)}]}
+    return {"AccountLimits": [{"Name": "StackLimit", "Value": limit_of(limits, "stacks")}]}
 
 
 ROUTES: Final = (

@@ -1,0 +1,84 @@
+"""The services use the shared mechanisms in `atoll/`, and keep no copies of them."""
+
+import graphlib
+import importlib
+import re
+
+import pytest
+from source_tree import LAYERS, Source, imported_modules, sources
+
+from atoll.failures import Failure
+
+SERVICES = LAYERS[LAYERS.index("identity") :]
+
+# What to use instead → the source text that betrays a copy, and an example of that text.
+COPIES = {
+    "atoll.sql.transaction.Caller": (r"^class Caller\b", "class Caller:"),
+    "atoll.sql.transaction.Transaction": (r"^class (Work|\w*Transaction):", "class Work:"),
+    "Transaction.rows and Transaction.row": (
+        r"def rows?\(self, \w+: (Select|Executable|Any)",
+        "def rows(self, statement: Select[Any])",
+    ),
+    "atoll.sql.runner.TransactionRunner": (
+        r"async def (read|until)\(\s*self,\s*(caller: Caller|function: Callable\[\[)",
+        "async def read(\n    self,\n    caller: Caller,",
+    ),
+    "NotFoundError.template or FormattedFailure": (
+        r"self\.args = ",
+        "self.args = (sentence,)",
+    ),
+    "atoll.failures.wire_name_of": (r"type\(failure\)\.__name__", "type(failure).__name__"),
+    "atoll.web.errors.fault_body": (r'"computeFault"', 'names.get(status, "computeFault")'),
+    "atoll.times.format_time": (r"%Y-%m-%dT", 'f"{now:%Y-%m-%dT%H:%M:%SZ}"'),
+    "atoll.times.parse_datetime": (r"datetime\.fromisoformat", "datetime.fromisoformat(text)"),
+    "atoll.booleans.parse_boolean": (
+        r'\((?=[^()\n]*"true")(?=[^()\n]*"1")("\w*", )+"\w*"\)',
+        'text in ("1", "true", "yes")',
+    ),
+    "atoll.ids.new_uuid": (r"UUID\(bytes=[\w.]*randbytes", "UUID(bytes=random.randbytes(16))"),
+    "atoll.sql.columns": (
+        r"return Column\(name, (String\(length\)|Text|BigInteger|Boolean|JSON), nullable=False",
+        "return Column(name, Boolean, nullable=False, default=False)",
+    ),
+    "atoll.quotas": (
+        r"(quotas|limits)(\(.*\))?\)?\.get\([\w.\"]+, -1\)|\"reserved\": 0\}",
+        "limit = caller.quotas.get(name, -1)",
+    ),
+}
+
+
+@pytest.mark.parametrize("shared", COPIES)
+def test_no_service_keeps_a_copy(shared):
+    pattern, example = COPIES[shared]
+    assert re.search(pattern, example, re.MULTILINE)
+    copies = [
+        source.name
+        for source in sources(*SERVICES)
+        # A migration repeats its column types, so that later changes cannot affect it.
+        if "/migrations/" not in source.name and re.search(pattern, source.text, re.MULTILINE)
+    ]
+    assert not copies, f"use {shared}"
+
+
+@pytest.mark.parametrize(
+    "module",
+    ["atoll.failures", "identity.errors", "metering.errors", "net.errors", "orchestration.errors"],
+)
+def test_errors_whose_type_clients_see_state_their_wire_name(module):
+    values = vars(importlib.import_module(module)).values()
+    errors = [value for value in values if isinstance(value, type) and issubclass(value, Failure)]
+    assert errors
+    assert [error.__name__ for error in errors if "wire_name" not in vars(error)] == []
+
+
+def module_of(source: Source) -> str:
+    return source.name.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+
+
+def test_the_sql_package_has_no_import_cycle():
+    graph = {
+        module_of(source): {module for _, module in imported_modules(source)}
+        for source in sources("atoll/sql")
+    }
+    graphlib.TopologicalSorter(graph).prepare()  # raises CycleError
+    assert "atoll.sql.outbox" in graph["atoll.sql.database"]
