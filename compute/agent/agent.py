@@ -186,6 +186,8 @@ class Agent:
         if found is not None and not self._is_ours(found):
             case.problem = "what runs in its place was not started by this cloud"
             return liveness.COMPUTE.report_s
+        if wish.guest and found:
+            self._steps.grant_disks(wish.guest)
         if wish.guest and wish.guest.migration:
             self._moves.follow(wish.guest, wish.guest.migration, found, nursery)
             return REPEAT_S

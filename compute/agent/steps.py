@@ -11,12 +11,15 @@ import trio
 
 from atoll.agent.liveness import CALL_DEADLINE_S
 from atoll.bus import Bus
+from atoll.log import get_logger
 from compute.agent import plan
-from compute.driver.interface import Driver, Tap
+from compute.driver.interface import Driver, DriverError, Granting, Tap
 from compute.streams import Buffered
 from compute.wanted import DRIVES, Guest
 
 STARTS_AT_ONCE = 4
+
+log = get_logger()
 
 TakeTap = Callable[[str], Awaitable[Tap]]
 """Returns the tap of a port, once its rules stand; raises `Failure`."""
@@ -61,6 +64,14 @@ class Steps:
                 await driver.grow(guest_id, vcpus, memory_mib)
             case plan.GrowDisk(disk):
                 await driver.grow_disk(guest_id, disk)
+
+    def grant_disks(self, guest: Guest) -> None:
+        """Let a running guest reconnect to its disks. A failure must not keep it from stopping."""
+        if isinstance(self._driver, Granting):
+            try:
+                self._driver.grant_disks(guest)
+            except DriverError as error:
+                log.warning("a guest's disks cannot be granted", guest=guest.id, reason=str(error))
 
     async def receive(self, guest: Guest, stream: Buffered) -> None:
         """Take a guest from another host, in place of what is left of an earlier stay."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from atoll.world import Stream
 from compute.streams import Buffered
@@ -361,4 +361,16 @@ class Driver(Protocol):
 
         Raises:
             DriverError: it is not there, or does not answer.
+        """
+
+
+@runtime_checkable
+class Granting(Protocol):
+    """A driver whose guests run as other users, which need a grant for each disk."""
+
+    def grant_disks(self, guest: Guest) -> None:
+        """Let a running guest reconnect to its disks, even if an earlier release started it.
+
+        Raises:
+            DriverError: a grant cannot be stored.
         """

@@ -21,6 +21,7 @@ from native.volume import BLOCK_BYTES
 from storage.volume.copying import Scratch
 from storage.volume.errors import VolumeError
 from storage.volume.nbd.client import open_export
+from storage.volume.nbd.grants import public_name
 
 PIECE_BYTES: Final = 4 * 2**20
 HEAD_BYTES: Final = 512
@@ -106,13 +107,13 @@ class Images:
                 raise VolumeError(f"the image is damaged or cut off: {reason}")
         async with self._scratch.filling(name, size_bytes, facts.st_blocks * 512) as uri:
             target = ("-n", "--target-is-zero", "-O", "raw")
-            return await _convert(source, *target, f"json:{json.dumps(image)}", uri)
+            return await _convert(source, *target, f"json:{json.dumps(image)}", public_name(uri))
 
     async def save(self, name: str, snapshot: str | None, target: BinaryIO, format_: str) -> None:
         """Write a snapshot, or a volume as it is now, to a stream or an empty file."""
         facts = os.fstat(target.fileno())
         async with self._scratch.frozen(name, snapshot) as state:
-            arguments = ("-f", "raw", "-O", format_, state.uri)
+            arguments = ("-f", "raw", "-O", format_, public_name(state.uri))
             if stat.S_ISREG(facts.st_mode) and not facts.st_size:
                 await _convert(target, *arguments, f"/dev/fd/{target.fileno()}")
             elif format_ == "raw":

@@ -71,3 +71,10 @@ def targets_of(domain: str) -> dict[str, str]:
         for disk in disks
         for alias, target in zip(disk.findall("alias"), disk.findall("target"), strict=False)
     }
+
+
+def qemu_uid(capabilities: str) -> int:
+    """Return the user that libvirt runs all guests as, from the XML of its capabilities."""
+    host = fromstring(capabilities)  # noqa: S314 - libvirt's own
+    label = host.findtext("host/secmodel[model='dac']/baselabel", "+0:+0")
+    return int(label.partition(":")[0])

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 import libvirt
 import trio
+from pydantic import ValidationError
 
 from atoll.errors import OperatorError
 from atoll.qmp import RefusedError
@@ -24,7 +25,13 @@ from compute.driver.interface import (
     Tap,
 )
 from compute.driver.libvirt import domain as domains
-from compute.driver.libvirt.description import ALIAS, domain_xml, serial_socket
+from compute.driver.libvirt.description import (
+    ALIAS,
+    domain_xml,
+    qemu_uid,
+    serial_socket,
+    targets_of,
+)
 from compute.driver.qemu.diagnostics import diagnose
 from compute.driver.qemu.folder import DRIVE, GuestFolder, Spec
 from compute.driver.qemu.machine import LOOK_DEADLINE_S
@@ -68,6 +75,7 @@ class LibvirtDriver(Stationary):
         self._program = program
         self._world = world
         self._connection: Any = None
+        self._uid = 0
         self._seen: object = None
 
     async def describe(self) -> Host:
@@ -117,6 +125,7 @@ class LibvirtDriver(Stationary):
         def create(connection: Any) -> None:
             folder.make()
             folder.write(spec)
+            self._allow(guest.id, guest.disks)
             if drive:
                 self._world.disk.replace(folder.path / DRIVE, drive)
                 folder.path.chmod(0o711)  # libvirt gives the file itself to QEMU's user
@@ -151,6 +160,7 @@ class LibvirtDriver(Stationary):
                 if domain.isActive():
                     domain.destroy()
                 domain.undefine()
+            self._of(guest_id).grants.revoke()
 
         await self._call(guest_id, end)
 
@@ -161,7 +171,23 @@ class LibvirtDriver(Stationary):
 
     async def plug_disk(self, guest_id: str, disk: Disk) -> None:
         """Give a guest a disk."""
-        await self._do(guest_id, lambda domain: domains.plug_disk(domain, disk))
+
+        def plug(domain: Any) -> None:
+            self._allow(guest_id, [disk])
+            domains.plug_disk(domain, disk)
+
+        await self._do(guest_id, plug)
+
+    def grant_disks(self, guest: Guest) -> None:
+        """See `compute.driver.interface.Granting`."""
+        try:
+            if self._connection is not None and self._of(guest.id).processes():
+                self._allow(guest.id, guest.disks)
+        except (OSError, DiskError, ValidationError) as error:
+            raise DriverError(guest.id, str(error)) from error
+
+    def _allow(self, guest_id: str, disks: Iterable[Disk]) -> None:
+        self._of(guest_id).grants.allow(self._uid, disks)
 
     async def plug_port(self, guest_id: str, port_id: str, tap: Tap) -> None:
         """Give a guest an interface."""
@@ -169,7 +195,13 @@ class LibvirtDriver(Stationary):
 
     async def unplug(self, guest_id: str, device_id: str) -> None:
         """Ask a guest to let go of a disk or port."""
-        await self._do(guest_id, lambda domain: domains.unplug(domain, device_id))
+
+        def unplug(domain: Any) -> None:
+            domains.unplug(domain, device_id)
+            if device_id not in targets_of(domain.XMLDesc()):
+                self._of(guest_id).grants.revoke(device_id)
+
+        await self._do(guest_id, unplug)
 
     async def grow_disk(self, guest_id: str, disk: Disk) -> None:
         """Tell a guest the new size of a disk."""
@@ -256,13 +288,14 @@ class LibvirtDriver(Stationary):
 
         def run() -> T:
             if self._connection is None or not self._connection.isAlive():
-                self._connection = libvirt.open(URI)
+                connection = libvirt.open(URI)
+                self._uid, self._connection = qemu_uid(connection.getCapabilities()), connection
             return work(self._connection)
 
         try:
             with trio.move_on_after(deadline_s):
                 return await self._world.threads.run_apart(run)
-        except (libvirt.libvirtError, RefusedError, DiskError, OSError) as error:
+        except (libvirt.libvirtError, RefusedError, DiskError, OSError, ValidationError) as error:
             raise DriverError(guest_id, str(error)) from error
         raise DriverError(guest_id, "libvirtd does not answer")
 

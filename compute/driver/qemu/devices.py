@@ -12,6 +12,7 @@ from uuid import UUID
 
 from compute.driver.interface import Tap
 from compute.wanted import Disk
+from storage.volume.nbd.grants import public_name
 
 RECONNECT_S = 5
 """So long a guest's reads and writes wait for a disk that went away. Then the guest is stopped
@@ -46,8 +47,8 @@ def socket_of(disk: Disk) -> Path:
 
 
 def export_of(disk: Disk) -> str:
-    """Return the name that a disk is served under."""
-    return unquote(urlsplit(disk.uri).path[1:])
+    """Return the public name of a disk's export, which may appear on a command line."""
+    return public_name(unquote(urlsplit(disk.uri).path[1:]))
 
 
 def disk_node(disk: Disk, folders: Mapping[str, int]) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import aclosing, asynccontextmanager, contextmanager
+from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -76,7 +76,9 @@ async def open_qemu(
     users, cgroups = GuestUsers.own(), delegated(settings.cgroup)
     program = await examine(settings, users)
     async with trio.open_nursery() as nursery:
-        yield QemuDriver(folder, program, users, cgroups, world, nursery)
+        driver = QemuDriver(folder, program, users, cgroups, world, nursery)
+        driver.grant_first_disks()
+        yield driver
         nursery.cancel_scope.cancel()
 
 
@@ -166,6 +168,7 @@ class QemuDriver:
         with _blaming(guest_id):
             self._of(guest_id).drop_saved()
             await self._end(guest_id)
+            self._of(guest_id).grants.revoke()
 
     async def forget(self, guest_id: str) -> None:
         """End a guest and remove its folder."""
@@ -177,7 +180,23 @@ class QemuDriver:
     async def plug_disk(self, guest_id: str, disk: Disk) -> None:
         """Give a guest a disk."""
         with _blaming(guest_id):
-            await (await self._reach(guest_id)).plug_disk(disk)
+            machine = await self._reach(guest_id)
+            self._of(guest_id).grants.allow(self._users.uid(machine.spec.user), [disk])
+            await machine.plug_disk(disk)
+
+    def grant_disks(self, guest: Guest) -> None:
+        """See `compute.driver.interface.Granting`."""
+        folder = self._of(guest.id)
+        with _blaming(guest.id):
+            if folder.is_held() and (spec := folder.read()):
+                folder.grants.allow(self._users.uid(spec.user), guest.disks)
+
+    def grant_first_disks(self) -> None:
+        """Let guests of an earlier release reconnect to their disks before control answers."""
+        for folder in map(self._of, self._ids()):
+            if (spec := folder.read()) and not folder.grants.exists():
+                with suppress(DriverError):  # the agent tries again, and logs the reason
+                    self.grant_disks(spec.guest)
 
     async def plug_port(self, guest_id: str, port_id: str, tap: Tap) -> None:
         """Give a guest an interface."""
@@ -187,7 +206,8 @@ class QemuDriver:
     async def unplug(self, guest_id: str, device_id: str) -> None:
         """Ask a guest to let go of a disk or port."""
         with _blaming(guest_id):
-            await (await self._reach(guest_id)).unplug(device_id)
+            if await (await self._reach(guest_id)).unplug(device_id):
+                self._of(guest_id).grants.revoke(device_id)
 
     async def read_console(self, guest_id: str, size_bytes_max: int) -> bytes:
         """Return the end of what a guest wrote to its serial console."""
@@ -298,7 +318,9 @@ class QemuDriver:
                     spec = self._specify(cloud, guest, folder, folders)
                     if incoming:
                         spec, fds["state"] = transfer.adopt(incoming[0], spec), incoming[1]
+                    folder.grants.revoke()  # of a process that died
                     folder.write(spec)
+                    folder.grants.allow(self._users.uid(spec.user), guest.disks)
                     command = command_line(spec, self._users, fds, taps)
                     ports = (taps[port].fd for port in guest.ports)
                     inherited = (*fds.values(), *folders.values(), *ports)

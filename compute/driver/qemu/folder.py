@@ -1,6 +1,7 @@
 """The folder of one guest: what it was started with, its sockets, its process and its console.
 
     spec.json     what QEMU was started with, written before the start
+    grants.json   the exports that its user may open
     pid           QEMU's process; locked for as long as it lives, whoever lives besides
     qmp, qmp2     its monitor: for the agent, and for people
     serial        its serial console
@@ -31,6 +32,7 @@ from atoll.world import Disk as FileSystem
 from atoll.world import read_file
 from compute.driver.interface import Found, Phase
 from compute.driver.qemu.devices import explain
+from compute.driver.qemu.grants import GuestGrants
 from compute.streams import FRAME_SIZE_BYTES_MAX
 from compute.wanted import CloudId, Guest
 
@@ -99,11 +101,13 @@ class GuestFolder:
 
     Attributes:
         path: where it is.
+        grants: the exports that the guest's user may open.
     """
 
     def __init__(self, files: FileSystem, path: Path) -> None:
         """Take a folder that may not be there."""
         self.path = path
+        self.grants = GuestGrants(files, path)
         self._files = files
 
     def make(self) -> None:

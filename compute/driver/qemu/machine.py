@@ -196,17 +196,18 @@ class Machine:
             await self._drop_netdev(name)
             raise
 
-    async def unplug(self, device_id: str) -> None:
-        """Ask for a device back; what stands behind it goes as soon as the guest let go."""
+    async def unplug(self, device_id: str) -> bool:
+        """Ask the guest to release a device; return True once it has, and its backend is gone."""
         name = device_name(device_id)
         kind = (await self._plugged()).get(device_id)
         if kind is None:
             await self._drop_node(name)
-            return
+            return True
         if "net" in kind:
             await self._drop_netdev(name)  # no frame passes from now on, and the tap is free
         with suppress(RefusedError):  # it was asked already, and not long ago
             await self.monitor.execute("device_del", {"id": name})
+        return False
 
     async def _plugged(self) -> Mapping[str, str]:
         """Return the kinds of the disks and ports that the guest has, by their ids."""

@@ -66,9 +66,13 @@ class GuestUsers:
             raise OperatorError(f"all {self.count} users for guests are taken")
         return number
 
+    def uid(self, number: int) -> int:
+        """Return the id of one of the users."""
+        return self.first_user + number
+
     def command(self, number: int) -> tuple[str, ...]:
         """Return what is put before a command to have it run as one of the users."""
-        user, group = self.first_user + number, self.first_group + number
+        user, group = self.uid(number), self.first_group + number
         if self.is_root:
             groups = "--clear-groups" if self.kvm_group is None else f"--groups={self.kvm_group}"
             return ("setpriv", f"--reuid={user}", f"--regid={group}", groups, "--")

@@ -12,6 +12,7 @@ from storage.data_folder import StorageFolder
 from storage.volume.errors import VolumeError
 from storage.volume.hosting.tcp import listen, server_tls
 from storage.volume.nbd.exports import Exports
+from storage.volume.nbd.grants import Grants
 from storage.volume.nbd.server import serve
 
 
@@ -50,10 +51,10 @@ class Doors:
         path = self._folder.volume_socket
         self._world.disk.make_folder(path.parent)
         listener = await self._world.network.listen(str(path))
-        # Guests run as other users, and get the folder as a descriptor. Exports have secret names.
+        # Guests run as other users, and get the folder as a descriptor. They need grants.
         await trio.Path(path.parent).chmod(0o711)
         await trio.Path(path).chmod(0o666)
-        self._nursery.start_soon(serve, listener, self._exports)
+        self._nursery.start_soon(serve, listener, self._exports, None, Grants(path.parent))
         if self._world.disk.entries(self._tls):
             await self.open_remote()
 

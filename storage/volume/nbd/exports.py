@@ -1,7 +1,10 @@
 """The names under which clients find volumes, and who may use which.
 
     [POOL/]VOLUME:TOKEN       an attachment of this node; the token is its secret
+    [POOL/]VOLUME:id-HASH     its public name, on the Unix socket only
     [POOL/]VOLUME@SNAPSHOT    a snapshot, for the owner of the data folder
+
+Other users of this machine also need a grant (`storage.volume.nbd.grants`).
 
 An attachment that ended is refused for ever. So a client that comes back after a failure never
 takes older data for those that it had.
@@ -25,6 +28,7 @@ from storage.volume.errors import EndedError, InUseError
 from storage.volume.export import Export, FrozenExport
 from storage.volume.front.attached import Attached
 from storage.volume.model import DEFAULT_POOL, NAME
+from storage.volume.nbd.grants import fingerprint
 from storage.volume.volumes import Volumes
 from storage.volume.waiting import Signal
 
@@ -92,6 +96,7 @@ class Exports:
         trust: Trust = Trust.OWNER,
         disconnect: Callable[[], None] = lambda: None,
         has_left: Callable[[], bool] = lambda: False,
+        is_granted: Callable[[str], bool] = lambda _: False,
     ) -> AsyncIterator[Export]:
         """Serve an export.
 
@@ -111,7 +116,11 @@ class Exports:
             snapshot = await volumes.stored(register, rest)
             reader, uses = volumes.readers.of(register.family), snapshot.id
             export = FrozenExport(reader, PageMap(snapshot.root or 0), snapshot.size_bytes)
-        elif register and (attachment := self._attachment(register, rest, trust)):
+        elif (
+            register
+            and (attachment := self._attachment(register, rest, trust))
+            and (trust != Trust.LOCAL or is_granted(name))
+        ):
             uses = attachment.token
             export = Attached(register, attachment, volumes.route(register.ref), volumes.owner)
         else:
@@ -128,7 +137,9 @@ class Exports:
 
     def _attachment(self, register: Register, token: str, trust: Trust) -> Attachment | None:
         for one in register.attachments:
-            if hmac.compare_digest(one.token.encode(), token.encode()) and one.node == self._node:
+            is_named = trust != Trust.REMOTE and token == fingerprint(one.token)
+            is_named |= hmac.compare_digest(one.token.encode(), token.encode())
+            if is_named and one.node == self._node:
                 return one if one.is_remote or trust != Trust.REMOTE else None
         return None
 

@@ -16,6 +16,7 @@ from atoll.world import Listener, Stream
 from atoll.world.real import SocketStream, peer_uid
 from atoll.world.tls import TlsContext
 from storage.volume.nbd.exports import Exports, Trust
+from storage.volume.nbd.grants import Grants
 from storage.volume.nbd.negotiation import Incoming, Negotiation, Offer, ProtocolError
 from storage.volume.nbd.transmission import Connection
 
@@ -27,19 +28,25 @@ KEEPALIVE_S: Final = 10
 log = get_logger()
 
 
-async def serve(listener: Listener, exports: Exports, tls: TlsContext | None = None) -> None:
+async def serve(
+    listener: Listener,
+    exports: Exports,
+    tls: TlsContext | None = None,
+    grants: Grants | None = None,
+) -> None:
     """Serve all who connect, for ever. On cancel: all connections are closed.
 
     Args:
         listener: where they do.
         exports: what is served.
         tls: if given, they are on other machines, and have to use it.
+        grants: what other users of this machine may open; without it, nothing.
     """
     free = trio.Semaphore(CONNECTIONS_MAX)
 
     async def serve_and_release(stream: Stream) -> None:
         with trio.CancelScope() as scope:
-            await _serve_client(stream, exports, tls, scope.cancel)
+            await _serve_client(stream, exports, tls, grants, scope.cancel)
         free.release()
 
     try:
@@ -53,9 +60,17 @@ async def serve(listener: Listener, exports: Exports, tls: TlsContext | None = N
 
 
 async def _serve_client(
-    stream: Stream, exports: Exports, tls: TlsContext | None, disconnect: Callable[[], None]
+    stream: Stream,
+    exports: Exports,
+    tls: TlsContext | None,
+    grants: Grants | None,
+    disconnect: Callable[[], None],
 ) -> None:
-    is_owner = peer_uid(stream) in (None, 0, os.geteuid())
+    def is_granted(export: str) -> bool:
+        return grants is not None and uid is not None and grants.allows(uid, export)
+
+    uid = peer_uid(stream)
+    is_owner = uid in (None, 0, os.geteuid())
     trust = Trust.REMOTE if tls else Trust.OWNER if is_owner else Trust.LOCAL
     incoming = Incoming(stream)
     try:
@@ -67,6 +82,7 @@ async def _serve_client(
                     trust=trust,
                     disconnect=disconnect,
                     has_left=partial(_has_left, stream),
+                    is_granted=is_granted,
                 ),
                 exports.names if trust == Trust.OWNER else None,
                 tls,

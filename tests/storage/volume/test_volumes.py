@@ -25,8 +25,9 @@ from storage.volume.errors import (
     UnreachableError,
     VolumeError,
 )
-from storage.volume.model import Limits, Rate, Usage
+from storage.volume.model import Limits, Mode, Rate, Usage
 from storage.volume.nbd.exports import Trust
+from storage.volume.nbd.grants import public_name
 from storage.volume.segments import ordering
 from storage.volume.segments.copies import capacity_bytes
 from storage.volume.segments.reading import Reader
@@ -208,9 +209,13 @@ async def test_strangers_get_only_what_was_attached_for_them(autojump_clock: Moc
     async with nodes() as (node,):
         await node.volumes.snapshot(A, "s")
         local = await node.attach()
-        async with node.process.exports.open(local, Trust.LOCAL):
-            pass
-        for name, trust in (("a@s", Trust.LOCAL), ("a@s", Trust.REMOTE), (local, Trust.REMOTE)):
+        remote = f"a:{(await node.volumes.attach(A, 'far', Mode.BESIDE, is_remote=True)).token}"
+        for name in (local, public_name(local)):
+            async with node.process.exports.open(name, Trust.LOCAL, is_granted=lambda _: True):
+                pass
+        refused = [(name, Trust.LOCAL) for name in ("a@s", local, public_name(local), remote)]
+        refused += [(name, Trust.REMOTE) for name in ("a@s", local, public_name(remote))]
+        for name, trust in refused:
             with pytest.raises(EndedError):
                 async with node.process.exports.open(name, trust):
                     pass

@@ -62,6 +62,8 @@ class FilesDriver:
         for path, mode in ((exports, 0o700), (sockets_folder(exports), 0o711)):
             self._files.make_folder(path)
             path.chmod(mode)
+        for export_id in self._files.entries(exports):  # earlier releases let everyone connect
+            self._export(export_id).restrict()
 
     def _prepare(self) -> None:
         self._files.make_folder(self._disks)

@@ -9,7 +9,7 @@ QEMU locks the file that it serves, so no second process can write to it.
 
 The sockets that guests connect to stand together in the folder `sockets`, named by the attachment.
 A guest gets there by a descriptor that the agent of guests hands it when it starts, also for disks
-that are plugged in later. It can open a socket whose name it was told, and list none.
+that are plugged in later. It can open only the sockets that were granted to its user.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ import trio
 from atoll.qmp import Monitor, RefusedError, open_monitor
 from atoll.world import World, read_file
 from storage.volume.model import Limits
+from storage.volume.nbd.grants import Grants
 from volume.driver.files.program import run
 from volume.driver.interface import DriverError
 from volume.wanted import Open
@@ -104,7 +105,11 @@ class Export:
         for path in (self._socket, self._folder / "qmp", self._folder / "pid"):
             self._files.unlink(path)
         await run(*self._command(disk), folder=self._folder, deadline_s=START_DEADLINE_S)
-        self._socket.chmod(0o666)
+        self.restrict()
+
+    def restrict(self) -> None:
+        """Let only the guest that has a grant connect; connections that exist are kept."""
+        Grants(self._socket.parent).restrict_socket(self.id)
 
     async def stop(self) -> None:
         """End the process. On cancel: it may be there yet.

@@ -1,0 +1,86 @@
+"""Lets the user of one guest open that guest's disks, and takes that back.
+
+A uid goes to another guest later. So each grant is recorded in the guest's folder before it is
+made, and the record is removed only after the grant.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from pydantic import TypeAdapter
+
+from atoll.world import Disk as FileSystem
+from atoll.world import read_file
+from compute.driver.qemu.devices import export_of, socket_of
+from compute.wanted import Disk
+from storage.volume.nbd.grants import Grants
+
+_RECORD_SIZE_BYTES_MAX = 256 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class _Grant:
+    disk_id: str
+    uid: int
+    sockets: Path
+    export: str
+
+
+@dataclass(frozen=True, slots=True)
+class _Record:
+    grants: tuple[_Grant, ...]
+    version: Literal[1] = 1
+
+
+_RECORD = TypeAdapter(_Record)
+
+
+class GuestGrants:
+    """The grants of the guest in a folder. Methods raise OSError, DiskError or ValidationError."""
+
+    def __init__(self, files: FileSystem, folder: Path) -> None:
+        self._files = files
+        self._path = folder / "grants.json"
+
+    def exists(self) -> bool:
+        """Return whether the guest has any grant."""
+        return self._path.exists()
+
+    def allow(self, uid: int, disks: Iterable[Disk]) -> None:
+        """Let the guest's user open some disks."""
+        # The folder of the sockets may be a link that exists only while the cloud runs.
+        wanted = [
+            _Grant(one.id, uid, socket_of(one).parent.resolve(), export_of(one)) for one in disks
+        ]
+        recorded = self._read()
+        if new := [one for one in wanted if one not in recorded]:
+            self._write((*recorded, *new))
+        for one in wanted:
+            grants = Grants(one.sockets)
+            if one in new or not grants.allows(uid, one.export):
+                grants.allow(uid, one.export)
+
+    def revoke(self, disk_id: str | None = None) -> None:
+        """Take back the grant for one disk, or all grants."""
+        recorded = self._read()
+        if revoked := [one for one in recorded if disk_id in (None, one.disk_id)]:
+            for one in revoked:
+                Grants(one.sockets).revoke(one.uid, one.export)
+            self._write(tuple(one for one in recorded if one not in revoked))
+
+    def _read(self) -> tuple[_Grant, ...]:
+        try:
+            data = read_file(self._files, self._path, _RECORD_SIZE_BYTES_MAX)
+        except FileNotFoundError:
+            return ()
+        return _RECORD.validate_json(data).grants
+
+    def _write(self, grants: tuple[_Grant, ...]) -> None:
+        if grants:
+            self._files.replace(self._path, _RECORD.dump_json(_Record(grants)))
+        else:
+            self._files.unlink(self._path)  # this also works on a full disk
