@@ -41,12 +41,14 @@ from image.stores import own
 KIND: Final = "image"
 INTERVAL_S: Final = 30.0
 READER, MEMBER = "reader@project or admin", "member@project or admin"
+ANY_READER = "reader or admin"
+"""Public images are also for readers of a domain or of the system."""
 
 PERMISSIONS = {
     "image:look": "public",
-    "image:list_images": "authenticated",
-    "image:get_image": "authenticated",
-    "image:download_image": "authenticated",
+    "image:list_images": ANY_READER,
+    "image:get_image": ANY_READER,
+    "image:download_image": ANY_READER,
     "image:create_image": MEMBER,
     "image:update_image": MEMBER,
     "image:delete_image": MEMBER,
@@ -59,13 +61,13 @@ PERMISSIONS = {
     "image:delete_copy": "admin",
     "image:get_task": READER,
     "image:create_task": "admin",
-    "image:list_members": "authenticated",
-    "image:get_member": "authenticated",
+    "image:list_members": ANY_READER,
+    "image:get_member": ANY_READER,
     "image:create_member": MEMBER,
     "image:update_member": MEMBER,
     "image:delete_member": MEMBER,
     "image:manage_cache": "admin",
-    "image:get_metadef": "authenticated",
+    "image:get_metadef": ANY_READER,
     "image:change_metadef": "admin",
     "image:get_schema": "authenticated",
     "image:get_info": "authenticated",

@@ -38,7 +38,7 @@ PERMISSIONS = {
     "metering:look": "public",
     "metering:list_archive_policies": "authenticated",
     "metering:change_archive_policies": _ADMIN,
-    "metering:list_resource_types": "authenticated",
+    "metering:list_resource_types": "admin or reader",
     "metering:change_resource_types": _MEMBER,
     "metering:list_resources": "admin or reader",
     "metering:get_resource": _READER,

@@ -16,6 +16,7 @@ from atoll.config import Config
 from atoll.control.chassis import open_chassis
 from atoll.control.gateway import Gateway
 from atoll.control.opening import open_services
+from atoll.policy import parse_rule
 from atoll.registry import SERVICES, load
 from atoll.roles import RoleContext
 from atoll.web import Route
@@ -145,6 +146,29 @@ async def test_nobody_gets_in_who_may_not(cloud: Cloud, name: str) -> None:
 
     cloud.clock.ahead_s = TOKEN_LIFE_S_MAX
     assert await walk(service, cloud.admin.of(name), {401}, things=things) == []
+
+
+WITHOUT_A_ROLE = {
+    *("image:get_schema", "image:get_info", "compute:list_extensions", "compute:get_certificate"),
+    *("metering:list_archive_policies", "identity:get_auth_catalog", "identity:get_auth_projects"),
+    *("identity:get_auth_domains", "identity:get_auth_system", "identity:list_regions"),
+    *("identity:get_region", "identity:get_limit_model", "identity:list_registered_limits"),
+    "identity:get_registered_limit",
+    # As in Keystone, any role shows the project itself and its limits.
+    *("identity:get_project", "identity:list_project_tags", "identity:get_domain"),
+    *("identity:list_limits", "identity:get_limit"),
+}
+
+
+def test_a_meaningless_role_opens_no_resource_of_its_project() -> None:
+    """The walk above shows that every other permission is refused to such a user."""
+    open_to_all = {
+        name
+        for service in (load(path) for _, path in SERVICES.values())
+        for name, text in service.permissions.items()
+        if any(not one.role and one.scope != "user" for one in parse_rule(text).alternatives)
+    }
+    assert open_to_all == WITHOUT_A_ROLE
 
 
 def test_there_is_something_to_guard() -> None:
