@@ -92,7 +92,7 @@ async def open_services(
                 service,
                 opened[name],
                 world=world,
-                rules=rules[name],
+                rules=rules,
                 authenticate=gate.authenticate,
                 audit=chassis.audit,
                 login_path=gate.login_path,
@@ -101,24 +101,17 @@ async def open_services(
             yield apps
 
 
-def _follow_rules(
-    context: RoleContext, services: Mapping[str, Service[Any]]
-) -> Mapping[str, Mapping[str, Rule]]:
-    """Return the rules of each service.
+def _follow_rules(context: RoleContext, services: Mapping[str, Service[Any]]) -> Mapping[str, Rule]:
+    """Return the rules of all services.
 
     They are updated when the operator's rules file is read again.
     """
     path = context.config[ControlSettings].policy_file
-    known = frozenset(name for service in services.values() for name in service.permissions)
-
-    def read() -> dict[str, dict[str, Rule]]:
-        return {name: read_rules(one.permissions, path, known) for name, one in services.items()}
-
-    rules = read()
+    declared = {name: rule for one in services.values() for name, rule in one.permissions.items()}
+    rules = read_rules(declared, path)
 
     async def read_again() -> None:
-        for name, changed in read().items():
-            rules[name].update(changed)
+        rules.update(read_rules(declared, path))
         await trio.lowlevel.checkpoint()
 
     context.reloads.append(read_again)

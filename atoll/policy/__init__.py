@@ -15,6 +15,6 @@ An operator can replace rules in the file that `control.policy_file` names.
 
 from atoll.policy.caller import NOBODY, Caller
 from atoll.policy.rule import Rule, parse_rule, permits
-from atoll.policy.table import read_rules
+from atoll.policy.table import read_rules, require
 
-__all__ = ["NOBODY", "Caller", "Rule", "parse_rule", "permits", "read_rules"]
+__all__ = ["NOBODY", "Caller", "Rule", "parse_rule", "permits", "read_rules", "require"]

@@ -29,7 +29,7 @@ from atoll.failures import (
 from atoll.invariant import invariant
 from atoll.listing import FIRST
 from atoll.log import get_logger, request_id
-from atoll.policy import NOBODY, Caller, Rule, permits
+from atoll.policy import NOBODY, Caller, Rule, permits, require
 from atoll.sql import DatabaseError
 from atoll.sql.outbox import Companion
 from atoll.web.call import Call, origin
@@ -83,7 +83,7 @@ class ServiceApp(Generic[S]):
             service: its declaration.
             state: the object that its handlers receive.
             world: provides clocks and random numbers.
-            rules: permission → rule.
+            rules: permission → rule, of all services.
             authenticate: returns the caller, given the request and the type of the service.
             audit: records every change.
             login_path: the path for logging in, below the address of all services; empty if there
@@ -197,6 +197,7 @@ class ServiceApp(Generic[S]):
             path=path,
             body=await self._read_body(request, route, data),
             rule=rule,
+            rules=self._rules,
             request_id=id_,
             random=self._world.random,
             version=version,
@@ -273,6 +274,7 @@ class ServiceApp(Generic[S]):
             if not permits(rule, trace.caller, None):
                 raise trace.caller.refusal()
         caller = trace.caller
+        require(self._rules, caller, route.requires)
         per_minute = route.limits.requests_per_minute_max
         if per_minute:
             who = caller.user_id or (request.client.host if request.client else "")

@@ -10,7 +10,7 @@ from starlette.requests import Request
 
 from atoll.failures import ForbiddenError
 from atoll.listing import FIRST, Page, next_query
-from atoll.policy import Caller, Rule, permits
+from atoll.policy import Caller, Rule, permits, require
 from atoll.web.microversion import Microversion
 from atoll.world import Random
 
@@ -33,6 +33,7 @@ class Call(Generic[B]):
         version: the negotiated microversion.
         request_id: the id that the response and every log line about the request carry.
         rule: the rule of the route's permission.
+        rules: the rules of all services, by permission.
         random: random numbers for new ids.
         is_judged: whether the permission was checked for the requested resource.
     """
@@ -42,6 +43,7 @@ class Call(Generic[B]):
     path: Mapping[str, str]
     body: B
     rule: Rule
+    rules: Mapping[str, Rule]
     request_id: str
     random: Random
     version: Microversion
@@ -64,6 +66,14 @@ class Call(Generic[B]):
         self.is_judged = True
         if not permits(self.rule, self.caller, owners):
             raise self.caller.refusal()
+
+    def require(self, *permissions: str) -> None:
+        """Check further permissions, like `Route.requires`, that depend on the request's body.
+
+        Raises:
+            ForbiddenError: the caller lacks one of them in their own project.
+        """
+        require(self.rules, self.caller, permissions)
 
     def own_project(self) -> str:
         """Return the project of the caller's token. Created and listed resources belong to it.

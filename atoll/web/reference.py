@@ -54,6 +54,8 @@ def reference(name: str, service: Service[Any]) -> str:
 def _remarks(route: Route[Any, Any]) -> str:
     """Return remarks about an operation, such as its limits."""
     found = []
+    if route.requires:
+        found.append(f"Also requires {', '.join(f'`{name}`' for name in route.requires)}.")
     if route.since.major:
         found.append(f"From {route.since} on.")
     if route.until != LAST:

@@ -49,6 +49,8 @@ class Route(Generic[S, B]):
         path: below the service's root, such as "/v3/users/{user_id}".
         handler: performs the operation; the first line of its docstring appears in the reference.
         permission: the permission that the caller needs: a key of the service's permissions.
+        requires: further permissions that the caller needs in their own project: those of other
+            services, which the operation changes or reads on the caller's behalf.
         body: the model of the request's JSON. With None the handler reads the body itself.
         action: tells apart operations that share a path: the name of the body's only member, as in
             `{"reboot": {…}}`.
@@ -65,6 +67,7 @@ class Route(Generic[S, B]):
     path: str
     handler: Callable[[S, Call[B]], Awaitable[Json | Response]]
     permission: str
+    requires: tuple[str, ...] = field(default=(), kw_only=True)
     body: type[B] | None = field(default=None, kw_only=True)
     action: str = field(default="", kw_only=True)
     status: int = field(default=200, kw_only=True)

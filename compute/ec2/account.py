@@ -80,12 +80,14 @@ class Account:
         user_id: who asks.
         project_id: of the project.
         request_id: of the request.
+        require: checks permissions of the native services; see `Call.require`.
     """
 
     ec2: Ec2
     user_id: str
     project_id: str
     request_id: str
+    require: Callable[..., None]
 
     @property
     def id(self) -> str:

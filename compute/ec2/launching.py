@@ -219,7 +219,7 @@ async def _plan(account: Account, asked: RunInstances, name: str) -> NewServer:
         body = NewServerBody.model_validate({"server": server})
     except ValidationError as error:
         raise Refusal("InvalidParameterValue", explain(error)) from error
-    new = await plan(account.ec2.compute, account.in_compute(), body)
+    new = await plan(account.ec2.compute, account.in_compute(), body, account.require)
     return replace(new, attributes={**new.attributes, "name": name})
 
 

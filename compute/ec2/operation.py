@@ -6,6 +6,7 @@
     ROUTES = (reads(describe_volumes, DescribeVolumes), changes(create_volume, CreateVolume))
 
 The model has the action's name, and the function that of the permission: `ec2:describe_volumes`.
+Each action also needs a line in `compute.ec2.permissions`.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from atoll.web import Call, Json, Route
 from compute.ec2.account import Account, Ec2
 from compute.ec2.errors import DryRunError, code_of
 from compute.ec2.forms import Asked
+from compute.ec2.permissions import NATIVE
 
 A = TypeVar("A", bound=Asked)
 Answer: TypeAlias = Mapping[str, Any] | None
@@ -42,6 +44,7 @@ def _route(work: Work[A], model: type[A], *, is_change: bool) -> Route[Ec2, A]:
             project_id=call.own_project(),
             user_id=call.caller.user_id,
             request_id=call.request_id,
+            require=call.require,
         )
         if call.body.dry_run:
             raise DryRunError
@@ -56,5 +59,12 @@ def _route(work: Work[A], model: type[A], *, is_change: bool) -> Route[Ec2, A]:
     handler.__name__, handler.__doc__ = work.__name__, work.__doc__
     permission = f"ec2:{work.__name__}"
     return Route(
-        "POST", "/", handler, permission, body=model, action=model.__name__, is_change=is_change
+        "POST",
+        "/",
+        handler,
+        permission,
+        body=model,
+        requires=NATIVE[model.__name__],
+        action=model.__name__,
+        is_change=is_change,
     )

@@ -50,8 +50,8 @@ def test_what_is_no_rule(text: str) -> None:
 
 def test_an_operator_replaces_rules(tmp_path: Path) -> None:
     path = tmp_path / "policy.toml"
-    path.write_text('"library:get_shelf" = "admin@system"\n"image:get" = "public"\n')
-    rules = read_rules(PERMISSIONS, path, frozenset(("image:get",)))
+    path.write_text('"library:get_shelf" = "admin@system"\n')
+    rules = read_rules(PERMISSIONS, path)
     assert {name: rule.text for name, rule in rules.items()} == {
         "library:look": "public",
         "library:get_shelf": "admin@system",

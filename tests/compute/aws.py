@@ -184,7 +184,7 @@ def _subject(person: Person) -> Mapping[str, str]:
 
 @asynccontextmanager
 async def aws_cloud(
-    data: Path, settings: Mapping[str, object] | None = None
+    data: Path, settings: Mapping[str, object] | None = None, **others: Any
 ) -> AsyncIterator[AwsCloud]:
     """Have a cloud with one simulated host, and an image."""
     services = {
@@ -193,6 +193,7 @@ async def aws_cloud(
         "volume": VOLUME,
         "compute": COMPUTE,
         "ec2": EC2,
+        **others,
     }
     async with open_cloud(data, settings, **services) as cloud, trio.open_nursery() as nursery:
         net: Net = cloud.apps["network"].state

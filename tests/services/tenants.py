@@ -50,8 +50,8 @@ class Tenant:
         await self.do("PUT", f"image/v2/images/{image_id}/file", b"boots", **kind)
         return image_id
 
-    async def volume(self):
-        volume = await self.create("volume/v3/volumes", "volume", size=1)
+    async def volume(self, **attributes):
+        volume = await self.create("volume/v3/volumes", "volume", size=1, **attributes)
         return await self.until(f"volume/v3/volumes/{volume['id']}", "volume", "available")
 
     def server(self, **attributes):
@@ -90,8 +90,8 @@ async def _tenant(made, name, cidr):
 
 
 @asynccontextmanager
-async def two_tenants(data, settings=None):
+async def two_tenants(data, settings=None, **others):
     """Yield the cloud and a member of each project."""
-    async with aws_cloud(data, settings) as made:
+    async with aws_cloud(data, settings, **others) as made:
         owner = await _tenant(made, "owner", "10.1.0.0/24")
         yield made.cloud, owner, await _tenant(made, "stranger", "10.2.0.0/24")

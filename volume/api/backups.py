@@ -188,6 +188,7 @@ def restore(work: Work, call: Call[Any]) -> Json:
     if asked.volume_id:
         volume = replacing.restore(work, asked.volume_id, backup)
     else:
+        call.require("volume:create_volume")
         name = asked.name or f"restore_backup_{backup['id']}"
         volume = volumes.create(work, volumes.NewVolume(backup_id=backup["id"], name=name))
     shown = {"volume_id": volume["id"], "volume_name": volume["name"] or ""}

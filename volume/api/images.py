@@ -51,6 +51,7 @@ async def upload(state: Volumes, call: Call[Any]) -> Json:
     """Copy a volume to an image."""
     asked: Upload = told(call)
     caller, disk_format = caller_of(call), asked.disk_format or "raw"
+    call.require("image:create_image", "image:upload_image")
     row = await state.read(
         caller, uploading.check, call.path["volume_id"], is_forced=bool(asked.force)
     )
@@ -106,6 +107,7 @@ def _show(base: Ref) -> Ref:
 async def create_base(state: Volumes, call: Call[Any]) -> Json:
     """Convert an image now, so that its first volume is a clone, too."""
     caller = caller_of(call)
+    call.require("image:get_image")
     image = await state.images.get(caller.project_id, told(call).image_id)
     if (host := told(call).host or "") and not caller.is_admin:
         raise ForbiddenError("Only an administrator chooses a host.")
@@ -134,6 +136,7 @@ async def delete_bases(state: Volumes, call: Call[None]) -> None:
 async def get_bases(state: Volumes, call: Call[None]) -> Json:
     """Show the bases of an image: one for each pool that has it."""
     caller = caller_of(call)
+    call.require("image:get_image")
     image = await state.images.get(caller.project_id, call.path["image_id"])
     rows = await state.read(caller, lambda tx: tx.where(model.bases, image_id=image.id))
     return {"image_bases": [_show(row) for row in rows]}

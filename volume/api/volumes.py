@@ -202,6 +202,8 @@ async def create_volume(state: Volumes, call: Call[NewVolumeBody]) -> Json:
     caller, asked = await with_quotas(state, caller_of(call)), call.body.volume
     image_id, hints = asked.image_ref or asked.image_id, call.body.hints or Hints()
     _check(call, asked)
+    if image_id:
+        call.require("image:get_image")
     image = await state.images.get(caller.project_id, image_id) if image_id else None
     root_id = image.root_snapshot_id() if image else ""
     new = volumes.NewVolume(

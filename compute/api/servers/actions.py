@@ -123,12 +123,19 @@ async def create_image(compute: Compute, call: Call[Any]) -> Json | Response:
     if isinstance(told, NewBackup):
         image_id = await snapshots.begin_backup(*what, told.backup_type, told.rotation)
     else:
+        _, (root, *_) = await compute.read(
+            caller, snapshots.look, call.path["server_id"], snapshots.SNAPSHOT.name
+        )
+        if not root["is_hidden"]:
+            call.require("volume:create_snapshot")
         image_id = await snapshots.begin_snapshot(*what, by_reference=True)
     if call.version.minor >= 45:
         return {"image_id": image_id}
     return answer(None, 202, location=call.url(f"/images/{image_id}"))
 
 
+_NEW_IMAGE = ("image:create_image", "image:upload_image")
+_NEW_BACKUP = (*_NEW_IMAGE, "image:delete_image")
 ROUTES = (
     action("os-start", plain(power.start), "start_server"),
     action("os-stop", plain(power.stop), "stop_server"),
@@ -139,12 +146,12 @@ ROUTES = (
     action("resume", plain(power.resume), "suspend_server"),
     action("lock", lock, "lock_server", Lock | None),
     action("unlock", plain(locking.unlock), "lock_server"),
-    action("rescue", rescue, "rescue_server", Rescue | None, 200),
+    action("rescue", rescue, "rescue_server", Rescue | None, 200, requires=("image:get_image",)),
     action("unrescue", plain(rescuing.unrescue), "rescue_server"),
     action("restore", plain(power.restore), "restore_server"),
     action("forceDelete", plain(removing.delete), "delete_server"),
-    action("createImage", create_image, "create_server_image", NewImage),
-    action("createBackup", create_image, "create_server_image", NewBackup),
+    action("createImage", create_image, "create_server_image", NewImage, requires=_NEW_IMAGE),
+    action("createBackup", create_image, "create_server_image", NewBackup, requires=_NEW_BACKUP),
     action("os-resetState", reset_state, "reset_server", Reset),
     action("injectNetworkInfo", plain(inject_network_info), "reset_server"),
 )

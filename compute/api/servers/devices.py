@@ -24,6 +24,7 @@ from compute.api.calls import (
     since,
 )
 from compute.api.servers.bodies import Address
+from compute.api.servers.planning import port_permission
 from compute.errors import MissingError
 from compute.networks import Asked
 from compute.service import power, servers
@@ -114,6 +115,8 @@ async def get_volume(compute: Compute, call: Call[None]) -> Json:
 async def attach_volume(compute: Compute, call: Call[Any]) -> Json:
     """Attach a volume to a server."""
     told = asked(call)
+    if told.delete_on_termination:
+        call.require("volume:delete_volume")
     what = caller_of(call), call.path["server_id"], told.volumeId
     row = await plugging.attach(
         compute, *what, tag=told.tag or "", dies_with_server=told.delete_on_termination
@@ -129,6 +132,8 @@ async def update_volume(compute: Compute, call: Call[Any]) -> None:
         servers.find_unlocked(transaction, row["server_id"])
         told = asked(call).model_dump(exclude_unset=True)
         dies = told.pop("delete_on_termination", row["dies_with_server"])
+        if dies and not row["dies_with_server"]:
+            call.require("volume:delete_volume")
         if told["volumeId"] != row["volume_id"]:
             raise ConflictError("Volumes are not swapped: detach one, and attach the other.")
         for name, _ in told.items() - _show_disk(call, row).items():
@@ -192,6 +197,7 @@ async def attach_interface(compute: Compute, call: Call[Any]) -> Json:
         address=told.fixed_ips[0].ip_address if told.fixed_ips else "",
         tag=told.tag,
     )
+    call.require(port_permission(wanted))
     port_id = await plugging.plug_in(compute, caller_of(call), call.path["server_id"], wanted)
     return await get_interface(compute, call, port_id)
 
@@ -245,16 +251,26 @@ _NEW_VOLUME = enclosed("volumeAttachment", NewVolumeAttachment)
 _CHANGES = enclosed("volumeAttachment", VolumeAttachmentChanges)
 _NEW_INTERFACE = enclosed("interfaceAttachment", NewInterface)
 _EVENTS = enclosed("events", Annotated[list[Event], Field(min_length=1)])
+_ATTACH = ("volume:attach_volume",)
 ROUTES = (
     route("GET", _VOLUMES, list_volumes, "get_server", listing=Query(also=("offset",))),
-    route("POST", _VOLUMES, attach_volume, "update_server_volumes", body=_NEW_VOLUME),
+    route(
+        "POST", _VOLUMES, attach_volume, "update_server_volumes", body=_NEW_VOLUME, requires=_ATTACH
+    ),
     route("GET", _VOLUME, get_volume, "get_server"),
     route("PUT", _VOLUME, update_volume, "update_server_volumes", 202, body=_CHANGES),
-    route("DELETE", _VOLUME, detach_volume, "update_server_volumes", 202),
+    route("DELETE", _VOLUME, detach_volume, "update_server_volumes", 202, requires=_ATTACH),
     route("GET", _INTERFACES, list_interfaces, "get_server"),
     route("POST", _INTERFACES, attach_interface, "update_server_interfaces", body=_NEW_INTERFACE),
     route("GET", _INTERFACE, get_interface, "get_server"),
-    route("DELETE", _INTERFACE, detach_interface, "update_server_interfaces", 202),
+    route(
+        "DELETE",
+        _INTERFACE,
+        detach_interface,
+        "update_server_interfaces",
+        202,
+        requires=("network:update_port",),
+    ),
     route(
         "POST", "os-server-external-events", create_events, "create_external_events", body=_EVENTS
     ),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 from urllib.parse import quote
 
@@ -173,6 +174,7 @@ async def remove_group(compute: Compute, call: Call[Any]) -> None:
 
 _METADATA, _TAGS = f"{SERVER}/metadata", f"{SERVER}/tags"
 _ITEM, _TAG = f"{_METADATA}/{{key}}", f"{_TAGS}/{{tag}}"
+_port_action = partial(action, requires=("network:update_port",))
 ROUTES = (
     route("GET", _METADATA, get_metadata, "get_server"),
     route("POST", _METADATA, set_metadata, "update_server_metadata", body=AllMetadata),
@@ -188,8 +190,10 @@ ROUTES = (
     route("DELETE", _TAG, delete_tags, "update_server_tags", 204, since=26),
     route("GET", f"{SERVER}/ips", list_addresses, "get_server"),
     route("GET", f"{SERVER}/ips/{{network_label}}", list_addresses, "get_server"),
-    action("addFixedIp", add_address, "update_server_interfaces", NetworkOfAddress, until=43),
-    action("removeFixedIp", remove_address, "update_server_interfaces", HeldAddress, until=43),
-    action("addSecurityGroup", add_group, "update_server_security_groups", GroupName),
-    action("removeSecurityGroup", remove_group, "update_server_security_groups", GroupName),
+    _port_action("addFixedIp", add_address, "update_server_interfaces", NetworkOfAddress, until=43),
+    _port_action(
+        "removeFixedIp", remove_address, "update_server_interfaces", HeldAddress, until=43
+    ),
+    _port_action("addSecurityGroup", add_group, "update_server_security_groups", GroupName),
+    _port_action("removeSecurityGroup", remove_group, "update_server_security_groups", GroupName),
 )

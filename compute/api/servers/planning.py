@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from atoll.failures import ForbiddenError, InvalidError, NotFoundError
 from compute.api.servers.bodies import SERVERS_MAX, NewServer, NewServerBody
@@ -15,20 +15,30 @@ from compute.service.work import Caller, Ref, Work
 from compute.wanted import DEVICES_MAX
 
 
-async def plan(compute: Compute, caller: Caller, body: NewServerBody) -> servers.NewServer:
+async def plan(
+    compute: Compute, caller: Caller, body: NewServerBody, require: Callable[..., None]
+) -> servers.NewServer:
     """Return the servers that a request asks for.
+
+    Args:
+        compute: the servers.
+        caller: who sent the request.
+        body: the request.
+        require: checks the caller's permissions in the other services; see `Call.require`.
 
     Raises:
         InvalidError: it contradicts itself, or names what is not there.
         Failure: a neighbour refuses a part of it.
     """
     try:
-        return await _plan(compute, caller, body)
+        return await _plan(compute, caller, body, require)
     except NotFoundError as error:  # it is the request that is wrong, and not its address
         raise InvalidError(str(error)) from error
 
 
-async def _plan(compute: Compute, caller: Caller, body: NewServerBody) -> servers.NewServer:
+async def _plan(
+    compute: Compute, caller: Caller, body: NewServerBody, require: Callable[..., None]
+) -> servers.NewServer:
     asked, project_id = body.server, caller.project_id
     count = min(asked.max_count or asked.min_count, SERVERS_MAX)
     if asked.min_count > count:
@@ -37,12 +47,14 @@ async def _plan(compute: Compute, caller: Caller, body: NewServerBody) -> server
         await compute.wait_for_hosts()
     found = await compute.read(caller, _look_up, body)
     disks, properties = await plan_disks(compute, project_id, asked, found["flavor"])
+    require(*(name for disk in disks for name in _permissions(disk)))
     if count > 1 and any(disk.volume_id for disk in disks):
         raise InvalidError("Cannot attach one or more volumes to multiple instances")
     if count > 1 and asked.hostname:
         raise InvalidError("Unable to launch multiple instances with a single hostname.")
     names = [group.name for group in asked.security_groups]
-    interfaces = await _interfaces(compute, caller, asked, names)
+    interfaces = await _interfaces(compute, caller, asked, names, require)
+    require(*map(port_permission, interfaces))
     if count > 1 and any(interface.port_id or interface.address for interface in interfaces):
         raise InvalidError("Several servers cannot share a port or a fixed address.")
     if len(disks) + len(interfaces) > DEVICES_MAX:
@@ -66,6 +78,24 @@ async def _plan(compute: Compute, caller: Caller, body: NewServerBody) -> server
         interfaces=interfaces,
         groups=names,
     )
+
+
+def port_permission(interface: Asked) -> str:
+    """Return the permission of the network service that a new interface needs."""
+    return "network:update_port" if interface.port_id else "network:create_port"
+
+
+def _permissions(disk: servers.NewDisk) -> Iterator[str]:
+    """Yield the permissions of other services that a new server's disk needs."""
+    if "image_id" in disk.source:
+        yield "image:get_image"
+    if disk.is_hidden:
+        return
+    yield "volume:attach_volume"
+    if not disk.volume_id:
+        yield "volume:create_volume"
+    elif disk.dies_with_server:
+        yield "volume:delete_volume"
 
 
 def _image_of(root: servers.NewDisk) -> str:
@@ -104,7 +134,11 @@ def key_columns(work: Work, name: str | None) -> Ref:
 
 
 async def _interfaces(
-    compute: Compute, caller: Caller, asked: NewServer, names: Sequence[str]
+    compute: Compute,
+    caller: Caller,
+    asked: NewServer,
+    names: Sequence[str],
+    require: Callable[..., None],
 ) -> Sequence[Asked]:
     networks, project_id = compute.neighbours.networks, caller.project_id
     if asked.networks == "none":
@@ -113,6 +147,7 @@ async def _interfaces(
         own = await networks.check(project_id, None, names)
         if own or not asked.networks:
             return own
+        require("network:auto_allocate", "network:create_port")
         return [Asked(network_id=await networks.auto_allocate(project_id))]
     wanted = []
     for one in asked.networks:

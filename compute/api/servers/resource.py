@@ -69,7 +69,8 @@ async def create_server(compute: Compute, call: Call[NewServerBody]) -> Json | R
         raise InvalidError(f"Invalid input for networks: '{told.networks}' is known from 2.37 on.")
     _check_hostname(call, told)
     told.adminPass = password_of(call, told.adminPass)
-    first, *_ = await compute.write(caller, building.create, await plan(compute, caller, call.body))
+    new = await plan(compute, caller, call.body, call.require)
+    first, *_ = await compute.write(caller, building.create, new)
     if told.return_reservation_id:
         return {
             "reservation_id": (await compute.read(caller, servers.find, first))["reservation_id"]
@@ -160,5 +161,7 @@ ROUTES = (
     route("GET", SERVER, get_server, "get_server"),
     route("PUT", SERVER, update_server, "update_server", body=enclosed("server", ServerChanges)),
     route("DELETE", SERVER, delete_server, "delete_server", 204),
-    action("rebuild", rebuild, "rebuild_server", Rebuild, limits=_LARGE),
+    action(
+        "rebuild", rebuild, "rebuild_server", Rebuild, limits=_LARGE, requires=("image:get_image",)
+    ),
 )

@@ -112,6 +112,7 @@ def create_group(work: Work, call: Call[Any]) -> Json:
 @charged()
 def clone_group(work: Work, call: Call[Any]) -> Json:
     """Create a consistency group from another one, or from a snapshot of one."""
+    call.require("volume:create_volume")
     asked: ConsistencySource = told(call)
     source_id, snapshot_id = asked.source_cgid or "", asked.cgsnapshot_id or ""
     if bool(source_id) == bool(snapshot_id):
@@ -149,6 +150,7 @@ def list_snapshots(work: Work, call: Call[None]) -> Json:
 @charged(_GROUPS, "consistencygroup_id")
 def create_snapshot(work: Work, call: Call[Any]) -> Json:
     """Create a snapshot of all volumes of a consistency group, at one moment."""
+    call.require("volume:create_snapshot")
     group = get(work, told(call).consistencygroup_id)
     return {"cgsnapshot": _show_snapshot(groups.snapshot(work, group["id"], **told(call).names()))}
 

@@ -105,6 +105,7 @@ def create_group(work: Work, call: Call[Any]) -> Json:
 @charged()
 def clone_group(work: Work, call: Call[Any]) -> Json:
     """Create a group from another one, or from a group's snapshot."""
+    call.require("volume:create_volume")
     asked: GroupSource = told(call)
     source_id, snapshot_id = asked.source_group_id or "", asked.group_snapshot_id or ""
     if bool(source_id) == bool(snapshot_id):
@@ -165,6 +166,7 @@ def list_snapshots(work: Work, call: Call[None]) -> Json:
 @charged(model.groups, "group_id")
 def create_snapshot(work: Work, call: Call[Any]) -> Json:
     """Create a snapshot of each volume of a group."""
+    call.require("volume:create_snapshot")
     row = groups.snapshot(work, told(call).group_id, **told(call).names())
     return {"group_snapshot": brief(row) | {"group_type_id": row["type_id"]}}
 
