@@ -25,6 +25,7 @@ from cryptography.hazmat.primitives.serialization import (
 from atoll.cluster import secret_of
 from atoll.failures import ConflictError, Failure, NotFoundError
 from atoll.reconciler import Report
+from atoll.sql.transaction import SYSTEM
 from atoll.web import ServiceContext
 from atoll.world import World
 from compute.names import FIRST_IMAGE, FIRST_KEY_PAIR, first_image, ssh_config, ssh_key
@@ -37,7 +38,7 @@ from identity.service.identity import Identity
 from identity.service.operators import users_of_default_domain
 from image import service as images_service
 from image.asking import Images
-from image.service import QUEUED, Asker
+from image.service import QUEUED
 from net.names import FIRST_PORT
 from net.service.beginning import address_of_first
 from net.service.net import Net
@@ -50,7 +51,6 @@ _RETRY_S = 0.2
 _CHUNK_SIZE_BYTES = 2**20
 _KEY_CONTEXT = "atoll 2026 key that logs in to the first server"
 _IMAGE_CONTEXT = "atoll 2026 id of the first image"
-_WHOLE_CLOUD = Asker("", is_admin=True)
 _SSH_CONFIG = """\
 # The way to the first server; written by Atoll at each start.
 Host {server}
@@ -107,7 +107,7 @@ class _FirstImage:
         }
         try:
             create = images_service.create
-            await self._images.database.write(create, _WHOLE_CLOUD, told, self._images.now())
+            await self._images.database.write(create, SYSTEM, told, self._images.now())
         except ConflictError:
             return  # a start that was broken off made it
 
@@ -115,7 +115,7 @@ class _FirstImage:
         """Bring the image's bytes, if it waits for them and they are here."""
         database = self._images.database
         try:
-            image = await database.read(images_service.get, _WHOLE_CLOUD, self._id)
+            image = await database.read(images_service.get, SYSTEM, self._id)
         except NotFoundError:
             return {}
         if image["status"] != QUEUED:
@@ -123,7 +123,7 @@ class _FirstImage:
         if not self._path.exists():
             return {"missing": str(self._path)}
         await database.write(images_service.unhide, self._id)
-        await self._images.data.upload(_WHOLE_CLOUD, self._id, self._read())
+        await self._images.data.upload(SYSTEM, self._id, self._read())
         return {"brought": 1}
 
     async def bring_soon(self) -> None:

@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Final
 
 from atoll.listing import where
+from atoll.sql.transaction import Caller
 from compute.volumes import Image, NewImage
 from image import service
 from image.asking import Images
 from image.attributes import check_names, properties_of
-from image.service import Asker
 from volume.images import UPLOADED
 
 _GIB: Final = 2**30
@@ -29,7 +29,7 @@ class Glance:
 
     async def find(self, project_id: str, properties: Mapping[str, str]) -> Sequence[Image]:
         """Return the active images of a project's own that have some properties."""
-        asker, page = Asker(project_id, is_admin=False), where(owner=project_id, status="active")
+        asker, page = Caller(project_id=project_id), where(owner=project_id, status="active")
         query = service.Query(properties=properties)
         return [
             _image(one, project_id)

@@ -14,6 +14,7 @@ from atoll.ids import new_uuid
 from atoll.jobs.job import Order
 from atoll.quotas import Limits
 from atoll.sql import Database, Ref
+from atoll.sql.transaction import Caller
 from atoll.world import World
 from image.attributes import check_names
 from image.caching import Cache
@@ -22,7 +23,7 @@ from image.importing import Importer
 from image.parts import Parts
 from image.regions import Regions
 from image.service import images, locations, quotas
-from image.service.images import IMAGES, Asker
+from image.service.images import IMAGES
 from image.settings import OWN_STORE, ImageSettings
 from image.stores.own import CONTAINER, RELAYED
 
@@ -60,7 +61,7 @@ class Images:
         return new_uuid(self.world.random)
 
     def add(
-        self, connection: Connection, asker: Asker, told: Mapping[str, Any], limits: Limits
+        self, connection: Connection, asker: Caller, told: Mapping[str, Any], limits: Limits
     ) -> Ref:
         """Make an image without bytes, within a transaction and within its owner's quota."""
         check_names(told)
@@ -71,20 +72,22 @@ class Images:
     async def create(self, project_id: str, attributes: Mapping[str, Any]) -> Ref:
         """Make an image without bytes. On cancel: it may be there."""
         limits = await self.data.limits(project_id)
-        return await self.database.write(self.add, Asker(project_id, False), attributes, limits)
+        return await self.database.write(
+            self.add, Caller(project_id=project_id), attributes, limits
+        )
 
     async def get(self, project_id: str, image_id: str) -> Ref:
         """Return an image; raises NotFoundError."""
-        return await self.database.read(images.get, Asker(project_id, False), image_id)
+        return await self.database.read(images.get, Caller(project_id=project_id), image_id)
 
     async def upload(self, project_id: str, image_id: str, chunks: AsyncIterable[bytes]) -> None:
         """Bring the bytes of an image; see `Data.upload`."""
-        await self.data.upload(Asker(project_id, False), image_id, chunks)
+        await self.data.upload(Caller(project_id=project_id), image_id, chunks)
 
     async def remove(self, project_id: str, image_id: str) -> None:
         """Have no such image. On cancel: it is there, or its bytes go later."""
         with suppress(NotFoundError):
-            await self.database.write(images.remove, Asker(project_id, False), image_id)
+            await self.database.write(images.remove, Caller(project_id=project_id), image_id)
         await self.data.remove(image_id)
 
     async def place(self, image_id: str) -> tuple[str, str] | None:

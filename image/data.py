@@ -28,13 +28,14 @@ from atoll.object_store import PARTS_MAX, Account
 from atoll.quotas import Limits
 from atoll.reconciler import Report
 from atoll.sql import Database, DatabaseError, Ref
+from atoll.sql.transaction import Caller
 from atoll.times import format_time
 from atoll.together import together
 from atoll.world import World, wall_s
 from image.jobs.bundle import Bundle
 from image.jobs.intake import check_size
 from image.service import images, locations, quotas, uploads
-from image.service.images import IMAGES, SAVING, UPLOADING, Asker
+from image.service.images import IMAGES, SAVING, UPLOADING
 from image.service.locations import State
 from image.settings import CACHE, OWN_STORE, ImageSettings
 from image.stores.own import CONTAINER, RELAYED, Part
@@ -98,16 +99,16 @@ class Data:
         hashed = {"algorithm": image["os_hash_algo"], "hash": image["os_hash_value"]}
         return {"locations": names, "size": image["size"], **hashed}
 
-    async def upload(self, asker: Asker, image_id: str, chunks: AsyncIterable[bytes]) -> None:
+    async def upload(self, asker: Caller, image_id: str, chunks: AsyncIterable[bytes]) -> None:
         """Take in a small disk that this process has; see `receive`."""
         await self._receive_disk(asker, image_id, partial(self.jobs.feed, chunks=chunks))
 
-    async def copy_object(self, asker: Asker, image_id: str, bucket: str, name: str) -> None:
+    async def copy_object(self, asker: Caller, image_id: str, bucket: str, name: str) -> None:
         """Take in a disk from a bucket of the asker's project; see `receive`."""
         path = (asker.project_id, bucket, name)
         await self._receive_disk(asker, image_id, self.jobs.run, object=path)
 
-    async def copy_bundle(self, asker: Asker, image_id: str, bucket: str, bundle: Bundle) -> None:
+    async def copy_bundle(self, asker: Caller, image_id: str, bucket: str, bundle: Bundle) -> None:
         """Take in a disk from a bundle in a bucket of the asker's project; see `receive`."""
         if bundle.size_bytes > (size_bytes_max := self.settings.unpacked_bytes_max):
             raise TooLargeError(f"The bundle unpacks to more than {size_bytes_max} bytes.")
@@ -115,7 +116,7 @@ class Data:
         await self._receive_disk(asker, image_id, self.jobs.run, **told)
 
     async def assemble(
-        self, asker: Asker, image_id: str, size_bytes: int, store_part: StorePart
+        self, asker: Caller, image_id: str, size_bytes: int, store_part: StorePart
     ) -> None:
         """Take in a disk whose host writes it to the object store; see `receive`.
 
@@ -143,7 +144,7 @@ class Data:
         await self._receive_disk(asker, image_id, carry, size=size_bytes)
 
     async def _receive_disk(
-        self, asker: Asker, image_id: str, carry: Carry, **told: object
+        self, asker: Caller, image_id: str, carry: Carry, **told: object
     ) -> None:
         """It is never taken for an archive, whatever a guest has written to its first sector."""
         image = await self.database.read(images.get_own, asker, image_id)

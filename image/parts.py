@@ -10,9 +10,10 @@ from atoll.failures import ConflictError, InvalidError, TooLargeError
 from atoll.jobs.job import Order
 from atoll.object_store import PARTS_MAX
 from atoll.sql import Ref
+from atoll.sql.transaction import SYSTEM
 from image.data import PART_SIZE_BYTES, Carry, Data
 from image.service import locations, uploads
-from image.service.images import UPLOADING, WHOLE_CLOUD
+from image.service.images import UPLOADING
 from image.service.locations import State
 from image.settings import OWN_STORE
 from image.stores.own import CONTAINER
@@ -86,7 +87,7 @@ class Parts:
 
     async def check_whole(self, image: Ref) -> None:
         """Raise ConflictError unless all of an image is staged, in parts or in one piece."""
-        held = await self.data.database.read(uploads.staged, WHOLE_CLOUD, image["id"])
+        held = await self.data.database.read(uploads.staged, SYSTEM, image["id"])
         if held["state"] == State.PARTS and (missing := (await self.show(image))["missing"]):
             raise ConflictError(f"Parts are missing: {len(missing)}, from number {missing[0]} on.")
 
@@ -94,13 +95,13 @@ class Parts:
         """Remove what is staged; the image is queued again."""
 
         def work(connection: Connection, now: str) -> None:
-            uploads.abandon(connection, uploads.staged(connection, WHOLE_CLOUD, image["id"]), now)
+            uploads.abandon(connection, uploads.staged(connection, SYSTEM, image["id"]), now)
 
         await self.data.database.write(work, self.data.now())
         await self.data.remove(image["id"])
 
     async def _find(self, image: Ref) -> Ref:
-        held = await self.data.database.read(uploads.staged, WHOLE_CLOUD, image["id"])
+        held = await self.data.database.read(uploads.staged, SYSTEM, image["id"])
         if held["state"] != State.PARTS:
             raise ConflictError("All of the image is staged already.")
         return held

@@ -12,12 +12,13 @@ import trio
 from sqlalchemy import ColumnElement, select
 
 from atoll.failures import ForbiddenError, InvalidError, NotFoundError
+from atoll.sql.transaction import Caller
 from atoll.web import ServiceContext
 from image.asking import Images as ImageService
 from image.attributes import READ_ONLY, RESERVED
 from image.data import StorePart
 from image.model import images as image_table
-from image.service import ACTIVE, Asker
+from image.service import ACTIVE
 from volume.errors import MissingError
 from volume.wanted import GIB
 
@@ -154,7 +155,7 @@ class StoredImages:
         self, project_id: str, image_id: str, size_bytes: int, store_part: StorePart
     ) -> None:
         """Have a host store the bytes of an image, part by part."""
-        asker = Asker(project_id, is_admin=False)
+        asker = Caller(project_id=project_id)
         await self._images.data.assemble(asker, image_id, size_bytes, store_part)
 
     async def abandon(self, project_id: str, image_id: str) -> None:

@@ -27,7 +27,6 @@ from compute.ec2.records import Fact
 from compute.service.compute import Compute
 from compute.service.work import Work as ComputeWork
 from image.asking import Images
-from image.service import Asker
 from net.service.net import Net
 from net.service.work import Work as NetWork
 from storage.auth.account_ids import account_id
@@ -95,9 +94,9 @@ class Account:
         return account_id(self.project_id)
 
     @property
-    def asker(self) -> Asker:
+    def asker(self) -> Caller:
         """The caller of the image service."""
-        return Asker(self.project_id, is_admin=False)
+        return Caller(project_id=self.project_id)
 
     def uuid_for(self, client_token: str) -> str:
         """Return the UUID of the resource that a client token stands for; empty without a token.

@@ -22,6 +22,7 @@ from atoll.failures import (
 from atoll.ids import new_uuid
 from atoll.log import get_logger
 from atoll.reconciler import Report
+from atoll.sql.transaction import Caller
 from compute.ec2 import manifests, records
 from compute.ec2.account import Account, Ec2
 from compute.ec2.errors import Refusal
@@ -29,7 +30,7 @@ from compute.ec2.records import Fact
 from image import service
 from image.content import HEAD_SIZE_BYTES, look_into
 from image.jobs.bundle import Bundle
-from image.service import QUEUED, SAVING, Asker
+from image.service import QUEUED, SAVING
 
 DUTY: Final = "copy_images"
 INTERVAL_S: Final = 60.0
@@ -122,7 +123,7 @@ async def copy_images(ec2: Ec2) -> Report:
 
 async def _copy(ec2: Ec2, project_id: str, image_id: str, place: str) -> str:
     """Copy an object into its image, if the image waits for that; return what came of it."""
-    asker, problem = Asker(project_id, is_admin=False), ""
+    asker, problem = Caller(project_id=project_id), ""
     bucket, _, name = place.partition("/")
     try:
         status = (await ec2.images.database.read(service.get, asker, image_id))["status"]

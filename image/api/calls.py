@@ -10,18 +10,19 @@ from atoll.failures import InvalidError
 from atoll.listing import next_query
 from atoll.policy.caller import ADMIN
 from atoll.sql import Ref
+from atoll.sql.transaction import Caller
 from atoll.web import Call, HttpError
 from image.asking import Images
-from image.service import Asker, get_own
+from image.service import get_own
 from image.service.protections import Protections
 
 IMAGE: Final = "/v2/images/{image_id}"
 
 
-def asker_of(call: Call[Any]) -> Asker:
+def asker_of(call: Call[Any]) -> Caller:
     """Return who asks; what they may do to an image, `image.service` judges by its owner."""
     call.allow(project=call.caller.project_id)
-    return Asker(call.caller.project_id, ADMIN in call.caller.roles)
+    return Caller(project_id=call.caller.project_id, is_admin=ADMIN in call.caller.roles)
 
 
 def protections_of(images: Images, call: Call[Any]) -> Protections:

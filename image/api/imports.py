@@ -21,6 +21,7 @@ from image.attributes import ID_PATTERN
 from image.checksums import read_checksum
 from image.regions import Original
 from image.service import locations, tasks, uploads
+from image.service.images import owns
 from image.service.tasks import TASKS, Plan
 from image.web import check_url
 
@@ -214,7 +215,7 @@ async def list_tasks(images: Images, call: Call[None]) -> Json:
 async def get_task(images: Images, call: Call[None]) -> Json:
     """Show a task."""
     task = await images.database.read(TASKS.get, call.path["task_id"])
-    if not asker_of(call).owns(task):
+    if not owns(asker_of(call), task):
         raise TASKS.missing(task["id"])
     return _show(task)
 

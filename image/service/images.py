@@ -11,6 +11,7 @@ from sqlalchemy import ColumnElement, Connection, delete, insert, or_, select, u
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError
 from atoll.listing import Page, where
 from atoll.sql import Ref, TableResource, notify
+from atoll.sql.transaction import Caller
 from atoll.times import parse_time_ms
 from atoll.usage import Usage, tell_usage
 from image.attributes import check
@@ -28,24 +29,9 @@ PUBLIC: Final = ("public", "community")
 IMAGES = TableResource("image", images)
 
 
-@dataclass(frozen=True, slots=True)
-class Asker:
-    """Who asks.
-
-    Attributes:
-        project_id: in which they act.
-        is_admin: whether they may do everything with all images.
-    """
-
-    project_id: str
-    is_admin: bool
-
-    def owns(self, image: Ref) -> bool:
-        """Tell whether an image is theirs to change."""
-        return self.is_admin or (bool(self.project_id) and image["owner"] == self.project_id)
-
-
-WHOLE_CLOUD: Final = Asker("", is_admin=True)
+def owns(caller: Caller, image: Ref) -> bool:
+    """Return whether a caller may change an image, or anything else with an `owner`."""
+    return caller.is_admin or (bool(caller.project_id) and image["owner"] == caller.project_id)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,7 +51,7 @@ class Query:
     properties: Mapping[str, str] = field(default_factory=dict)
 
 
-def create(connection: Connection, asker: Asker, told: Mapping[str, Any], now: str) -> Ref:
+def create(connection: Connection, asker: Caller, told: Mapping[str, Any], now: str) -> Ref:
     """Make an image without bytes.
 
     Raises:
@@ -85,7 +71,7 @@ def create(connection: Connection, asker: Asker, told: Mapping[str, Any], now: s
     return {**made, "tags": labels}
 
 
-def get(connection: Connection, asker: Asker, image_id: str) -> Ref:
+def get(connection: Connection, asker: Caller, image_id: str) -> Ref:
     """Return an image that the asker may see.
 
     Raises:
@@ -97,7 +83,7 @@ def get(connection: Connection, asker: Asker, image_id: str) -> Ref:
     return _with_tags(connection, [image])[0]
 
 
-def get_own(connection: Connection, asker: Asker, image_id: str) -> Ref:
+def get_own(connection: Connection, asker: Caller, image_id: str) -> Ref:
     """Return an image that the asker may change.
 
     Raises:
@@ -105,12 +91,12 @@ def get_own(connection: Connection, asker: Asker, image_id: str) -> Ref:
         ForbiddenError: it is another project's.
     """
     image = get(connection, asker, image_id)
-    if not asker.owns(image):
+    if not owns(asker, image):
         raise ForbiddenError("You are not permitted to change this image.")
     return image
 
 
-def find(connection: Connection, asker: Asker, page: Page, query: Query) -> list[Ref]:
+def find(connection: Connection, asker: Caller, page: Page, query: Query) -> list[Ref]:
     """Return a page of the images that the asker sees."""
     marked = IMAGES.find(connection, page.marker) if page.marker else None
     if marked and not _is_visible(connection, asker, marked):
@@ -125,7 +111,7 @@ def find(connection: Connection, asker: Asker, page: Page, query: Query) -> list
 
 
 def change(
-    connection: Connection, asker: Asker, image: Ref, wanted: Mapping[str, Any], now: str
+    connection: Connection, asker: Caller, image: Ref, wanted: Mapping[str, Any], now: str
 ) -> Ref:
     """Change what a client may set of an image.
 
@@ -167,7 +153,7 @@ def put(connection: Connection, image_id: str, **columns: object) -> None:
     connection.execute(update(images).where(images.c.id == image_id).values(columns))
 
 
-def remove(connection: Connection, asker: Asker, image_id: str) -> str:
+def remove(connection: Connection, asker: Caller, image_id: str) -> str:
     """Forget an image; return its id, by which `image.data.Data.remove` removes its bytes.
 
     Raises:
@@ -203,7 +189,7 @@ def unhide(connection: Connection, image_id: str) -> None:
     put(connection, image_id, os_hidden=False)
 
 
-def set_status(connection: Connection, asker: Asker, image_id: str, status: str, now: str) -> None:
+def set_status(connection: Connection, asker: Caller, image_id: str, status: str, now: str) -> None:
     """Deactivate an image, or activate it again.
 
     Raises:
@@ -215,14 +201,14 @@ def set_status(connection: Connection, asker: Asker, image_id: str, status: str,
     put(connection, image_id, status=status, updated_at=now)
 
 
-def tag(connection: Connection, asker: Asker, image_id: str, name: str) -> None:
+def tag(connection: Connection, asker: Caller, image_id: str, name: str) -> None:
     """Add a tag."""
     image = get_own(connection, asker, image_id)
     labels = check({"tags": [*image["tags"], name]})["tags"]
     _label(connection, image_id, labels)
 
 
-def untag(connection: Connection, asker: Asker, image_id: str, name: str) -> None:
+def untag(connection: Connection, asker: Caller, image_id: str, name: str) -> None:
     """Remove a tag.
 
     Raises:
@@ -252,7 +238,7 @@ def usage_of(image: Ref, *, is_gone: bool = False) -> Usage:
     )
 
 
-def _seen_by(asker: Asker, query: Query) -> ColumnElement[bool]:
+def _seen_by(asker: Caller, query: Query) -> ColumnElement[bool]:
     """Return the condition for what a listing shows."""
     mine = images.c.owner == asker.project_id
     shared = select(members.c.image_id).where(members.c.member_id == asker.project_id)
@@ -269,8 +255,8 @@ def _seen_by(asker: Asker, query: Query) -> ColumnElement[bool]:
     return or_(mine, public, from_others, asker.is_admin)  # type: ignore[arg-type]
 
 
-def _is_visible(connection: Connection, asker: Asker, image: Ref) -> bool:
-    if asker.owns(image) or image["visibility"] in PUBLIC:
+def _is_visible(connection: Connection, asker: Caller, image: Ref) -> bool:
+    if owns(asker, image) or image["visibility"] in PUBLIC:
         return True
     is_member = (members.c.image_id == image["id"]) & (members.c.member_id == asker.project_id)
     return image["visibility"] == "shared" and bool(
@@ -278,7 +264,7 @@ def _is_visible(connection: Connection, asker: Asker, image: Ref) -> bool:
     )
 
 
-def _check_owner(asker: Asker, new: Ref, old: Ref) -> None:
+def _check_owner(asker: Caller, new: Ref, old: Ref) -> None:
     """Refuse what only administrators may do: public images, and those of other projects."""
     if asker.is_admin:
         return

@@ -8,23 +8,24 @@ from sqlalchemy import Connection, delete, func, insert, select, update
 
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError, TooLargeError
 from atoll.sql import Ref
+from atoll.sql.transaction import Caller
 from image.model import members
-from image.service.images import Asker, get
+from image.service.images import get, owns
 
 STATUSES: Final = ("pending", "accepted", "rejected")
 MEMBERS_MAX: Final = 128
 
 
-def find(connection: Connection, asker: Asker, image_id: str) -> list[Ref]:
+def find(connection: Connection, asker: Caller, image_id: str) -> list[Ref]:
     """Return the members of an image: all to its owner, else the asker alone."""
     image = get(connection, asker, image_id)
     query = select(members).where(members.c.image_id == image_id).order_by(members.c.member_id)
-    if not asker.owns(image):
+    if not owns(asker, image):
         query = query.where(members.c.member_id == asker.project_id)
     return [dict(row) for row in connection.execute(query).mappings()]
 
 
-def get_member(connection: Connection, asker: Asker, image_id: str, member_id: str) -> Ref:
+def get_member(connection: Connection, asker: Caller, image_id: str, member_id: str) -> Ref:
     """Return one member.
 
     Raises:
@@ -36,7 +37,7 @@ def get_member(connection: Connection, asker: Asker, image_id: str, member_id: s
     raise NotFoundError("image member", member_id)
 
 
-def add(connection: Connection, asker: Asker, image_id: str, member_id: str, now: str) -> Ref:
+def add(connection: Connection, asker: Caller, image_id: str, member_id: str, now: str) -> Ref:
     """Share an image with a project, which has to accept it.
 
     Raises:
@@ -59,7 +60,7 @@ def add(connection: Connection, asker: Asker, image_id: str, member_id: str, now
 
 
 def answer(
-    connection: Connection, asker: Asker, image_id: str, member_id: str, status: str, now: str
+    connection: Connection, asker: Caller, image_id: str, member_id: str, status: str, now: str
 ) -> Ref:
     """Have a project accept an image, or reject it.
 
@@ -77,7 +78,7 @@ def answer(
     return {**member, "status": status, "updated_at": now}
 
 
-def remove(connection: Connection, asker: Asker, image_id: str, member_id: str) -> None:
+def remove(connection: Connection, asker: Caller, image_id: str, member_id: str) -> None:
     """Share an image with a project no more."""
     _check_owner(connection, asker, image_id)
     get_member(connection, asker, image_id, member_id)
@@ -85,9 +86,9 @@ def remove(connection: Connection, asker: Asker, image_id: str, member_id: str) 
     connection.execute(delete(members).where(is_it))
 
 
-def _check_owner(connection: Connection, asker: Asker, image_id: str) -> None:
+def _check_owner(connection: Connection, asker: Caller, image_id: str) -> None:
     image = get(connection, asker, image_id)
-    if not asker.owns(image):
+    if not owns(asker, image):
         raise ForbiddenError("Only the owner of an image shares it.")
     if image["visibility"] != "shared":
         raise ForbiddenError("Only images with the visibility 'shared' have members.")

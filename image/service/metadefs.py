@@ -17,8 +17,9 @@ from sqlalchemy import Connection, insert, select
 from atoll.failures import ConflictError, ForbiddenError, NotFoundError, TooLargeError
 from atoll.listing import Page
 from atoll.sql import Ref, TableResource
+from atoll.sql.transaction import Caller
 from image.model import namespaces
-from image.service.images import Asker
+from image.service.images import owns
 
 SHIPPED: Final = Path(__file__).parents[1] / "shipped" / "metadefs.toml"
 SIZE_BYTES_MAX: Final = 2**20
@@ -44,37 +45,37 @@ def load_shipped(connection: Connection, now: str) -> None:
     connection.execute(insert(namespaces), rows)
 
 
-def create(connection: Connection, asker: Asker, told: Ref, now: str) -> Ref:
+def create(connection: Connection, asker: Caller, told: Ref, now: str) -> Ref:
     """Make a namespace, with its definitions; raises ConflictError."""
     new = {"owner": asker.project_id, **told, **_definitions(told, now), **_times(now)}
     return NAMESPACES.create(connection, {"id": new.pop("namespace"), **new})
 
 
-def find(connection: Connection, asker: Asker, page: Page) -> list[Ref]:
+def find(connection: Connection, asker: Caller, page: Page) -> list[Ref]:
     """Return the namespaces that the asker sees."""
     is_seen = (namespaces.c.visibility == "public") | (namespaces.c.owner == asker.project_id)
     return NAMESPACES.list(connection, page, is_seen | asker.is_admin)
 
 
-def get(connection: Connection, asker: Asker, name: str) -> Ref:
+def get(connection: Connection, asker: Caller, name: str) -> Ref:
     """Return a namespace that the asker sees; raises NotFoundError."""
     found = NAMESPACES.get(connection, name)
-    if found["visibility"] != "public" and not asker.owns(found):
+    if found["visibility"] != "public" and not owns(asker, found):
         raise NAMESPACES.missing(name)
     return found
 
 
-def get_own(connection: Connection, asker: Asker, name: str, *, deletes: bool = False) -> Ref:
+def get_own(connection: Connection, asker: Caller, name: str, *, deletes: bool = False) -> Ref:
     """Return a namespace that the asker may change, or delete from; raises ForbiddenError."""
     found = get(connection, asker, name)
-    if not asker.owns(found):
+    if not owns(asker, found):
         raise ForbiddenError("You are not permitted to change this namespace.")
     if deletes and found["protected"]:
         raise ForbiddenError(f"The namespace {name} is protected.")
     return found
 
 
-def change(connection: Connection, asker: Asker, name: str, told: Ref, now: str) -> Ref:
+def change(connection: Connection, asker: Caller, name: str, told: Ref, now: str) -> Ref:
     """Replace the attributes of a namespace, its name too; its definitions stay."""
     old = get_own(connection, asker, name)
     NAMESPACES.delete(connection, name)
@@ -82,7 +83,7 @@ def change(connection: Connection, asker: Asker, name: str, told: Ref, now: str)
     return NAMESPACES.create(connection, {"id": new.pop("namespace"), **new, "updated_at": now})
 
 
-def remove(connection: Connection, asker: Asker, name: str) -> None:
+def remove(connection: Connection, asker: Caller, name: str) -> None:
     """Delete a namespace."""
     NAMESPACES.delete(connection, get_own(connection, asker, name, deletes=True)["id"])
 

@@ -16,10 +16,11 @@ from atoll.failures import ConflictError, InvalidError
 from atoll.listing import ALL, Page, where
 from atoll.quotas import Limits
 from atoll.sql import Ref, TableResource
+from atoll.sql.transaction import Caller
 from atoll.times import earlier
 from image.model import tasks
 from image.service import images, locations, quotas, uploads
-from image.service.images import ACTIVE, IMAGES, IMPORTING, QUEUED, UPLOADING, Asker
+from image.service.images import ACTIVE, IMAGES, IMPORTING, QUEUED, UPLOADING
 from image.service.locations import State
 from image.settings import CACHE
 
@@ -63,7 +64,7 @@ class Plan:
     original: Mapping[str, Any] | None = None
 
 
-def begin(connection: Connection, asker: Asker, task: Ref, plan: Plan, limits: Limits) -> Ref:
+def begin(connection: Connection, asker: Caller, task: Ref, plan: Plan, limits: Limits) -> Ref:
     """Have an image imported; `task` has the columns that tell who asked for what, and when.
 
     Raises:

@@ -14,12 +14,13 @@ from sqlalchemy import Connection
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError, TooLargeError
 from atoll.quotas import Limits
 from atoll.sql import Ref, notify
+from atoll.sql.transaction import Caller
 from atoll.times import earlier
 from atoll.usage import tell_usage
 from image.attributes import PROPERTIES_MAX, properties_of
 from image.content import Content
 from image.service import images, locations, quotas
-from image.service.images import ACTIVE, IMAGES, IMPORTING, QUEUED, SAVING, UPLOADING, Asker
+from image.service.images import ACTIVE, IMAGES, IMPORTING, QUEUED, SAVING, UPLOADING
 from image.service.locations import LOCATIONS, State
 
 SILENCE_S_MAX: Final = 60.0
@@ -144,7 +145,7 @@ def expire(connection: Connection, staged_keep_s: float, now: str) -> int:
     return len(found)
 
 
-def staged(connection: Connection, asker: Asker, image_id: str) -> Ref:
+def staged(connection: Connection, asker: Caller, image_id: str) -> Ref:
     """Return the location with an image's staged bytes or parts.
 
     Raises:
@@ -161,7 +162,7 @@ def staged(connection: Connection, asker: Asker, image_id: str) -> Ref:
     return found
 
 
-def remove_copy(connection: Connection, asker: Asker, image_id: str, store: str) -> None:
+def remove_copy(connection: Connection, asker: Caller, image_id: str, store: str) -> None:
     """Have an image in one store less.
 
     Raises:

@@ -14,10 +14,10 @@ from store_contract import pieces
 from web_server import WebServer
 
 from atoll.failures import ConflictError, InvalidError, UnavailableError
+from atoll.sql.transaction import SYSTEM
 from atoll.world import wall_s
 from image.api import SERVICE
 from image.catalog import Entry, read_catalog
-from image.service.images import WHOLE_CLOUD
 from image.settings import ImageSettings
 from image.stores.own import CONTAINER, Part
 from image.web import check_url
@@ -120,11 +120,11 @@ async def test_a_disk_from_a_host_goes_to_the_default_store(
         raise UnavailableError("The host does not answer.")
 
     with pytest.raises(UnavailableError):
-        await data.assemble(WHOLE_CLOUD, image["id"], len(DATA), stay_silent)
+        await data.assemble(SYSTEM, image["id"], len(DATA), stay_silent)
     with pytest.raises(ConflictError):
         await store_part(asked[0])
     await nothing_is_left(cloud)
-    await data.assemble(WHOLE_CLOUD, image["id"], len(DATA), store_part)
+    await data.assemble(SYSTEM, image["id"], len(DATA), store_part)
     assert (await admin.get(image["self"]))["stores"] == "folder"
     assert await data.account.list(CONTAINER) == []
 

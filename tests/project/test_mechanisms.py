@@ -13,7 +13,10 @@ SERVICES = LAYERS[LAYERS.index("identity") :]
 
 # What to use instead → the source text that betrays a copy, and an example of that text.
 COPIES = {
-    "atoll.sql.transaction.Caller": (r"^class Caller\b", "class Caller:"),
+    "atoll.sql.transaction.Caller": (
+        r"^class Caller\b|^    is_admin: bool( = \w+)?$",
+        "class Caller:",
+    ),
     "atoll.sql.transaction.Transaction": (r"^class (Work|\w*Transaction):", "class Work:"),
     "Transaction.rows and Transaction.row": (
         r"def rows?\(self, \w+: (Select|Executable|Any)",
