@@ -112,6 +112,15 @@ class ActionInProgress(ConflictError):
         super().__init__(f"Stack {name} already has an action ({action}) in progress.")
 
 
+class ExportInUse(ConflictError):
+    """Another stack imports an export that would change or disappear."""
+
+    wire_name = "ExportInUse"
+
+    def __init__(self, export: str, importer: str) -> None:
+        super().__init__(f"Export {export} cannot be changed or deleted: {importer} imports it.")
+
+
 class NotSupported(InvalidError):
     """This cloud does not do that."""
 

@@ -52,7 +52,7 @@ class StackChanges(StackBody):
     """Changes of a stack."""
 
     clear_parameters: list[str] = []
-    converge: bool = False
+    converge: Literal[False] = False
 
 
 class Asked(StackBody):

@@ -137,6 +137,9 @@ def _environment(written: Mapping[str, Any] | str) -> Mapping[str, Any]:
     unknown = sorted(found.keys() - _ENVIRONMENT)
     if unknown:
         raise StackValidationFailed(f'environment has wrong section "{unknown[0]}"')
+    for name in ("event_sinks", "parameter_merge_strategies"):
+        if found.get(name):
+            raise NotSupported(f"The environment section {name} is not supported.")
     for name in ("parameters", "parameter_defaults", "resource_registry"):
         if not isinstance(found.get(name) or {}, dict):
             raise StackValidationFailed("it must be a mapping with names", name)

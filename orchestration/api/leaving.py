@@ -16,7 +16,7 @@ from orchestration.api.calls import ONE, concealed, find_stack, stack_of
 from orchestration.engine.planning import Row
 from orchestration.errors import EntityNotFound, StackValidationFailed
 from orchestration.model import stacks as table
-from orchestration.service import resources, stacks
+from orchestration.service import exports, resources, stacks
 from orchestration.service.orchestration import Orchestration
 from orchestration.service.rights import give_back
 from orchestration.service.work import Ref, Work
@@ -99,6 +99,7 @@ async def abandon_stack(state: Orchestration, call: Call[None]) -> Json:
     def work(transaction: Work) -> Ref:
         fresh = stack_of(transaction, call)
         stacks.check_idle(fresh)
+        exports.check_delete(transaction, state.neighbours.region, fresh["project_id"], fresh["id"])
         told = _export(transaction, fresh)
         stacks.forget(transaction, table.c.id == fresh["id"])
         return told

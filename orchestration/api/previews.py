@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
 from orchestration.engine.blueprint import Expected
-from orchestration.engine.planning import Board, Do, Present, Row, treatment
-from orchestration.resources.kinds import kind_of
-from orchestration.resources.properties import read_properties
+from orchestration.engine.planning import Do, Row
+from orchestration.engine.preflight import Forecast
 from orchestration.service.work import Ref
 from orchestration.template.design import Design
 from orchestration.template.secrecy import masked
@@ -39,29 +37,16 @@ def _shown(values: Ref) -> Any:
 _LISTS = {Do.CREATE: "added", Do.UPDATE: "updated", Do.KEEP: "unchanged", Do.RETIRE: "replaced"}
 
 
-def changes(stack: Ref, design: Design, rows: Sequence[Row]) -> dict[str, list[Ref]]:
-    """Return what a change would do to each resource.
-
-    What depends on a resource that is replaced may change too, and is shown as it looks now.
-    """
-    board = Board(
-        design=design,
-        revision=stack["revision"] + 1,
-        rows=rows,
-        kind_of=lambda type_: kind_of(type_, design.given),
-    )
-    there = {row.name: row for row in rows if not row.is_former}
-    found: dict[str, list[Ref]] = {name: [] for name in (*_LISTS.values(), "deleted")}
-    present = Present(board)
-    for name in design.order():
-        kind = board.kind_of(design.resources[name].type)
-        written = design.properties(name, present)
-        properties = read_properties(kind.schema(design.given), written)
-        do = treatment(board, kind, name, there.get(name), properties)
-        found[_LISTS[do]].append(_told(stack, name, design.resources[name].type, there.get(name)))
-    for name, row in there.items():
-        if name not in design.resources:
-            found["deleted"].append(_told(stack, name, row.type, row))
+def changes(stack: Ref, design: Design, forecast: Forecast) -> dict[str, list[Ref]]:
+    """Return what a change would do to each resource."""
+    found: dict[str, list[Ref]] = {name: [] for name in _LISTS.values()}
+    for name, step in forecast.steps.items():
+        told = _told(stack, name, design.resources[name].type, step.row)
+        if name in forecast.conditional:
+            found["updated"].append({**told, "may_be_replaced": True})
+        else:
+            found[_LISTS[step.do]].append(told)
+    found["deleted"] = [_told(stack, row.name, row.type, row) for row in forecast.removed]
     return found
 
 

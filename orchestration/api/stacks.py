@@ -23,6 +23,7 @@ from orchestration.engine.asking import Asker
 from orchestration.engine.blueprint import build, check, check_references, design_for
 from orchestration.engine.nesting import check_nesting
 from orchestration.engine.planning import Action, Status
+from orchestration.engine.preflight import Forecast, Preflight
 from orchestration.errors import (
     EntityNotFound,
     NotFound,
@@ -31,9 +32,10 @@ from orchestration.errors import (
     StackValidationFailed,
 )
 from orchestration.model import stacks as table
-from orchestration.service import resources, stacks
+from orchestration.service import exports, stacks
 from orchestration.service.orchestration import Orchestration
 from orchestration.service.rights import Rights, give_back, hand_over
+from orchestration.service.stacks import REVISION_HEADER
 from orchestration.service.work import Ref, Work
 from orchestration.template.design import Design, Facts, Given
 
@@ -100,12 +102,12 @@ def _is_tagged(call: Call[Any], tags: list[str]) -> bool:
 
 async def _checked(
     state: Orchestration, call: Call[Any], given: Given, name: str, stack_id: str
-) -> Design:
-    """Return what a stack is to be, if it can be."""
+) -> tuple[Design, Forecast]:
+    """Return what a stack is to be and what that takes, if it can be."""
     project_id, neighbours = call.path["project_id"], state.neighbours
-    exports = await state.read(stacks.exports, project_id)
+    imports = await state.read(stacks.exports, project_id)
     facts = Facts(name=name, id=stack_id, project_id=project_id, region=neighbours.region)
-    design = await state.compute(build, given, facts, exports)
+    design = await state.compute(build, given, facts, imports)
     properties = await state.compute(check, design)
     await state.compute(check_nesting, design)
     rights = Rights(
@@ -114,7 +116,8 @@ async def _checked(
     token = call.request.headers["x-auth-token"]
     asker = Asker(neighbours.identity, neighbours.operations, rights, token)
     await check_references(design, properties, asker.find_id)
-    return design
+    stack = await state.read(stacks.get, stack_id)
+    return design, await Preflight(state, asker).forecast(design, stack)
 
 
 async def _with_rights(
@@ -152,7 +155,7 @@ async def create_stack(state: Orchestration, call: Call[NewStack]) -> Json:
     limit = limit_of(await identity.quotas("orchestration", project_id), STACKS_QUOTA)
     await state.read(_check_new, project_id, body.stack_name, limit)
     stack_id = await state.read(Work.new_id)
-    design = await _checked(state, call, given, body.stack_name, stack_id)
+    design, _ = await _checked(state, call, given, body.stack_name, stack_id)
 
     def work(transaction: Work, rights: Rights) -> Ref:
         _check_new(transaction, project_id, body.stack_name, limit)
@@ -189,7 +192,7 @@ async def preview_stack(state: Orchestration, call: Call[NewStack]) -> Json:
     """Show what a new stack would have."""
     project_of(call)
     given = await state.compute(given_by, call.body)
-    design = await _checked(state, call, given, call.body.stack_name, "None")
+    design, _ = await _checked(state, call, given, call.body.stack_name, "None")
     return {
         "stack": {
             "stack_name": call.body.stack_name,
@@ -286,12 +289,16 @@ async def _update(state: Orchestration, call: Call[StackChanges], *, keeps_forme
     stack = await find_stack(state, call)
     _check_changeable(stack)
     given = await _new_given(state, call, stack, keeps_former=keeps_former)
-    design = await _checked(state, call, given, stack["name"], stack["id"])
+    design, _ = await _checked(state, call, given, stack["name"], stack["id"])
     _check_fixed(await _design(state, stack), design)
 
     def work(transaction: Work, rights: Rights) -> Ref:
         fresh = stack_of(transaction, call)
         _check_changeable(fresh)
+        # What was checked, here or by a change set, holds only for that revision.
+        expected = call.request.headers.get(REVISION_HEADER, str(stack["revision"]))
+        if expected != str(fresh["revision"]):
+            raise ConflictError(f"Stack {stack['name']} has changed since this update was planned.")
         facts = {**_columns(call.body), "about": design.template.about}
         return stacks.begin(transaction, fresh, Action.UPDATE, rights, given, **facts)
 
@@ -317,9 +324,8 @@ async def preview_change(state: Orchestration, call: Call[StackChanges]) -> Json
 async def _preview(state: Orchestration, call: Call[StackChanges], *, keeps_former: bool) -> Json:
     stack = await find_stack(state, call)
     given = await _new_given(state, call, stack, keeps_former=keeps_former)
-    design = await _checked(state, call, given, stack["name"], stack["id"])
-    rows = await state.read(resources.of_stack, stack["id"])
-    return {"resource_changes": await state.compute(previews.changes, stack, design, rows)}
+    design, forecast = await _checked(state, call, given, stack["name"], stack["id"])
+    return {"resource_changes": previews.changes(stack, design, forecast)}
 
 
 async def delete_stack(state: Orchestration, call: Call[None]) -> None:
@@ -327,7 +333,9 @@ async def delete_stack(state: Orchestration, call: Call[None]) -> None:
     await find_stack(state, call)
 
     def work(transaction: Work, rights: Rights) -> Ref:
-        return stacks.remove(transaction, stack_of(transaction, call), rights)
+        stack = stack_of(transaction, call)
+        exports.check_delete(transaction, state.neighbours.region, stack["project_id"], stack["id"])
+        return stacks.remove(transaction, stack, rights)
 
     await _with_rights(state, call, work)
 

@@ -21,6 +21,7 @@ from orchestration.service.rights import held_by
 from orchestration.service.work import Ref
 from orchestration.template.design import Facts, Given
 from orchestration.template.secrecy import HIDDEN
+from orchestration.template.template import parse
 
 F = TypeVar("F", bound=Form)
 Answer: TypeAlias = Mapping[str, Any]
@@ -41,7 +42,9 @@ class Account:
     asker: Asker
     project_id: str
 
-    async def heat(self, method: str, path: str, body: object = None) -> Any:
+    async def heat(
+        self, method: str, path: str, body: object = None, headers: Mapping[str, str] | None = None
+    ) -> Any:
         """Return what Heat's API answers; paths are below the project's.
 
         Raises:
@@ -49,7 +52,7 @@ class Account:
         """
         target = f"/v1/{self.project_id}/{path}"
         try:
-            return await self.asker.ask("orchestration", method, target, body)
+            return await self.asker.ask("orchestration", method, target, body, headers)
         except RefusedError as error:
             if error.status == 409 and method == "POST":
                 raise Refusal("AlreadyExistsException", str(error)) from error
@@ -115,13 +118,19 @@ def stack_arn(stack: Ref) -> str:
 
 def values(parameters: list[Parameter], former: Given | None) -> dict[str, Any]:
     """Return the values that somebody gives for parameters."""
-    found = {}
+    found, old = {}, None
     for one in parameters:
-        if one.use_previous_value:
-            if former is not None and one.parameter_key in former.parameters:
-                found[one.parameter_key] = former.parameters[one.parameter_key]
-        elif one.parameter_value != HIDDEN:
-            found[one.parameter_key] = one.parameter_value
+        name = one.parameter_key
+        if not one.use_previous_value and one.parameter_value != HIDDEN:
+            found[name] = one.parameter_value
+        elif former is None:
+            continue
+        elif name in former.parameters:
+            found[name] = former.parameters[name]
+        elif name in former.defaults:
+            found[name] = former.defaults[name]
+        elif declared := (old := old or parse(former.template)).parameters.get(name):
+            found[name] = declared.default  # the new template may have another default
     return found
 
 

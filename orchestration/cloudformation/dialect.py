@@ -31,6 +31,8 @@ class QueryDialect(Ec2Dialect):
         """Return the parameters as a model."""
         told = parameters_of(request, data).items()
         given = {name: _listed(value) for name, value in told if value != ""}  # an empty list
+        if ("Tags", "") in told:  # removes all tags, whereas omitting the parameter keeps them
+            given["Tags"] = []
         try:
             return model.model_validate(given)
         except ValidationError as error:

@@ -6,12 +6,14 @@ refused, because whoever sends it counts on its effect.
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_pascal
 
 Text = Annotated[str, Field(max_length=1024)]
+Unsupported = Annotated[str, Field(max_length=0)]
+"""A text that must be empty. No answer has a `NextToken`, for example."""
 
 
 class Form(BaseModel):
@@ -32,7 +34,7 @@ class Parameter(Form):
     parameter_key: Text
     parameter_value: str | None = None
     use_previous_value: bool = False
-    resolved_value: str | None = None
+    resolved_value: Unsupported = ""
 
 
 class Tag(Form):
@@ -55,7 +57,9 @@ class Wanted(Template):
     stack_name: Text
     use_previous_template: bool = False
     parameters: Annotated[list[Parameter], Field(max_length=1000)] = []
-    capabilities: list[Text] = []
+    capabilities: list[
+        Literal["CAPABILITY_IAM", "CAPABILITY_NAMED_IAM", "CAPABILITY_AUTO_EXPAND"]
+    ] = []
     tags: Annotated[list[Tag], Field(max_length=50)] = []
     notification_arns: Annotated[list[Text], Field(alias="NotificationARNs", max_length=0)] = []
     client_request_token: Text = ""
@@ -66,7 +70,7 @@ class CreateStack(Wanted):
     """A new stack."""
 
     timeout_in_minutes: Annotated[int, Field(ge=1, le=10_080)] | None = None
-    on_failure: Literal["DO_NOTHING", "ROLLBACK", "DELETE"] | None = None
+    on_failure: Literal["DO_NOTHING", "ROLLBACK"] | None = None
     enable_termination_protection: Literal[False] = False
 
 
@@ -88,7 +92,7 @@ class OfChangeSet(Form):
 
     change_set_name: Text
     stack_name: Text = ""
-    next_token: Text = ""
+    next_token: Unsupported = ""
     include_property_values: bool = False
 
 
@@ -103,9 +107,9 @@ class OfStack(Form):
     """A stack."""
 
     stack_name: Text
-    next_token: Text = ""
+    next_token: Unsupported = ""
     client_request_token: Text = ""
-    template_stage: Text = ""
+    template_stage: Literal["Original", "Processed"] = "Processed"  # the same, without macros
 
 
 class DeleteStack(OfStack):
@@ -119,14 +123,14 @@ class OfAnyStack(Form):
     """A stack, or all."""
 
     stack_name: Text = ""
-    next_token: Text = ""
+    next_token: Unsupported = ""
 
 
 class ListStacks(Form):
     """Which stacks to list."""
 
     stack_status_filter: list[Text] = []
-    next_token: Text = ""
+    next_token: Unsupported = ""
 
 
 class OfResource(Form):
@@ -150,8 +154,8 @@ class Summarized(Template):
     """A template to look at."""
 
     stack_name: Text = ""
-    stack_set_name: Text = ""
-    template_summary_config: Any = None
+    stack_set_name: Unsupported = ""
+    template_summary_config: None = None
 
 
 class Priced(Template):

@@ -149,6 +149,8 @@ def _type(name: str) -> str:
 
 
 async def _rows(account: Account, asked: OfResource) -> tuple[Ref, list[Row], dict[str, Ref]]:
+    if asked.physical_resource_id:
+        raise Refusal("ValidationError", "PhysicalResourceId is not supported; give the StackName.")
     stack = await account.find(asked.stack_name)
 
     def work(transaction: Work) -> tuple[list[Row], dict[str, Ref]]:

@@ -9,13 +9,13 @@ from typing import Final
 import trio
 
 from atoll.web import CatalogEntry, Service, ServiceContext
-from orchestration.cloudformation import changing, looking
+from orchestration.cloudformation import change_sets, changing, looking
 from orchestration.cloudformation.dialect import QueryDialect, error_body
 from orchestration.service.orchestration import Orchestration
 
 NAME: Final = "cloudformation"
 """The service's type, its name in URLs, and what clients sign requests for."""
-ROUTES: Final = (*changing.ROUTES, *looking.ROUTES)
+ROUTES: Final = (*changing.ROUTES, *change_sets.ROUTES, *looking.ROUTES)
 PERMISSIONS: Final = {
     route.permission: "member@project" if route.is_audited else "reader@project" for route in ROUTES
 }

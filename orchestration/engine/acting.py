@@ -166,6 +166,7 @@ class Act:
             design=self._design,
             revision=stack["revision"],
             is_check=stack["action"] == Action.CHECK,
+            is_rollback=stack["action"] == Action.ROLLBACK,
             rows=resources.of_stack(work, stack["id"]),
             kind_of=lambda type_: kind_of(type_, given),
         )

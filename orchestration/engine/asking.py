@@ -58,14 +58,21 @@ class Asker:
             self._key = self._key or await key_of(self.identity, self.rights)
             return self._key
 
-    async def ask(self, service: str, method: str, path: str, body: object = None) -> Any:
+    async def ask(
+        self,
+        service: str,
+        method: str,
+        path: str,
+        body: object = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Any:
         """Return the JSON that a service answers; see `orchestration.resources.kind.Job`."""
         if service not in self._operations:
             raise RefusedError(503, f"The service {service} does not run in this cloud.")
-        reply = await self._send(service, method, path, body)
+        reply = await self._send(service, method, path, body, headers)
         if reply.status == 401:  # a token ends with what it was made from
             self._until_s = 0.0
-            reply = await self._send(service, method, path, body)
+            reply = await self._send(service, method, path, body, headers)
         if reply.status >= 400:
             raise RefusedError(reply.status, _message(reply))
         return reply.json
@@ -74,13 +81,16 @@ class Asker:
         """Return the id of a thing, given its id or name; see `references.find_id`."""
         return await find_id(self.ask, self.rights.project_id, kind, named)
 
-    async def _send(self, service: str, method: str, path: str, body: object) -> Reply:
+    async def _send(
+        self, service: str, method: str, path: str, body: object, headers: Mapping[str, str] | None
+    ) -> Reply:
         return await self._operations.ask(
             service,
             method,
             quote(path, safe=_SAFE),
             token=self.token(),
             body=body,
+            headers=headers,
             knows_administrators=not self.rights.is_withheld,
         )
 

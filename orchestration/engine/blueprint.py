@@ -106,7 +106,6 @@ def check(design: Design) -> dict[str, dict[str, Any]]:
     for name in design.order():
         written = design.properties(name, expected)
         design.metadata(name, expected)
-        design.keeps(name)
         with _at_properties(design, name):
             found[name] = read_properties(_schema(design, name), written)
     for name in design.outputs():

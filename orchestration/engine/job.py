@@ -41,7 +41,8 @@ class ResourceJob:
     id: str
     properties: Mapping[str, Any]
     former: Mapping[str, Any]
-    memory: Mapping[str, Any]
+    update_policy: Mapping[str, Any]
+    memory: dict[str, Any]
     given: Given
     children: Children
     store: Store
@@ -60,13 +61,21 @@ class ResourceJob:
         """Return the same job with other properties."""
         return replace(self, properties=properties, former=former)
 
-    async def ask(self, service: str, method: str, path: str, body: object = None) -> Any:
+    async def ask(
+        self,
+        service: str,
+        method: str,
+        path: str,
+        body: object = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Any:
         """Return the JSON that a service answers."""
-        return await self.asker.ask(service, method, path, body)
+        return await self.asker.ask(service, method, path, body, headers)
 
     async def note(self, **facts: Any) -> None:
         """Remember facts about the resource."""
-        self.memory = await self.orchestration.write(resources.remember, self.row_id, facts)
+        memory = await self.orchestration.write(resources.remember, self.row_id, facts)
+        self.memory.update(memory)  # in place, because the copies made by `saying` share it
 
     async def recall(self, thing_id: str) -> Mapping[str, Any]:
         """Return what was noted about the resource of the stack that something stands for.
@@ -119,7 +128,8 @@ def job_for(
         id=row.thing_id,
         properties=row.state.resolved or row.state.properties,
         former={},
-        memory=row.state.memory,
+        update_policy=row.state.update_policy,
+        memory=dict(row.state.memory),
         given=given,
         children=StacksWithin(orchestration, stack, row.id, asker.rights),
         store=store,

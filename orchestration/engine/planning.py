@@ -7,15 +7,18 @@ all. Whoever asks again after a crash gets the steps that are left.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum
 from typing import Any, Final
 
-from orchestration.errors import StackValidationFailed
+from orchestration.engine.policies import RETAIN_EXCEPT_ON_CREATE, Policies, policies_of
+from orchestration.errors import StackValidationFailed, at
 from orchestration.resources.kind import Kind
 from orchestration.resources.kinds import kind_named
-from orchestration.resources.properties import read_properties
-from orchestration.template.design import Design
+from orchestration.resources.nested import StackWithin, TemplateKind
+from orchestration.resources.properties import UNCERTAIN, read_properties
+from orchestration.template.design import Design, Things
+from orchestration.template.secrecy import redacting
 from orchestration.template.values import UNKNOWN
 
 
@@ -36,10 +39,6 @@ class Status(StrEnum):
     IN_PROGRESS = "IN_PROGRESS"
     COMPLETE = "COMPLETE"
     FAILED = "FAILED"
-
-
-UNCERTAIN: Final = "\0uncertain"
-"""The former value of a property that a failed update may or may not have changed."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -93,6 +92,8 @@ class State:
         former: the resolved ones before an update.
         attributes: of the thing, when it was last looked at.
         memory: what its type has noted.
+        update_policy: as the template has it.
+        deletion_policy: the one with which it was created.
     """
 
     kind: str = ""
@@ -101,6 +102,8 @@ class State:
     former: Mapping[str, Any] = field(default_factory=dict)
     attributes: Mapping[str, Any] = field(default_factory=dict)
     memory: Mapping[str, Any] = field(default_factory=dict)
+    update_policy: Mapping[str, Any] = field(default_factory=dict)
+    deletion_policy: str = ""
 
 
 class Do(Enum):
@@ -128,6 +131,8 @@ class Step:
         properties: as they are to be.
         metadata: of the resource.
         needs: ids of the rows that it needs.
+        policies: of the resource.
+        changed: the properties that cause an update or a replacement.
         reason: why it is refused.
     """
 
@@ -137,6 +142,8 @@ class Step:
     properties: Mapping[str, Any] = field(default_factory=dict)
     metadata: Mapping[str, Any] = field(default_factory=dict)
     needs: frozenset[str] = frozenset()
+    policies: Policies = field(default_factory=Policies)
+    changed: Sequence[str] = ()
     reason: str = ""
 
 
@@ -148,6 +155,7 @@ class Board:
         design: what it is to be.
         revision: of the action that makes it so.
         is_check: whether nothing is to change, and all is to be looked at.
+        is_rollback: whether the action undoes the one before.
         rows: what there is.
         kind_of: returns a type of resources.
     """
@@ -157,6 +165,7 @@ class Board:
     rows: Sequence[Row]
     kind_of: Callable[[str], Kind]
     is_check: bool = False
+    is_rollback: bool = False
 
     @property
     def failures(self) -> list[Row]:
@@ -224,32 +233,57 @@ def _advance(board: Board, there: Mapping[str, Row], done: set[str]) -> Iterable
         row, before = there.get(name), board.design.before[name]
         if (row is not None and board.is_now(row)) or not before <= done:
             continue
-        needs = frozenset(there[one].id for one in before)
+        step = assess(board, name, row, present)
+        step = replace(step, needs=frozenset(there[one].id for one in before))
         kind = board.kind_of(board.design.resources[name].type)
-        try:
-            written = board.design.properties(name, present)
-            properties = read_properties(kind.schema(board.design.given), written)
-            metadata = board.design.metadata(name, present)
-        except StackValidationFailed as failure:
-            yield Step(do=Do.REFUSE, name=name, row=row, needs=needs, reason=str(failure))
+        restoring = (Do.CREATE, Do.RETIRE, *((Do.UPDATE,) if board.is_rollback else ()))
+        if step.do in restoring and (old := _same(board, kind, name, step.properties)):
+            yield replace(step, do=Do.RESTORE, row=old)
             continue
-        said: dict[str, Any] = {"properties": properties, "metadata": metadata, "needs": needs}
-        do = treatment(board, kind, name, row, properties)
-        if do in (Do.CREATE, Do.RETIRE) and (old := _same(board, kind, name, properties)):
-            yield Step(do=Do.RESTORE, name=name, row=old, **said)
-            continue
-        if do is not Do.CREATE:
-            yield Step(do=do, name=name, row=row, **said)
-            continue
-        formers = [one for one in board.rows if one.is_former and one.name == name]
-        if kind.replaces_first and formers:
-            yield from (
-                Step(do=Do.FORGET if one.is_kept else Do.DELETE, name=name, row=one)
-                for one in formers
-                if not board.is_now(one)
-            )
+        obstacles = [
+            one
+            for one in board.rows
+            if step.do is Do.CREATE and one.is_former and one.name == name
+            if kind.collides(one.state.properties, step.properties)
+        ]
+        if obstacles:
+            yield from (_removal(board, one) for one in obstacles if not board.is_now(one))
         else:
-            yield Step(do=Do.CREATE, name=name, **said)
+            yield step
+
+
+def assess(board: Board, name: str, row: Row | None, things: Things) -> Step:
+    """Return the step for a resource of the template: CREATE, KEEP, UPDATE, RETIRE or REFUSE."""
+    design = board.design
+    kind = board.kind_of(design.resources[name].type)
+    try:
+        written = design.properties(name, things)
+        metadata = design.metadata(name, things)
+        policies = policies_of(design, name, kind)
+        word = "properties" if design.template.is_hot else "Properties"
+        with at("resources", name, word), redacting(written, row and row.state.properties):
+            properties = read_properties(kind.schema(design.given), written)
+            do, changed = _treatment(board, kind, row, properties)
+            if not design.given.is_lenient:
+                is_new = do in (Do.CREATE, Do.RETIRE)
+                _check_supported(kind, properties if is_new else changed, properties)
+    except StackValidationFailed as failure:
+        return Step(do=Do.REFUSE, name=name, row=row, reason=str(failure))
+    return Step(
+        do=do,
+        name=name,
+        row=row,
+        properties=properties,
+        metadata=metadata,
+        policies=policies,
+        changed=changed,
+    )
+
+
+def _check_supported(kind: Kind, names: Iterable[str], properties: Mapping[str, Any]) -> None:
+    for name in names:
+        if name in kind.properties and properties.get(name) in kind.properties[name].unsupported:
+            raise StackValidationFailed(f"The value is not supported by {kind.type} here.", name)
 
 
 def _same(board: Board, kind: Kind, name: str, properties: Mapping[str, Any]) -> Row | None:
@@ -270,22 +304,48 @@ def _same(board: Board, kind: Kind, name: str, properties: Mapping[str, Any]) ->
 _UNDELETED: Final = (Action.DELETE, Status.FAILED)
 
 
-def treatment(
-    board: Board, kind: Kind, name: str, row: Row | None, properties: Mapping[str, Any]
-) -> Do:
-    """Return what becomes of a resource that is there, or is not."""
+def _treatment(
+    board: Board, kind: Kind, row: Row | None, properties: Mapping[str, Any]
+) -> tuple[Do, Sequence[str]]:
+    """Return what becomes of a resource, and the properties that cause it.
+
+    Raises:
+        StackValidationFailed: Heat or AWS would keep the resource, and we cannot update it.
+    """
     if row is None:
-        return Do.CREATE
-    is_same_type = row.kind.type == kind.type
-    is_sound = row.status == Status.COMPLETE or row.action == Action.UPDATE
+        return Do.CREATE, ()
+    is_nested = isinstance(kind, StackWithin)
+    are_templates = isinstance(kind, TemplateKind) and isinstance(row.kind, TemplateKind)
+    is_same_type = row.kind.type == kind.type or are_templates
+    # A nested stack whose creation failed may have healthy resources, which are to stay.
+    repairable = (Action.UPDATE, Action.CREATE) if is_nested else (Action.UPDATE,)
+    is_sound = row.status == Status.COMPLETE or row.action in repairable
     if not is_same_type or not is_sound or not row.thing_id:
-        return Do.RETIRE
-    changed = kind.changes(row.state.properties, properties)
+        return Do.RETIRE, ()
+    changed, resolved = kind.changes(row.state.properties, properties), row.state.resolved or {}
     if row.state.former:  # an update failed or was left, so nobody knows what it did
-        changed = [*changed, *kind.changes(row.state.former, row.state.resolved or {})]
-    if not changed and row.status == Status.COMPLETE:
-        return Do.KEEP
-    return Do.UPDATE if kind.can_change(changed) else Do.RETIRE
+        changed = [*changed, *kind.changes(row.state.former, resolved)]
+    elif row.status == Status.COMPLETE:  # an id in place of its name is no change
+        changed = [name for name in changed if name in kind.changes(resolved, properties)]
+    # A nested stack's template or files may differ although its properties do not.
+    if not changed and row.status == Status.COMPLETE and not is_nested:
+        return Do.KEEP, ()
+    is_undone = board.is_rollback and row.action == Action.UPDATE and kind.can_change(changed)
+    if kind.needs_replacement(changed, properties) and not is_undone:
+        return Do.RETIRE, changed
+    kind.check_update(changed, before_update(row), properties)
+    return Do.UPDATE, changed
+
+
+def _removal(board: Board, row: Row) -> Step:
+    """Return the step that removes a resource from the stack, as its policy says."""
+    is_new = row.action == Action.CREATE and row.revision == board.revision - 1
+    is_exempt = (
+        board.is_rollback and is_new and row.state.deletion_policy == RETAIN_EXCEPT_ON_CREATE
+    )
+    return Step(
+        do=Do.FORGET if row.is_kept and not is_exempt else Do.DELETE, name=row.name, row=row
+    )
 
 
 def _clear(board: Board, there: Mapping[str, Row]) -> Iterable[Step]:
@@ -295,7 +355,7 @@ def _clear(board: Board, there: Mapping[str, Row]) -> Iterable[Step]:
     needed = {id_ for row in left for id_ in row.needs if id_ != row.id}
     for row in left:
         if row.id not in needed and not board.is_now(row):
-            yield Step(do=Do.FORGET if row.is_kept else Do.DELETE, name=row.name, row=row)
+            yield _removal(board, row)
 
 
 def is_over(board: Board) -> bool:

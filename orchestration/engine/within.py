@@ -110,6 +110,15 @@ class StacksWithin:
 
         return await self._orchestration.read(work)
 
+    async def given(self, stack_id: str) -> Given | None:
+        """Return a stack's desired state; None if there is no such stack."""
+
+        def work(transaction: Work) -> Given | None:
+            stack = self._get(transaction, stack_id)
+            return None if stack is None else stacks.given_of(transaction, stack)
+
+        return await self._orchestration.read(work)
+
     def _get(self, work: Work, stack_id: str) -> Ref | None:
         """Return a stack of the same project; adoption lets a user write any id here."""
         stack = stacks.get(work, stack_id)

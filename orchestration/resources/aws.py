@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import binascii
 from base64 import b64decode
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from atoll.failures import ConflictError, InvalidError
-from orchestration.resources.cinder import Volume, VolumeAttachment
+from orchestration.resources.cinder import Volume, VolumeAttachment, check_growth
+from orchestration.resources.interfaces import interfaces_of
 from orchestration.resources.kind import Job, Kind
+from orchestration.resources.marks import find_tagged
 from orchestration.resources.neutron import SecurityGroup, gone
 from orchestration.resources.nova import Server
 from orchestration.resources.properties import (
     LIST,
     MAP,
+    UNCERTAIN,
     WHOLE,
     Property,
     read_properties,
@@ -43,11 +46,13 @@ class Translated(Kind):
     Attributes:
         inner: the other type.
         told: property here → property there, where that is all.
+        affects: any other property that can change in place → the properties there.
         shown: attribute here → attribute there.
     """
 
     inner: Kind
     told: Mapping[str, str] = {}
+    affects: Mapping[str, Sequence[str]] = {"Tags": ("name", "metadata")}
     shown: Mapping[str, str] = {}
 
     def translate(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
@@ -56,9 +61,19 @@ class Translated(Kind):
 
     def job(self, job: Job) -> Job:
         """Return the job for the other type."""
-        properties = read_properties(self.inner.properties, self.translate(job, job.properties))
-        former = self.translate(job, job.former) if job.former else {}
-        return job.saying(properties, former and read_properties(self.inner.properties, former))
+        properties = self._inner_properties(job, job.properties)
+        if not job.former:
+            return job.saying(properties, {})
+        uncertain = [name for name, value in job.former.items() if value == UNCERTAIN]
+        known = {name: value for name, value in job.former.items() if name not in uncertain}
+        known |= {name: job[name] for name in uncertain if job[name] is not None}
+        former = self._inner_properties(job, known)
+        for name in uncertain:
+            former |= dict.fromkeys(self.affects.get(name) or [self.told[name]], UNCERTAIN)
+        return job.saying(properties, former)
+
+    def _inner_properties(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
+        return read_properties(self.inner.properties, self.translate(job, told))
 
     def _unchecked(self, job: Job) -> Job:
         """Return the job with renamed properties only, so that a bad one cannot stop a deletion."""
@@ -103,14 +118,24 @@ class Instance(Translated):
         "KeyName": "key_name",
         "AvailabilityZone": "availability_zone",
     }
+    affects: Mapping[str, Sequence[str]] = {
+        **Translated.affects,
+        "SecurityGroupIds": ("security_groups",),
+    }
     properties: Mapping[str, Property] = {
         "ImageId": Property(names="image", is_required=True, about="Id or name of an image."),
-        "InstanceType": Property(names="flavor", is_required=True, about="Id or name of a flavor."),
+        "InstanceType": Property(
+            names="flavor", is_required=True, is_updatable=True, about="Id or name of a flavor."
+        ),
         "KeyName": Property(names="key", about="The key pair that may log in."),
         "SubnetId": Property(names="subnet", about="The subnet that it is in."),
-        "SecurityGroupIds": Property(type=LIST, entries=Property(names="security_group")),
+        "SecurityGroupIds": Property(
+            type=LIST, is_updatable=True, entries=Property(names="security_group")
+        ),
         "SecurityGroups": Property(type=LIST, entries=Property(names="security_group")),
-        "UserData": Property(about="What the guest runs when it first starts, in base64."),
+        "UserData": Property(
+            is_immutable=True, about="What the guest runs when it first starts, in base64."
+        ),
         "AvailabilityZone": Property(about="Where it runs."),
         "Tags": _TAGS,
     }
@@ -165,9 +190,11 @@ class AwsVolume(Translated):
     }
     shown: Mapping[str, str] = {"VolumeId": "id"}
     properties: Mapping[str, Property] = {
-        "AvailabilityZone": Property(about="Where it lies."),
-        "Size": Property(type=WHOLE, about="Its size in GiB."),
-        "SnapshotId": Property(names="snapshot", about="The snapshot that it begins with."),
+        "AvailabilityZone": Property(is_immutable=True, about="Where it lies."),
+        "Size": Property(type=WHOLE, is_updatable=True, about="Its size in GiB, which can grow."),
+        "SnapshotId": Property(
+            names="snapshot", is_immutable=True, about="The snapshot that it begins with."
+        ),
         "Tags": _TAGS,
     }
     attributes: Mapping[str, str] = {"VolumeId": "Its id."}
@@ -175,6 +202,13 @@ class AwsVolume(Translated):
     def translate(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
         """Return the properties of a volume."""
         return super().translate(job, told) | _tags(job, told)
+
+    def check_update(
+        self, names: Sequence[str], former: Mapping[str, Any], properties: Mapping[str, Any]
+    ) -> None:
+        """Also refuse a smaller size."""
+        super().check_update(names, former, properties)
+        check_growth("Size", former, properties)
 
 
 class AwsVolumeAttachment(Translated):
@@ -224,6 +258,10 @@ class AwsSecurityGroup(Translated):
     about = "Rules about who may reach a server."
     inner = SecurityGroup()
     told: Mapping[str, str] = {"GroupName": "name", "GroupDescription": "description"}
+    affects: Mapping[str, Sequence[str]] = {
+        "SecurityGroupIngress": ("rules",),
+        "SecurityGroupEgress": ("rules",),
+    }
     shown: Mapping[str, str] = {"GroupId": "id"}
     properties: Mapping[str, Property] = {
         "GroupName": Property(about="Its name."),
@@ -243,7 +281,7 @@ class AwsSecurityGroup(Translated):
 
 def _translate_rule(direction: str, told: Mapping[str, Any]) -> dict[str, Any]:
     protocol = str(told["IpProtocol"]).lower()
-    rule: dict[str, Any] = {"direction": direction}
+    rule: dict[str, Any] = {"direction": direction, "description": told.get("Description")}
     if protocol != "-1":
         rule["protocol"] = protocol
         for here, there in (("FromPort", "port_range_min"), ("ToPort", "port_range_max")):
@@ -264,7 +302,9 @@ class Eip(Kind):
     about = "An address that is reached from outside."
     follows = ("OS::Neutron::RouterInterface", "OS::Neutron::Router")
     properties: Mapping[str, Property] = {
-        "Domain": Property(choices=("vpc", "standard"), about="Both mean the same here."),
+        "Domain": Property(
+            choices=("vpc", "standard"), is_updatable=True, about="Both mean the same here."
+        ),
         "InstanceId": Property(names="server", is_updatable=True, about="The server to lead to."),
         "Tags": _TAGS,
     }
@@ -281,20 +321,22 @@ class Eip(Kind):
 
     async def find(self, job: Job) -> str:
         """Look for the tag."""
-        listed = await job.ask("network", "GET", f"/v2.0/floatingips?tags={job.mark}")
-        return str(next((one["id"] for one in listed["floatingips"]), ""))
+        return await find_tagged(job, "floatingips", job.project_id)
 
     async def settle(self, job: Job) -> bool:
-        """Have it lead to the server, or nowhere."""
-        port_id = None
-        if job["InstanceId"]:
-            path = f"/v2.0/ports?device_id={job['InstanceId']}"
-            ports = (await job.ask("network", "GET", path))["ports"]
-            if not ports:
-                raise ConflictError(f"The server {job['InstanceId']} has no port.")
-            port_id = ports[0]["id"]
-        body = {"floatingip": {"port_id": port_id}}
-        await job.ask("network", "PUT", f"/v2.0/floatingips/{job.id}", body)
+        """Set the tags and the server, where the template changes them."""
+        path, names = f"/v2.0/floatingips/{job.id}", self.changes(job.former, job.properties)
+        if "Tags" in names:
+            tags = [f"{one['Key']}={one['Value']}" for one in job["Tags"]]
+            await job.ask("network", "PUT", f"{path}/tags", {"tags": [*tags, job.mark]})
+        if "InstanceId" in names:
+            port_id = None
+            if job["InstanceId"]:
+                ports = await interfaces_of(job, job["InstanceId"])
+                if not ports:
+                    raise ConflictError(f"The server {job['InstanceId']} has no port.")
+                port_id = ports[0]["port_id"]
+            await job.ask("network", "PUT", path, {"floatingip": {"port_id": port_id}})
         return True
 
     async def show(self, job: Job) -> Mapping[str, Any]:

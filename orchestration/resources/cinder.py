@@ -2,21 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from atoll.failures import ConflictError, InvalidError
+from orchestration.errors import StackValidationFailed
 from orchestration.resources.kind import Job, Kind, RefusedError
+from orchestration.resources.marks import MARK, find_marked
 from orchestration.resources.neutron import gone
-from orchestration.resources.nova import MARK, find_marked
 from orchestration.resources.properties import MAP, WHOLE, Property
+from orchestration.resources.unmarked import Unmarked
 
 _SERVICE: Final = "volume"
+_ONLINE_EXTEND: Final = {"openstack-api-version": "volume 3.42"}
 
 
 def volumes_of(job: Job) -> str:
     """Return the path of a project's volumes."""
     return f"/v3/{job.project_id}/volumes"
+
+
+def check_growth(name: str, former: Mapping[str, Any], properties: Mapping[str, Any]) -> None:
+    """Check that the property that is a volume's size does not shrink.
+
+    Raises:
+        StackValidationFailed: it does.
+    """
+    old, new = former.get(name), properties.get(name)
+    if isinstance(old, int) and isinstance(new, int) and new < old:
+        raise StackValidationFailed(f"A volume cannot shrink, from {old} GiB to {new} GiB.", name)
 
 
 class Volume(Kind):
@@ -30,12 +44,12 @@ class Volume(Kind):
         "size": Property(
             type=WHOLE,
             is_updatable=True,
-            about="Its size in GiB, which can grow. Servers lose it for that moment.",
+            about="Its size in GiB, which can grow.",
         ),
         "image": Property(names="image", about="The image that it begins with."),
         "snapshot_id": Property(names="snapshot", about="The snapshot that it begins with."),
         "source_volid": Property(names="volume", about="The volume that it begins with."),
-        "volume_type": Property(about="Its type."),
+        "volume_type": Property(about="Its type.", is_updatable=True),
         "availability_zone": Property(about="Where it lies."),
         "metadata": Property(type=MAP, default={}, about="For people.", is_updatable=True),
     }
@@ -78,24 +92,13 @@ class Volume(Kind):
         if status.startswith("error"):
             raise ConflictError(f"The volume went to status {status}: {await self._reason(job)}")
         if volume["size"] < (job["size"] or 0):
-            await self._grow(job, volume)
+            if status in ("available", "in-use"):
+                path, body = f"{volumes_of(job)}/{job.id}/action", {"new_size": job["size"]}
+                await job.ask(_SERVICE, "POST", path, {"os-extend": body}, _ONLINE_EXTEND)
             return False
-        if servers := job.memory.get("servers"):
+        if servers := job.memory.get("servers"):  # an earlier release detached it to extend it
             return await self._return(job, status, servers)
         return status not in ("creating", "downloading", "extending", "detaching")
-
-    async def _grow(self, job: Job, volume: Mapping[str, Any]) -> None:
-        """Let the volume grow, once no server has it."""
-        path = f"{volumes_of(job)}/{job.id}/action"
-        if volume["status"] == "available":
-            await job.ask(_SERVICE, "POST", path, {"os-extend": {"new_size": job["size"]}})
-        elif volume["status"] == "in-use":
-            servers = [one["server_id"] for one in volume["attachments"]]
-            await job.note(servers=servers)
-            for server in () if job.memory.get("is_coming_back") else servers:
-                path = f"/v2.1/servers/{server}/os-volume_attachments/{job.id}"
-                await gone(job, "compute", path)
-            await job.note(is_coming_back=True)
 
     async def _return(self, job: Job, status: str, servers: list[str]) -> bool:
         """Give the volume back to the servers that had it; return whether they have it."""
@@ -105,19 +108,39 @@ class Volume(Kind):
                 body = {"volumeAttachment": {"volumeId": job.id}}
                 await job.ask("compute", "POST", path, body)
         elif status == "in-use":
-            await job.note(servers=[], is_coming_back=False)
+            await job.note(servers=[])
         return False
 
+    def check_update(
+        self, names: Sequence[str], former: Mapping[str, Any], properties: Mapping[str, Any]
+    ) -> None:
+        """Also refuse a smaller size."""
+        super().check_update(names, former, properties)
+        check_growth("size", former, properties)
+
     async def update(self, job: Job) -> None:
-        """Change names and metadata; `settle` lets the volume grow.
+        """Change type, names and metadata; `settle` extends the volume.
 
         Raises:
             InvalidError: it is to shrink.
         """
-        size = (await self._look(job))["size"]
-        if (job["size"] or size) < size:
+        volume = await self._look(job)
+        names, size = self.changes(job.former, job.properties), volume["size"]
+        if "size" in names and (job["size"] or size) < size:
             raise InvalidError(f"A volume cannot shrink, from {size} GiB to {job['size']} GiB.")
+        if "volume_type" in names:
+            await self._retype(job, volume["volume_type"])
         await job.ask(_SERVICE, "PUT", f"{volumes_of(job)}/{job.id}", {"volume": self._names(job)})
+
+    async def _retype(self, job: Job, current: str) -> None:
+        """Change the type. Like Heat, never migrate the volume for that."""
+        types, wanted = f"/v3/{job.project_id}/types", job["volume_type"]
+        if not wanted:
+            wanted = (await job.ask(_SERVICE, "GET", f"{types}/default"))["volume_type"]["name"]
+        listed = (await job.ask(_SERVICE, "GET", types))["volume_types"]
+        if current != next((one["name"] for one in listed if one["id"] == wanted), wanted):
+            body = {"os-retype": {"new_type": wanted, "migration_policy": "never"}}
+            await job.ask(_SERVICE, "POST", f"{volumes_of(job)}/{job.id}/action", body)
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return what Cinder shows."""
@@ -160,12 +183,11 @@ class Volume(Kind):
         return told[0]["user_message"] if told else "Cinder does not say why"
 
 
-class VolumeAttachment(Kind):
+class VolumeAttachment(Unmarked):
     """OS::Cinder::VolumeAttachment: a server has a volume."""
 
     type = "OS::Cinder::VolumeAttachment"
     about = "A volume in a server."
-    replaces_first = True
     properties: Mapping[str, Property] = {
         "instance_uuid": Property(names="server", is_required=True, about="The server."),
         "volume_id": Property(names="volume", is_required=True, about="The volume."),
@@ -173,7 +195,7 @@ class VolumeAttachment(Kind):
     }
     attributes: Mapping[str, str] = {"device": "Where the guest sees it."}
 
-    async def create(self, job: Job) -> str:
+    async def add(self, job: Job) -> str:
         """Attach the volume."""
         asked = {"volumeId": job["volume_id"]}
         if job["mountpoint"]:
@@ -181,7 +203,7 @@ class VolumeAttachment(Kind):
         await job.ask("compute", "POST", self._path(job), {"volumeAttachment": asked})
         return str(job["volume_id"])
 
-    async def find(self, job: Job) -> str:
+    async def existing(self, job: Job) -> str:
         """Look whether the server has it."""
         return str(job["volume_id"]) if await self._look(job) else ""
 

@@ -13,7 +13,7 @@ from orchestration.resources.properties import ANY, LIST, MAP, WHOLE, Properties
 from orchestration.template.declarations import HOT_TYPES
 from orchestration.template.evaluating import pick
 from orchestration.template.parameters import Parameter
-from orchestration.template.values import as_text
+from orchestration.template.values import as_text, has_unknown
 
 _DIGITS, _LOWER = "0123456789", "abcdefghijklmnopqrstuvwxyz"
 _SIGNS: Final = "!#%+:=?@^_"
@@ -125,9 +125,14 @@ class Value(Kind):
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the value, as the type that was asked for."""
-        if job["type"] is None:
-            return {"value": job["value"]}
-        return {"value": Parameter(name="value", type=HOT_TYPES[job["type"]]).read(job["value"])}
+        return self.predict(job.properties)
+
+    def predict(self, properties: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Return the value, as the type that was asked for."""
+        value, type_ = properties.get("value"), properties.get("type")
+        if type_ is None or has_unknown([value, type_]):
+            return {"value": value}
+        return {"value": Parameter(name="value", type=HOT_TYPES[type_]).read(value)}
 
 
 class Nothing(Kind):
@@ -168,7 +173,11 @@ class WaitConditionHandle(Kind):
     type = "OS::Heat::WaitConditionHandle"
     about = "Takes signals, for a wait condition."
     properties: Mapping[str, Property] = {
-        "signal_transport": Property(default="TOKEN_SIGNAL", about="All are taken as a signed URL.")
+        "signal_transport": Property(
+            default="TOKEN_SIGNAL",
+            unsupported=("TEMP_URL_SIGNAL", "ZAQAR_SIGNAL", "NO_SIGNAL"),
+            about="Signals are sent by HTTP to a signed URL.",
+        )
     }
     attributes: Mapping[str, str] = {
         "endpoint": 'The URL to signal: POST {"status": "SUCCESS"}. Whoever knows it may.',
@@ -277,8 +286,12 @@ class AwsWaitCondition(WaitCondition):
 
     type = "AWS::CloudFormation::WaitCondition"
     properties: Mapping[str, Property] = {
-        "Handle": Property(is_required=True, about="The handle that takes the signals."),
-        "Timeout": Property(type=WHOLE, is_required=True, about="How many seconds to wait."),
+        "Handle": Property(
+            is_required=True, is_immutable=True, about="The handle that takes the signals."
+        ),
+        "Timeout": Property(
+            type=WHOLE, is_required=True, is_immutable=True, about="How many seconds to wait."
+        ),
         "Count": Property(type=WHOLE, default=1, is_updatable=True, about="How many signals."),
     }
     attributes: Mapping[str, str] = {"Data": "What the signals said, as JSON, by their ids."}

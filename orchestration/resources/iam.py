@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from orchestration.resources.kind import Job, Kind, RefusedError
+from orchestration.resources.managed import managing
 from orchestration.resources.properties import ANY, LIST, MAP, Property
 from orchestration.resources.unmarked import NamedThing
 
@@ -30,9 +31,10 @@ class User(NamedThing):
 
     type = "AWS::IAM::User"
     about = "A user of the store, with policies."
+    unique = ("UserName",)
     properties: Mapping[str, Property] = {
         "UserName": Property(about="The user's name."),
-        "Path": Property(default="/", about="The user's path."),
+        "Path": Property(default="/", is_updatable=True, about="The user's path."),
         "Policies": Property(type=LIST, entries=_POLICY, default=[], is_updatable=True),
         "ManagedPolicyArns": Property(type=LIST, default=[], is_updatable=True),
         "Groups": Property(type=LIST, default=[], is_updatable=True),
@@ -58,29 +60,44 @@ class User(NamedThing):
         await job.store.iam("CreateUser", UserName=name, Path=job["Path"])
         return name
 
+    async def update(self, job: Job) -> None:
+        """Change the path."""
+        if "Path" in self.changes(job.former, job.properties):
+            await job.store.iam("UpdateUser", UserName=job.id, NewPath=job["Path"])
+
     async def settle(self, job: Job) -> bool:
-        """Have just the wanted policies and groups."""
+        """Reconcile the template's policies and groups. Those that others have added stay."""
         who = {"UserName": job.id}
+        policies, arns, groups = await self._attached(job)
         inline = {one["PolicyName"]: one["PolicyDocument"] for one in job["Policies"]}
-        for name, document in inline.items():
-            text = document if isinstance(document, str) else json.dumps(document)
-            await job.store.iam("PutUserPolicy", **who, PolicyName=name, PolicyDocument=text)
-        there = _listed((await job.store.iam("ListUserPolicies", **who)).get("PolicyNames"))
-        for name in set(there) - inline.keys():
-            await job.store.iam("DeleteUserPolicy", **who, PolicyName=name)
-        attached = await job.store.iam("ListAttachedUserPolicies", **who)
-        arns = {one["PolicyArn"] for one in _listed(attached.get("AttachedPolicies"))}
-        for arn in set(job["ManagedPolicyArns"]) - arns:
-            await job.store.iam("AttachUserPolicy", **who, PolicyArn=arn)
-        for arn in arns - set(job["ManagedPolicyArns"]):
-            await job.store.iam("DetachUserPolicy", **who, PolicyArn=arn)
-        joined = await job.store.iam("ListGroupsForUser", **who)
-        groups = {one["GroupName"] for one in _listed(joined.get("Groups"))}
-        for group in set(job["Groups"]) - groups:
-            await job.store.iam("AddUserToGroup", **who, GroupName=group)
-        for group in groups - set(job["Groups"]):
-            await job.store.iam("RemoveUserFromGroup", **who, GroupName=group)
+        async with managing(job, "Policies") as dropped:
+            for name, document in inline.items():
+                text = document if isinstance(document, str) else json.dumps(document)
+                await job.store.iam("PutUserPolicy", **who, PolicyName=name, PolicyDocument=text)
+            for name in policies & {one["PolicyName"] for one in dropped} - inline.keys():
+                await job.store.iam("DeleteUserPolicy", **who, PolicyName=name)
+        async with managing(job, "ManagedPolicyArns") as dropped:
+            for arn in arns & set(dropped):
+                await job.store.iam("DetachUserPolicy", **who, PolicyArn=arn)
+            for arn in set(job["ManagedPolicyArns"]) - arns:
+                await job.store.iam("AttachUserPolicy", **who, PolicyArn=arn)
+        async with managing(job, "Groups") as dropped:
+            for group in groups & set(dropped):
+                await job.store.iam("RemoveUserFromGroup", **who, GroupName=group)
+            for group in set(job["Groups"]) - groups:
+                await job.store.iam("AddUserToGroup", **who, GroupName=group)
         return True
+
+    async def _attached(self, job: Job) -> tuple[set[str], set[str], set[str]]:
+        """Return the user's inline policies, managed policies and groups."""
+        inline = await job.store.iam("ListUserPolicies", UserName=job.id)
+        attached = await job.store.iam("ListAttachedUserPolicies", UserName=job.id)
+        joined = await job.store.iam("ListGroupsForUser", UserName=job.id)
+        return (
+            set(_listed(inline.get("PolicyNames"))),
+            {one["PolicyArn"] for one in _listed(attached.get("AttachedPolicies"))},
+            {one["GroupName"] for one in _listed(joined.get("Groups"))},
+        )
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the ARN."""
@@ -88,8 +105,13 @@ class User(NamedThing):
 
     async def delete(self, job: Job) -> bool:
         """Delete the user, with policies and groups."""
-        nothing: dict[str, Any] = {"Policies": [], "ManagedPolicyArns": [], "Groups": []}
-        await self.settle(job.saying({**job.properties, **nothing}, {}))
+        policies, arns, groups = await self._attached(job)
+        for name in policies:
+            await job.store.iam("DeleteUserPolicy", UserName=job.id, PolicyName=name)
+        for arn in arns:
+            await job.store.iam("DetachUserPolicy", UserName=job.id, PolicyArn=arn)
+        for group in groups:
+            await job.store.iam("RemoveUserFromGroup", UserName=job.id, GroupName=group)
         await job.store.iam("DeleteUser", UserName=job.id)
         return True
 

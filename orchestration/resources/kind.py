@@ -26,6 +26,7 @@ from typing import Any, Protocol
 
 from atoll.failures import Failure, InvalidError
 from atoll.world import Random
+from orchestration.errors import StackValidationFailed
 from orchestration.resources.properties import Properties, Property
 from orchestration.template.design import Given
 from orchestration.template.evaluating import pick
@@ -84,6 +85,9 @@ class Children(Protocol):
     async def look(self, stack_id: str) -> Child | None:
         """Return a stack; None if there is none any more."""
 
+    async def given(self, stack_id: str) -> Given | None:
+        """Return a stack's desired state; None if there is no such stack."""
+
 
 @dataclass(frozen=True, slots=True)
 class StoreAnswer:
@@ -140,7 +144,7 @@ class Job(Protocol):
         id: of the thing; empty before it is made.
         properties: as they are to be.
         former: as they were before an update; empty otherwise.
-        memory: what the type has noted about this resource.
+        update_policy: the resource's `update_policy` in the template.
         given: what the user gave for the stack: files and other types for nested stacks.
         children: the stacks within this one.
         store: the object store.
@@ -155,11 +159,15 @@ class Job(Protocol):
     id: str
     properties: Mapping[str, Any]
     former: Mapping[str, Any]
-    memory: Mapping[str, Any]
+    update_policy: Mapping[str, Any]
     given: Given
     children: Children
     store: Store
     random: Random
+
+    @property
+    def memory(self) -> Mapping[str, Any]:
+        """What the type has noted about this resource."""
 
     def __getitem__(self, name: str) -> Any:
         """Return a property; None if it is not set."""
@@ -167,7 +175,14 @@ class Job(Protocol):
     def saying(self, properties: Mapping[str, Any], former: Mapping[str, Any]) -> Job:
         """Return the same job with other properties."""
 
-    async def ask(self, service: str, method: str, path: str, body: object = None) -> Any:
+    async def ask(
+        self,
+        service: str,
+        method: str,
+        path: str,
+        body: object = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Any:
         """Return the JSON that a service answers, asked with the user's rights.
 
         Raises:
@@ -203,6 +218,8 @@ class Kind:
         attributes: what they may ask → what that is.
         follows: types of resources that must be there before, where a template has them.
         replaces_first: whether the old thing must be gone before a new one can be made.
+        update_policy: what templates may say under `update_policy`.
+        aliases: property → the property of which it is another spelling.
     """
 
     type: str = ""
@@ -211,6 +228,8 @@ class Kind:
     attributes: Mapping[str, str] = {}
     follows: tuple[str, ...] = ()
     replaces_first: bool = False
+    update_policy: Mapping[str, Property] = {}
+    aliases: Mapping[str, str] = {}
 
     async def create(self, job: Job) -> str:
         """Begin to make the thing, and return its id.
@@ -276,9 +295,43 @@ class Kind:
 
     def changes(self, former: Mapping[str, Any], properties: Mapping[str, Any]) -> Sequence[str]:
         """Return the properties that differ."""
-        names = {**former, **properties}
-        return [name for name in names if former.get(name) != properties.get(name)]
+        old, new = (
+            {self.aliases.get(name, name): value for name, value in one.items()}
+            for one in (former, properties)
+        )
+        return [name for name in {**old, **new} if old.get(name) != new.get(name)]
 
     def can_change(self, names: Sequence[str]) -> bool:
-        """Return whether these properties can change in place."""
-        return all(name in self.properties and self.properties[name].is_updatable for name in names)
+        """Return whether the thing stays when these properties change."""
+        marks = [self.properties.get(name) for name in names]
+        return all(one and (one.is_updatable or one.is_immutable) for one in marks)
+
+    def needs_replacement(self, names: Sequence[str], properties: Mapping[str, Any]) -> bool:
+        """Return whether a change of these properties to these values replaces the thing."""
+        return not self.can_change(names)
+
+    def check_update(
+        self, names: Sequence[str], former: Mapping[str, Any], properties: Mapping[str, Any]
+    ) -> None:
+        """Check, before anything changes, that `update` can change these properties.
+
+        A former value may be UNCERTAIN, and a new one UNKNOWN.
+
+        Raises:
+            StackValidationFailed: it cannot.
+        """
+        for name in names:
+            if name in self.properties and self.properties[name].is_immutable:
+                raise StackValidationFailed(
+                    f"Changing this property of an existing {self.type} is not supported. "
+                    "To replace the resource, give it another name in the template.",
+                    name,
+                )
+
+    def collides(self, former: Mapping[str, Any], properties: Mapping[str, Any]) -> bool:
+        """Return whether a replaced thing must be deleted before its replacement is created."""
+        return self.replaces_first
+
+    def predict(self, properties: Mapping[str, Any]) -> Mapping[str, Any] | None:
+        """Return the attributes if the properties alone determine them, for previews."""
+        return None

@@ -8,14 +8,25 @@ from importlib.metadata import entry_points
 
 from atoll.log import get_logger
 from orchestration.errors import EntityNotFound
-from orchestration.resources import aws, cinder, heat, iam, nested, neutron, nova, scaling, swift
+from orchestration.resources import (
+    aws,
+    cinder,
+    groups,
+    heat,
+    iam,
+    nested,
+    neutron,
+    nova,
+    scaling,
+    swift,
+)
 from orchestration.resources.kind import Kind
 from orchestration.resources.nested import TemplateKind
 from orchestration.template.design import Given
 
 GROUP = "atoll.resources"
 """The group of entry points by which packages add types."""
-_OWN = (neutron, nova, cinder, swift, heat, nested, scaling, aws, iam)
+_OWN = (neutron, nova, cinder, swift, heat, nested, groups, scaling, aws, iam)
 
 log = get_logger()
 

@@ -18,17 +18,19 @@ from orchestration.resources.properties import (
     Property,
 )
 from orchestration.template.design import Given
-from orchestration.template.evaluating import pick
 from orchestration.template.parameters import BOOLEAN, JSON, NUMBER, STRING
 from orchestration.template.parameters import LIST as TEXTS
 from orchestration.template.substitution import members
 
-COUNT_MAX: Final = 1000
-"""Members of a group."""
-
 
 class StackWithin(Kind):
-    """What all kinds of stacks within stacks do alike."""
+    """What all kinds of stacks within stacks do alike.
+
+    Attributes:
+        timeout: the property that limits the minutes of an action, if there is one.
+    """
+
+    timeout = ""
 
     async def given_for(self, job: Job) -> Given:
         """Return what the inner stack is made from."""
@@ -55,6 +57,9 @@ class StackWithin(Kind):
         child = await self._look(job)
         if child.status == "FAILED":
             raise ConflictError(child.reason)
+        minutes = job[self.timeout] if self.timeout else None
+        if child.status != "COMPLETE" and minutes and job.age_s() > minutes * 60:
+            raise ConflictError(f"The nested stack did not complete within {minutes} min.")
         return child.status == "COMPLETE"
 
     async def delete(self, job: Job) -> bool:
@@ -85,10 +90,11 @@ class Stack(StackWithin):
 
     type = "OS::Heat::Stack"
     about = "A stack within the stack."
+    timeout = "timeout"
     properties: Mapping[str, Property] = {
         "template": Property(type=ANY, is_required=True, is_updatable=True, about="Its template."),
         "parameters": Property(type=MAP, default={}, is_updatable=True, about="Their values."),
-        "timeout": Property(type=WHOLE, is_updatable=True, about="The outer stack's counts."),
+        "timeout": Property(type=WHOLE, is_updatable=True, about="Minutes that it may take."),
     }
     attributes: Mapping[str, str] = {
         "outputs": "Its outputs.",
@@ -111,6 +117,7 @@ class AwsStack(StackWithin):
 
     type = "AWS::CloudFormation::Stack"
     about = "A stack within the stack."
+    timeout = "TimeoutInMinutes"
     properties: Mapping[str, Property] = {
         "TemplateURL": Property(
             is_required=True, is_updatable=True, about="An object of this cloud's store."
@@ -122,6 +129,8 @@ class AwsStack(StackWithin):
 
     async def given_for(self, job: Job) -> Given:
         """Return template and parameters."""
+        if job["Tags"] and not job.given.is_lenient:
+            raise InvalidError("Tags of a nested stack are not supported.")
         path = unquote(urlsplit(job["TemplateURL"]).path).lstrip("/")
         answer = await job.store.s3("GET", path)
         if answer.status == 404:
@@ -183,84 +192,6 @@ class TemplateKind(StackWithin):
         return True
 
 
-class ResourceGroup(StackWithin):
-    """OS::Heat::ResourceGroup."""
-
-    type = "OS::Heat::ResourceGroup"
-    about = "Resources that are alike."
-    properties: Mapping[str, Property] = {
-        "count": Property(type=WHOLE, default=1, is_updatable=True, about="How many."),
-        "index_var": Property(
-            default="%index%", is_updatable=True, about="A word that becomes the number of each."
-        ),
-        "resource_def": Property(
-            type=MAP,
-            is_required=True,
-            is_updatable=True,
-            members={
-                "type": Property(is_required=True),
-                "properties": Property(type=MAP, default={}),
-                "metadata": Property(type=MAP, default={}),
-            },
-            about="What they are.",
-        ),
-        "removal_policies": Property(type=LIST, default=[], is_updatable=True),
-    }
-    attributes: Mapping[str, str] = {
-        "refs": "What stands for each.",
-        "refs_map": "The same, by their names.",
-        "attributes": "An attribute of each, by their names.",
-    }
-
-    def names(self, job: Job) -> list[str]:
-        """Return the names of the members."""
-        if not 0 <= job["count"] <= COUNT_MAX:
-            raise InvalidError(f"A group has from 0 to {COUNT_MAX} members.")
-        return [str(number) for number in range(job["count"])]
-
-    async def given_for(self, job: Job) -> Given:
-        """Return a template with a resource for each member."""
-        return group_of(job, self.names(job), job["resource_def"], job["index_var"])
-
-    async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what stands for each member, and their attributes."""
-        members = dict(sorted((await self._look(job)).resources.items(), key=_by_number))
-        return {
-            "refs": [reference for reference, _ in members.values()],
-            "refs_map": {name: reference for name, (reference, _) in members.items()},
-            "members": {name: dict(attributes) for name, (_, attributes) in members.items()},
-        }
-
-    def has_attribute(self, _name: str) -> bool:
-        """Return that any may be asked for: those of the members."""
-        return True
-
-    def attribute(self, attributes: Mapping[str, Any], name: str) -> Any:
-        """Return an attribute of the group, of one member, or of each."""
-        members = attributes.get("members", {})
-        if name in ("refs", "refs_map"):
-            return attributes.get(name)
-        if name == "attributes":
-            names = {attribute for member in members.values() for attribute in member}
-            return {
-                attribute: {name: member.get(attribute) for name, member in members.items()}
-                for attribute in names
-            }
-        if name.startswith("resource."):
-            _, number, *path = name.split(".")
-            return (
-                pick(members, [number, ".".join(path)])
-                if path
-                else attributes.get("refs_map", {}).get(number)
-            )
-        return [member.get(name) for member in members.values()]
-
-
-def _by_number(member: tuple[str, Any]) -> tuple[int, str]:
-    name = member[0]
-    return (int(name), "") if name.isdecimal() else (COUNT_MAX, name)
-
-
 def group_of(job: Job, names: list[str], definition: Mapping[str, Any], word: str) -> Given:
     """Return what a stack of equal resources is made from.
 
@@ -275,4 +206,4 @@ def group_of(job: Job, names: list[str], definition: Mapping[str, Any], word: st
     return replace(job.given, template=template, parameters={}, defaults={})
 
 
-KINDS: Final = (Stack, AwsStack, ResourceGroup)
+KINDS: Final = (Stack, AwsStack)

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from ipaddress import ip_network
 from typing import Any, Final
-from urllib.parse import quote
 
 from orchestration.resources.kind import Job, Kind, RefusedError
+from orchestration.resources.managed import managing
+from orchestration.resources.marks import find_tagged
 from orchestration.resources.properties import LIST, MAP, TRUTH, WHOLE, Properties, Property
+from orchestration.resources.unmarked import Unmarked
 
 _SERVICE: Final = "network"
 _NAME: Final = Property(
@@ -67,8 +69,9 @@ class NeutronThing(Kind):
 
     async def find(self, job: Job) -> str:
         """Look for the tag."""
-        listed = await job.ask(_SERVICE, "GET", f"{self._list}?tags={quote(job.mark, safe='')}")
-        return str(next((one["id"] for one in listed[self.members]), ""))
+        specs = job["value_specs"] or {}  # administrators can name another project there
+        project_id = specs.get("project_id") or specs.get("tenant_id") or job.project_id
+        return await find_tagged(job, self.members, project_id)
 
     async def update(self, job: Job) -> None:
         """Send what differs."""
@@ -137,6 +140,7 @@ class Subnet(NeutronThing):
     about = "A range of addresses in a network."
     member, members = "subnet", "subnets"
     renamed: Mapping[str, str] = {"network": "network_id", "subnetpool": "subnetpool_id"}
+    aliases: Mapping[str, str] = {"network_id": "network"}
     properties: Mapping[str, Property] = {
         "network": _NETWORK,
         "network_id": _NETWORK,
@@ -199,6 +203,7 @@ class Port(NeutronThing):
     member, members = "port", "ports"
     follows = ("OS::Neutron::Subnet",)
     renamed: Mapping[str, str] = {"network": "network_id"}
+    aliases: Mapping[str, str] = {"network_id": "network"}
     properties: Mapping[str, Property] = {
         "network": _NETWORK,
         "network_id": _NETWORK,
@@ -273,12 +278,12 @@ class Router(NeutronThing):
         return found
 
 
-class RouterInterface(Kind):
+class RouterInterface(Unmarked):
     """OS::Neutron::RouterInterface: the subnet or port that a router is in."""
 
     type = "OS::Neutron::RouterInterface"
     about = "A subnet that a router is in."
-    replaces_first = True
+    aliases: Mapping[str, str] = {"router_id": "router", "subnet_id": "subnet", "port_id": "port"}
     properties: Mapping[str, Property] = {
         "router": Property(names="router", about="The router."),
         "router_id": Property(names="router", about="The router."),
@@ -288,20 +293,22 @@ class RouterInterface(Kind):
         "port_id": Property(names="port", about="A port that becomes the router's."),
     }
 
-    async def create(self, job: Job) -> str:
+    async def add(self, job: Job) -> str:
         """Plug the router in."""
         router, way = self._ends(job)
         await job.ask(_SERVICE, "PUT", f"/v2.0/routers/{router}/add_router_interface", way)
         ((name, value),) = way.items()
         return f"{router}:{name}={value}"
 
-    async def find(self, job: Job) -> str:
+    async def existing(self, job: Job) -> str:
         """Look for a port of the router's there."""
         router, way = self._ends(job)
         ((name, value),) = way.items()
         query = f"id={value}" if name == "port_id" else f"fixed_ips=subnet_id%3D{value}"
         ports = (await job.ask(_SERVICE, "GET", f"/v2.0/ports?device_id={router}&{query}"))["ports"]
-        return f"{router}:{name}={value}" if ports else ""
+        # Any tenant can set device_id, but only Neutron sets owners that begin with "network:".
+        is_there = any(one["device_owner"].startswith("network:router_interface") for one in ports)
+        return f"{router}:{name}={value}" if is_there else ""
 
     async def delete(self, job: Job) -> bool:
         """Unplug the router."""
@@ -329,6 +336,7 @@ class FloatingIp(NeutronThing):
         "floating_network": "floating_network_id",
         "floating_subnet": "subnet_id",
     }
+    aliases: Mapping[str, str] = {"floating_network_id": "floating_network"}
     follows = ("OS::Neutron::RouterInterface", "OS::Neutron::Router")
     properties: Mapping[str, Property] = {
         "floating_network": Property(names="network", about="The external network."),
@@ -373,9 +381,12 @@ class FloatingIpAssociation(Kind):
         await job.ask(_SERVICE, "PUT", path, {"floatingip": way})
 
     async def delete(self, job: Job) -> bool:
-        """Have the address lead nowhere."""
-        body = {"floatingip": {"port_id": None}}
-        return await gone(job, _SERVICE, f"/v2.0/floatingips/{job.id}", body, "PUT")
+        """Disassociate the address, unless somebody has associated it with another port."""
+        path = f"/v2.0/floatingips/{job.id}"
+        port_id = (await job.ask(_SERVICE, "GET", path))["floatingip"]["port_id"]
+        if job["port_id"] not in (None, port_id):
+            return True
+        return await gone(job, _SERVICE, path, {"floatingip": {"port_id": None}}, "PUT")
 
 
 _RULE: Final[Properties] = {
@@ -405,6 +416,7 @@ class SecurityGroup(NeutronThing):
                 type=MAP,
                 members={
                     **_RULE,
+                    "description": Property(about="What it is for."),
                     "remote_mode": Property(
                         default="remote_ip_prefix", choices=("remote_ip_prefix", "remote_group_id")
                     ),
@@ -420,25 +432,29 @@ class SecurityGroup(NeutronThing):
         return {name: value for name, value in names.items() if name != "rules"}
 
     async def settle(self, job: Job) -> bool:
-        """Have just the wanted rules, and Neutron's own for egress where none is given."""
-        path = f"/v2.0/security-group-rules?security_group_id={job.id}"
-        there = (await job.ask(_SERVICE, "GET", path))["security_group_rules"]
-        wanted = {_key(one): one for one in (self._rule(job, rule) for rule in job["rules"])}
-        has_egress = any(one["direction"] == "egress" for one in wanted.values())
-        found = {_key(one): one["id"] for one in there}
-        for key, id_ in found.items():
-            is_default = key in _DEFAULT_RULES and not has_egress
-            if key not in wanted and not is_default:
-                await gone(job, _SERVICE, f"/v2.0/security-group-rules/{id_}")
-        for key, rule in wanted.items():
-            if key not in found:
-                body = {"security_group_rule": rule}
-                await job.ask(_SERVICE, "POST", "/v2.0/security-group-rules", body)
+        """Reconcile the template's rules. Rules that others have added stay."""
+        if job.former and "rules" not in self.changes(job.former, job.properties):
+            return True
+        path = "/v2.0/security-group-rules"
+        listed = await job.ask(_SERVICE, "GET", f"{path}?security_group_id={job.id}")
+        there = {_key(one): one for one in listed["security_group_rules"]}
+        has_egress = any(one["direction"] == "egress" for one in job["rules"])
+        rules = [self._rule(job, one) for one in (*job["rules"], *(() if has_egress else _EGRESS))]
+        wanted = {_key(one): one for one in rules}
+        async with managing(job, "rules") as dropped:
+            ours = {_key(self._rule(job, one)) for one in (*dropped, *_EGRESS)}
+            for key in there.keys() & ours if job.former else list(there):
+                text = there[key].get("description") or ""  # a rule cannot be edited
+                if key not in wanted or wanted[key].get("description", "") != text:
+                    await gone(job, _SERVICE, f"{path}/{there.pop(key)['id']}")
+            for key, rule in wanted.items():
+                if key not in there:
+                    await job.ask(_SERVICE, "POST", path, {"security_group_rule": rule})
         return True
 
     def _rule(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
         rule = {**told, "security_group_id": job.id}
-        if rule.pop("remote_mode") == "remote_group_id":
+        if rule.pop("remote_mode", None) == "remote_group_id":
             rule["remote_group_id"] = rule.get("remote_group_id") or job.id
         return rule
 
@@ -462,12 +478,11 @@ def _key(rule: Mapping[str, Any]) -> tuple[Any, ...]:
     )
 
 
-_DEFAULT_RULES: Final = frozenset(
-    _key({"direction": "egress", "ethertype": ethertype}) for ethertype in ("IPv4", "IPv6")
-)
+_EGRESS: Final = tuple({"direction": "egress", "ethertype": one} for one in ("IPv4", "IPv6"))
+"""The rules of a group whose template has none for egress."""
 
 
-class SecurityGroupRule(NeutronThing):
+class SecurityGroupRule(Unmarked, NeutronThing):
     """OS::Neutron::SecurityGroupRule."""
 
     type = "OS::Neutron::SecurityGroupRule"
@@ -477,7 +492,6 @@ class SecurityGroupRule(NeutronThing):
         "security_group": "security_group_id",
         "remote_group": "remote_group_id",
     }
-    replaces_first = True
     properties: Mapping[str, Property] = {
         "security_group": Property(names="security_group", is_required=True),
         "remote_group": Property(names="security_group", about="Whose ports it admits."),
@@ -486,13 +500,13 @@ class SecurityGroupRule(NeutronThing):
     }
     attributes = _told("direction", "protocol", "port_range_min", "port_range_max")
 
-    async def create(self, job: Job) -> str:
+    async def add(self, job: Job) -> str:
         """Make the rule; it has no tags."""
         body = {self.member: self.body(job, job.properties)}
         made = await job.ask(_SERVICE, "POST", "/v2.0/security-group-rules", body)
         return str(made[self.member]["id"])
 
-    async def find(self, job: Job) -> str:
+    async def existing(self, job: Job) -> str:
         """Look for the same rule: a group has each one once."""
         wanted = self.body(job, job.properties)
         path = f"/v2.0/security-group-rules?security_group_id={wanted['security_group_id']}"

@@ -7,8 +7,12 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 from urllib.parse import quote
 
-from atoll.failures import ConflictError, InvalidError
+from atoll.failures import ConflictError
+from orchestration.errors import StackValidationFailed
+from orchestration.resources import interfaces
 from orchestration.resources.kind import Job, Kind, RefusedError
+from orchestration.resources.managed import claim_entries, managing
+from orchestration.resources.marks import MARK, find_marked
 from orchestration.resources.neutron import gone
 from orchestration.resources.properties import (
     LIST,
@@ -22,8 +26,6 @@ from orchestration.resources.unmarked import NamedThing
 
 _SERVICE: Final = "compute"
 _SERVERS: Final = "/v2.1/servers"
-MARK: Final = "stack_resource"
-"""The metadata by which servers and volumes are found again."""
 
 _INTERFACE: Final = Property(
     type=MAP,
@@ -60,29 +62,50 @@ class Server(Kind):
     follows = ("OS::Neutron::Subnet",)
     properties: Mapping[str, Property] = {
         "name": Property(about="Its name.", is_updatable=True),
-        "image": Property(names="image", about="The image that its disk is made from."),
+        "image": Property(
+            names="image", is_updatable=True, about="The image that its disk is made from."
+        ),
+        "image_update_policy": Property(
+            choices=("REBUILD", "REPLACE"),
+            is_updatable=True,
+            about="Another image rebuilds the root disk (the default), or replaces the server.",
+        ),
         "flavor": Property(names="flavor", is_required=True, is_updatable=True, about="Its size."),
         "flavor_update_policy": Property(
             default="RESIZE",
             choices=("RESIZE", "REPLACE"),
             is_updatable=True,
-            about="With REPLACE, another flavor makes a new server. Servers cannot be resized yet.",
+            about="Whether another flavor resizes the server or replaces it.",
         ),
         "key_name": Property(names="key", about="The key pair that may log in."),
-        "networks": Property(type=LIST, entries=_INTERFACE, about="Its interfaces."),
-        "security_groups": Property(type=LIST, entries=Property(names="security_group")),
+        "networks": Property(
+            type=LIST, entries=_INTERFACE, is_updatable=True, about="Its interfaces."
+        ),
+        "security_groups": Property(
+            type=LIST, entries=Property(names="security_group"), is_updatable=True
+        ),
         "block_device_mapping_v2": Property(type=LIST, entries=_DISK, about="Its disks."),
-        "user_data": Property(default="", about="What the guest runs when it first starts."),
+        "user_data": Property(
+            default="", is_updatable=True, about="What the guest runs when it first starts."
+        ),
+        "user_data_update_policy": Property(
+            choices=("REPLACE", "IGNORE"),
+            is_updatable=True,
+            about="Other user data replaces the server (the default), or leaves it as it is.",
+        ),
         "user_data_format": Property(
             default="RAW",
             choices=("RAW", "HEAT_CFNTOOLS", "SOFTWARE_CONFIG"),
-            about="All are taken as RAW: guests get the user data as it is written.",
+            unsupported=("SOFTWARE_CONFIG",),
+            about="Guests get the user data as it is written.",
         ),
         "metadata": Property(
             type=MAP, default={}, about="For people and the guest.", is_updatable=True
         ),
         "availability_zone": Property(about="Where it runs."),
-        "admin_pass": Property(about="The password of the guest's administrator."),
+        "admin_pass": Property(
+            is_immutable=True, about="The password of the guest's administrator."
+        ),
         "config_drive": Property(type=TRUTH),
         "scheduler_hints": Property(type=MAP, about="Which host it may have."),
     }
@@ -117,7 +140,9 @@ class Server(Kind):
         if job["security_groups"]:
             server["security_groups"] = [{"name": one} for one in job["security_groups"]]
         if job["networks"]:
-            server["networks"] = [await _interface(job, one) for one in job["networks"]]
+            server["networks"] = [
+                await interfaces.requested_interface(job, one) for one in job["networks"]
+            ]
         if job["block_device_mapping_v2"]:
             disks = [_disk(one) for one in job["block_device_mapping_v2"]]
             server["block_device_mapping_v2"] = disks
@@ -130,35 +155,75 @@ class Server(Kind):
         return await find_marked(job, _SERVICE, f"{_SERVERS}/detail", "servers")
 
     async def settle(self, job: Job) -> bool:
-        """Return whether the server runs.
+        """Take the next step of an update; return whether the server is as the template says.
 
         Raises:
-            ConflictError: it never will; the error says why.
+            ConflictError: it never will be; the error says why.
         """
         server = await self._look(job)
         if server["status"] == "ERROR":
-            fault = (server.get("fault") or {}).get("message") or "Nova does not say why"
-            raise ConflictError(f"The server went to status ERROR: {fault}")
-        return bool(server["status"] not in ("BUILD", "REBUILD"))
+            raise ConflictError(f"The server went to status ERROR: {_fault(server)}")
+        if server["status"] in ("BUILD", "REBUILD") or server["OS-EXT-STS:task_state"]:
+            return False
+        if not job.former:
+            await interfaces.check_subnets(job)
+            return True
+        names = self.changes(job.former, job.properties)
+        if "flavor" in names and not await self._resize(job, server):
+            return False
+        if "networks" in names and not await interfaces.reconcile_interfaces(job):
+            return False
+        if "security_groups" in names or ("networks" in names and job["security_groups"]):
+            await interfaces.apply_security_groups(job)
+        if "image" in names and (server["image"] or {}).get("id") != job["image"]:
+            password = {"adminPass": job["admin_pass"]} if job["admin_pass"] else {}
+            await self._request(job, server, "rebuild", {"imageRef": job["image"], **password})
+            return False
+        return True
 
-    def changes(self, former: Mapping[str, Any], properties: Mapping[str, Any]) -> Sequence[str]:
-        """Return the properties that differ, and one that cannot change if a new server is due."""
-        names = [*super().changes(former, properties)]
-        is_new = "flavor" in names and properties.get("flavor_update_policy") == "REPLACE"
-        return [*names, "id"] if is_new else names
+    async def _resize(self, job: Job, server: Mapping[str, Any]) -> bool:
+        """Take the next step towards the template's flavor; return whether the server has it."""
+        if server["status"] == "VERIFY_RESIZE":
+            await job.ask(_SERVICE, "POST", f"{_SERVERS}/{job.id}/action", {"confirmResize": None})
+        elif server["flavor"]["id"] != job["flavor"]:
+            await self._request(job, server, "resize", {"flavorRef": job["flavor"]})
+        else:
+            return True
+        return False
+
+    async def _request(self, job: Job, server: Mapping[str, Any], action: str, body: Any) -> None:
+        """Request an action once. If it is needed again, Nova has undone it."""
+        if job.memory.get("requested") == action:
+            raise ConflictError(f"The server's {action} failed: {_fault(server)}")
+        await job.ask(_SERVICE, "POST", f"{_SERVERS}/{job.id}/action", {action: body})
+        await job.note(requested=action)
+
+    def needs_replacement(self, names: Sequence[str], properties: Mapping[str, Any]) -> bool:
+        """Return whether the server is replaced, which the update policies decide as well."""
+        defaults = {"flavor": "RESIZE", "image": "REBUILD", "user_data": "REPLACE"}
+        return super().needs_replacement(names, properties) or any(
+            name in names and properties.get(f"{name}_update_policy", default) == "REPLACE"
+            for name, default in defaults.items()
+        )
+
+    def check_update(
+        self, names: Sequence[str], former: Mapping[str, Any], properties: Mapping[str, Any]
+    ) -> None:
+        """Also refuse to add or remove `image` or `networks` as a whole."""
+        super().check_update(names, former, properties)
+        for name in ("image", "networks"):
+            if name in names and not (former.get(name) and properties.get(name)):
+                raise StackValidationFailed(
+                    "This property of an existing server can change, but not be added or removed.",
+                    name,
+                )
 
     async def update(self, job: Job) -> None:
-        """Change name and metadata.
-
-        Raises:
-            InvalidError: it is to have another flavor.
-        """
+        """Change name and metadata; `settle` does what takes time."""
         path, names = f"{_SERVERS}/{job.id}", self.changes(job.former, job.properties)
-        if "flavor" in names:
-            raise InvalidError(
-                "Servers cannot be resized yet. With the property flavor_update_policy: REPLACE "
-                "there will be a new one, without what is on this one's disk."
-            )
+        await job.note(requested="")
+        if "networks" in names:
+            await claim_entries(job, "networks")
         if "name" in names:
             name = job["name"] or job.full_name
             await job.ask(_SERVICE, "PUT", path, {"server": {"name": name}})
@@ -194,29 +259,8 @@ def _with_mark(job: Job) -> dict[str, str]:
     return {**{name: str(value) for name, value in job["metadata"].items()}, MARK: job.mark}
 
 
-async def find_marked(job: Job, service: str, path: str, members: str) -> str:
-    """Return the id of the thing in a listing whose metadata has the job's mark."""
-    listed = (await job.ask(service, "GET", path))[members]
-    while listed:
-        for one in listed:
-            if one["metadata"].get(MARK) == job.mark:
-                return str(one["id"])
-        after = f"{path}?marker={listed[-1]['id']}"
-        listed = (await job.ask(service, "GET", after))[members]
-    return ""
-
-
-async def _interface(job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an interface as Nova takes it; a subnet stands for its network."""
-    if told.get("port"):
-        return {"port": told["port"]}
-    network = told.get("network") or told.get("uuid")
-    if not network and told.get("subnet"):
-        shown = await job.ask("network", "GET", f"/v2.0/subnets/{told['subnet']}")
-        network = shown["subnet"]["network_id"]
-    if not network:
-        raise InvalidError("An interface needs a network, a subnet or a port.")
-    return {"uuid": network, **({"fixed_ip": told["fixed_ip"]} if told.get("fixed_ip") else {})}
+def _fault(server: Mapping[str, Any]) -> str:
+    return str((server.get("fault") or {}).get("message") or "Nova does not say why")
 
 
 def _disk(told: Mapping[str, Any]) -> dict[str, Any]:
@@ -295,6 +339,7 @@ class Flavor(NamedThing):
 
     type = "OS::Nova::Flavor"
     about = "A size of servers. Only administrators may make one."
+    unique = ("name", "flavorid")
     properties: Mapping[str, Property] = {
         "name": Property(about="Its name."),
         "ram": Property(type=WHOLE, is_required=True, about="Memory in MiB."),
@@ -305,7 +350,7 @@ class Flavor(NamedThing):
         "rxtx_factor": Property(type=NUMBER, default=1.0),
         "is_public": Property(type=TRUTH, default=True, about="Whether all projects see it."),
         "flavorid": Property(about="Its id."),
-        "extra_specs": Property(type=MAP, default={}, about="Further facts."),
+        "extra_specs": Property(type=MAP, default={}, is_updatable=True, about="Further facts."),
     }
     attributes: Mapping[str, str] = {
         "extra_specs": "Further facts.",
@@ -330,10 +375,13 @@ class Flavor(NamedThing):
         return str(made["flavor"]["id"])
 
     async def settle(self, job: Job) -> bool:
-        """Add the further facts."""
-        if job["extra_specs"]:
-            body = {"extra_specs": job["extra_specs"]}
-            await job.ask(_SERVICE, "POST", f"{self._path(job)}/os-extra_specs", body)
+        """Set the extra specs, and delete those that the template dropped."""
+        path = f"{self._path(job)}/os-extra_specs"
+        async with managing(job, "extra_specs") as dropped:
+            for key in dropped:
+                await gone(job, _SERVICE, f"{path}/{quote(key, safe='')}")
+            if job["extra_specs"]:
+                await job.ask(_SERVICE, "POST", path, {"extra_specs": job["extra_specs"]})
         return True
 
     async def show(self, job: Job) -> Mapping[str, Any]:

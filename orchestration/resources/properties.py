@@ -13,6 +13,8 @@ from orchestration.template.values import UNKNOWN, as_text, derived
 
 TEXT, WHOLE, NUMBER, TRUTH = "string", "integer", "number", "boolean"
 LIST, MAP, ANY = "list", "map", "any"
+UNCERTAIN: Final = "\0uncertain"
+"""The former value of a property that a failed update may or may not have changed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,7 +27,9 @@ class Property:
         default: None is unset.
         is_required: whether it must be given.
         is_updatable: whether it can change in place; otherwise a change replaces the thing.
+        is_immutable: whether a change is refused instead, unless another one replaces the thing.
         choices: the only values, if there are any.
+        unsupported: values that are valid in Heat or AWS, but refused for new resources here.
         names: the kind of thing that its value names, by id or name; see `references`.
         entries: of a list.
         members: of a map; without them, it may have any.
@@ -36,7 +40,9 @@ class Property:
     default: Any = None
     is_required: bool = False
     is_updatable: bool = False
+    is_immutable: bool = False
     choices: tuple[Any, ...] = ()
+    unsupported: tuple[Any, ...] = ()
     names: str = ""
     entries: Property | None = None
     members: Mapping[str, Property] = field(default_factory=dict)
@@ -173,7 +179,7 @@ def _schema(one: Property) -> dict[str, Any]:
         "type": one.type,
         "required": one.is_required,
         "update_allowed": one.is_updatable,
-        "immutable": False,
+        "immutable": one.is_immutable,
         **({"description": one.about} if one.about else {}),
         **({} if one.default is None else {"default": one.default}),
         **({"constraints": [{"allowed_values": list(one.choices)}]} if one.choices else {}),

@@ -7,9 +7,10 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from atoll.failures import ConflictError, InvalidError
+from orchestration.resources.groups import COUNT_MAX, ROLLING, ResourceGroup, members_of
 from orchestration.resources.kind import Job, Kind
-from orchestration.resources.nested import COUNT_MAX, ResourceGroup, group_of
-from orchestration.resources.properties import MAP, WHOLE, Property
+from orchestration.resources.nested import group_of
+from orchestration.resources.properties import MAP, WHOLE, Property, read_properties
 from orchestration.template.design import Given
 
 CHANGE, EXACT, PERCENT = "change_in_capacity", "exact_capacity", "percent_change_in_capacity"
@@ -28,10 +29,9 @@ class AutoScalingGroup(ResourceGroup):
         "cooldown": Property(
             type=WHOLE, default=0, is_updatable=True, about="Seconds between two changes."
         ),
-        "rolling_updates": Property(
-            type=MAP, is_updatable=True, about="All members change at once here."
-        ),
+        "rolling_updates": ROLLING,
     }
+    update_policy: Mapping[str, Property] = {}
     attributes: Mapping[str, str] = {
         "refs": "What stands for each.",
         "refs_map": "The same, by their names.",
@@ -40,9 +40,12 @@ class AutoScalingGroup(ResourceGroup):
         "current_size": "How many there are.",
     }
 
-    def size(self, job: Job) -> int:
+    def size(self, job: Job, present: int | None = None) -> int:
         """Return how many members there are to be."""
-        asked = job.memory.get("size", job["desired_capacity"])
+        asked, desired = job.memory.get("size", present), job["desired_capacity"]
+        is_new = job.former and "desired_capacity" in self.changes(job.former, job.properties)
+        if desired is not None and (asked is None or is_new):  # it counts more than old signals
+            asked = desired
         return self.clamped(job, job["min_size"] if asked is None else int(asked))
 
     def clamped(self, job: Job, size: int) -> int:
@@ -55,16 +58,25 @@ class AutoScalingGroup(ResourceGroup):
             raise InvalidError(f"Sizes must be in order, from 0 to {COUNT_MAX}.")
         return int(max(job["min_size"], min(size, job["max_size"])))
 
-    async def given_for(self, job: Job) -> Given:
-        """Return a template with a resource for each member."""
-        names = [str(number) for number in range(self.size(job))]
+    async def membership(self, job: Job) -> dict[str, Any]:
+        """Return the size and the members. As in Heat, the oldest leave first."""
+        names = job.memory.get("members")
+        if names is None:
+            present = members_of(await job.children.given(job.id)) if job.id else {}
+            names = sorted(present, key=int)
+        size = self.size(job, len(names) if job.id else None)
+        first = int(names[-1]) + 1 if names else 0
+        added = [str(first + place) for place in range(size - len(names))]
+        return {"size": size, "members": [*names[max(0, len(names) - size) :], *added]}
+
+    def stack_of(self, job: Job, names: list[str]) -> Given:
+        """Return a nested stack of members with the template's definition."""
         return group_of(job, names, job["resource"], "%index%")
 
-    async def update(self, job: Job) -> None:
-        """Change the members; a new number in the template counts more than old signals."""
-        if "desired_capacity" in self.changes(job.former, job.properties):
-            await job.note(size=job["desired_capacity"])
-        await super().update(job)
+    def rolling_policy(self, job: Job) -> Mapping[str, Any] | None:
+        """Return how members are updated in batches; None if all are updated at once."""
+        written = job["rolling_updates"]  # earlier releases stored it without the defaults
+        return None if written is None else read_properties(ROLLING.members, written)
 
     async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
         """Grow or shrink, unless that has just happened.
@@ -76,11 +88,12 @@ class AutoScalingGroup(ResourceGroup):
         if now_s - job.memory.get("changed_s", 0.0) < max(job["cooldown"], told.get("cooldown", 0)):
             return
         child = await job.children.look(job.id)
-        if child is None or child.status == "IN_PROGRESS":
+        if child is None or child.status == "IN_PROGRESS" or job.memory.get("batches"):
             raise ConflictError(f"The group {job.name} is still changing.")
         size = self.clamped(job, adjusted(self.size(job), told))
         if size != self.size(job):
             await job.note(size=size, changed_s=now_s)
+            await job.note(**await self.membership(job))
             await job.children.update(job.id, await self.given_for(job))
 
     def attribute(self, attributes: Mapping[str, Any], name: str) -> Any:

@@ -9,12 +9,14 @@ from urllib.parse import quote
 from xml.sax.saxutils import escape
 
 from atoll.failures import ConflictError
-from orchestration.resources.kind import Job, Kind, RefusedError
+from orchestration.resources.kind import Job, RefusedError
+from orchestration.resources.managed import managing
 from orchestration.resources.properties import ANY, LIST, MAP, TRUTH, Property
-from orchestration.resources.unmarked import NamedThing
+from orchestration.resources.unmarked import NamedThing, Unmarked
 from orchestration.template.values import as_text
 
 OBJECTS_AT_ONCE: Final = 1000
+_ACLS: Final = ("X-Container-Read", "X-Container-Write")
 
 
 class Container(NamedThing):
@@ -52,8 +54,12 @@ class Container(NamedThing):
 
     async def update(self, job: Job) -> None:
         """Change who may read and write, and metadata."""
-        headers = dict.fromkeys(self._headers(job, job.former), "") | self._headers(job)
-        await job.store.swift("POST", quote(job.id, safe=""), headers)
+        names = self.changes(job.former, job.properties)
+        async with managing(job, "X-Container-Meta") as dropped:
+            cleared = [name for name in _ACLS if name in names]
+            cleared += [f"X-Container-Meta-{name}" for name in dropped]
+            headers = dict.fromkeys(cleared, "") | self._headers(job)
+            await job.store.swift("POST", quote(job.id, safe=""), headers)
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return what the store tells."""
@@ -94,12 +100,9 @@ class Container(NamedThing):
         host = url.partition("://")[2].partition("/")[0].partition(":")[0]
         return {"DomainName": host, "RootURL": url, "WebsiteURL": f"{url}/{quote(job.id, safe='')}"}
 
-    def _headers(self, job: Job, properties: Mapping[str, Any] | None = None) -> dict[str, str]:
-        told = job.properties if properties is None else properties
-        found = {
-            name: told[name] for name in ("X-Container-Read", "X-Container-Write") if told.get(name)
-        }
-        metadata = told.get("X-Container-Meta", {})
+    def _headers(self, job: Job) -> dict[str, str]:
+        found = {name: job[name] for name in _ACLS if job[name]}
+        metadata = job["X-Container-Meta"]
         return found | {f"X-Container-Meta-{name}": as_text(one) for name, one in metadata.items()}
 
 
@@ -134,10 +137,12 @@ class Bucket(NamedThing):
 
     type = "AWS::S3::Bucket"
     about = "A bucket of the object store."
+    unique = ("BucketName",)
     properties: Mapping[str, Property] = {
         "BucketName": Property(about="Its name."),
         "AccessControl": Property(
             choices=("Private", "PublicRead", "PublicReadWrite", "AuthenticatedRead"),
+            is_updatable=True,
             about="Who may reach it besides its owner.",
         ),
         **{name: Property(type=MAP, is_updatable=True) for name in _CONFIGURATIONS},
@@ -155,30 +160,40 @@ class Bucket(NamedThing):
         return str(job["BucketName"] or job.full_name.lower().replace("_", "-")[-63:].strip("-."))
 
     async def look(self, job: Job, name: str) -> str:
-        """Return the name, if a bucket has it, be it somebody else's."""
+        """Return the name, if one of our buckets has it. S3 refuses to create another's."""
         try:
             answer = await job.store.s3("HEAD", name)
         except RefusedError as error:
             if error.status != 403:
                 raise
-            return name
+            return ""
         return "" if answer.status == 404 else name
 
     async def make(self, job: Job, name: str) -> str:
         """Make the bucket."""
-        access = job["AccessControl"]
-        words = "".join(f"-{one.lower()}" if one.isupper() else one for one in access or "")
-        headers = {"x-amz-acl": words.strip("-")} if access else {}
-        await job.store.s3("PUT", name, headers=headers)
+        await job.store.s3("PUT", name, headers=self._acl(job) if job["AccessControl"] else {})
         return name
+
+    async def update(self, job: Job) -> None:
+        """Change the ACL; `settle` sends the configurations."""
+        if "AccessControl" in self.changes(job.former, job.properties):
+            await job.store.s3("PUT", job.id, {"acl": ""}, headers=self._acl(job))
+
+    def _acl(self, job: Job) -> dict[str, str]:
+        access = job["AccessControl"] or "Private"
+        words = "".join(f"-{one.lower()}" if one.isupper() else one for one in access)
+        return {"x-amz-acl": words.strip("-")}
 
     async def settle(self, job: Job) -> bool:
         """Send all that is configured."""
         for name, (subresource, document) in _CONFIGURATIONS.items():
-            if job[name] is not None:
-                body = f"<{document}>{_as_xml(job[name])}</{document}>".encode()
+            wanted, is_dropped = job[name], job.former.get(name) is not None
+            if wanted is None and is_dropped and name == "VersioningConfiguration":
+                wanted = {"Status": "Suspended"}  # versioning cannot be switched off
+            if wanted is not None:
+                body = f"<{document}>{_as_xml(wanted)}</{document}>".encode()
                 await job.store.s3("PUT", job.id, {subresource: ""}, body)
-            elif job.former.get(name) is not None and name != "VersioningConfiguration":
+            elif is_dropped:
                 await job.store.s3("DELETE", job.id, {subresource: ""})
         if job["Tags"]:
             body = f"<Tagging><TagSet>{_as_xml({'Tag': job['Tags']})}</TagSet></Tagging>".encode()
@@ -229,12 +244,12 @@ def _as_xml(value: Any) -> str:
     return "".join(found)
 
 
-class BucketPolicy(Kind):
+class BucketPolicy(Unmarked):
     """AWS::S3::BucketPolicy."""
 
     type = "AWS::S3::BucketPolicy"
     about = "Who may do what in a bucket."
-    replaces_first = True
+    had_no_record = False
     properties: Mapping[str, Property] = {
         "Bucket": Property(is_required=True, about="The bucket."),
         "PolicyDocument": Property(
@@ -242,8 +257,13 @@ class BucketPolicy(Kind):
         ),
     }
 
-    async def create(self, job: Job) -> str:
-        """Set the policy; to set it twice changes nothing."""
+    async def existing(self, job: Job) -> str:
+        """Return the bucket's name, if it has a policy."""
+        answer = await job.store.s3("GET", job["Bucket"], {"policy": ""})
+        return "" if answer.status == 404 else str(job["Bucket"])
+
+    async def add(self, job: Job) -> str:
+        """Set the policy."""
         await self.update(job)
         return str(job["Bucket"])
 

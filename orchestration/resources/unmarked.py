@@ -1,18 +1,67 @@
-"""Things that carry no mark, but have names that nothing else of their kind can have."""
+"""Resources that cannot carry a mark, but of which only one can exist with given properties."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Any
+
 from atoll.failures import ConflictError
-from orchestration.resources.kind import Job, Kind
+from orchestration.resources.kind import Job, Kind, RefusedError
 
 
-class NamedThing(Kind):
-    """A thing that is known by its name.
+class Unmarked(Kind):
+    """A resource that is recognised by its properties.
 
-    Before it is made, it is noted that nothing has the name. So what has it after a crash is ours.
+    Before it is created, we record that there is none. Only then is one that is found after a crash
+    ours; otherwise undoing a failed creation would delete somebody else's.
+
+    Attributes:
+        had_no_record: whether earlier releases looked for it after a crash without that record.
     """
 
     replaces_first = True
+    had_no_record = True
+
+    async def existing(self, job: Job) -> str:
+        """Return the id of the resource with the job's properties; empty if there is none."""
+        raise NotImplementedError
+
+    async def add(self, job: Job) -> str:
+        """Create the resource and return its id."""
+        raise NotImplementedError
+
+    async def create(self, job: Job) -> str:
+        """Create the resource, unless it exists.
+
+        Raises:
+            ConflictError: it exists.
+        """
+        if not job.memory.get("is_free"):
+            if found := await self.existing(job):
+                raise ConflictError(f"The {self.type} {found} exists, and is not this stack's.")
+            await job.note(is_free=True)
+        try:
+            return await self.add(job)
+        except RefusedError as error:
+            if error.status < 500:  # nothing was created, but somebody may have been faster
+                await job.note(is_free=False)
+            raise
+
+    async def find(self, job: Job) -> str:
+        """Look for the resource, if there was none before."""
+        is_ours = job.memory.get("is_free", job.given.is_lenient and self.had_no_record)
+        return await self.existing(job) if is_ours else ""
+
+
+class NamedThing(Unmarked):
+    """A resource with a unique name.
+
+    Attributes:
+        unique: the properties whose values no two resources share.
+    """
+
+    had_no_record = False
+    unique: tuple[str, ...] = ("name",)
 
     def thing_name(self, job: Job) -> str:
         """Return the thing's name."""
@@ -26,19 +75,14 @@ class NamedThing(Kind):
         """Make the thing and return its id."""
         raise NotImplementedError
 
-    async def create(self, job: Job) -> str:
-        """Make the thing, unless another one has its name.
+    async def existing(self, job: Job) -> str:
+        """Look for the name."""
+        return await self.look(job, self.thing_name(job))
 
-        Raises:
-            ConflictError: another one has.
-        """
-        name = self.thing_name(job)
-        if not job.memory.get("is_free"):
-            if await self.look(job, name):
-                raise ConflictError(f"There is a {name} already, which is not this stack's.")
-            await job.note(is_free=True)
-        return await self.make(job, name)
+    async def add(self, job: Job) -> str:
+        """Create the resource under its name."""
+        return await self.make(job, self.thing_name(job))
 
-    async def find(self, job: Job) -> str:
-        """Look for the name, once it was noted as free."""
-        return await self.look(job, self.thing_name(job)) if job.memory.get("is_free") else ""
+    def collides(self, former: Mapping[str, Any], properties: Mapping[str, Any]) -> bool:
+        """Return whether the name stays. If not, the old resource is kept for a rollback."""
+        return any(former.get(one) and former[one] == properties.get(one) for one in self.unique)

@@ -52,7 +52,8 @@ def read(work: Work, row: Ref) -> Row:
 def apply(work: Work, stack: Ref, design: Design, step: Step) -> None:
     """Note that a step is taken."""
     begun: dict[str, Any] = {"revision": stack["revision"], "begun_ms": work.now_ms, "reason": ""}
-    wanted = {"needs": sorted(step.needs), "extra_metadata": _shown(step.metadata)}
+    wanted: dict[str, Any] = {"needs": sorted(step.needs), "extra_metadata": _shown(step.metadata)}
+    wanted["is_kept"] = step.policies.retains
     match step:
         case Step(do=Do.CREATE):
             _create(work, stack, design, step, {**begun, **wanted})
@@ -60,17 +61,21 @@ def apply(work: Work, stack: Ref, design: Design, step: Step) -> None:
             failed = {**begun, "status": Status.FAILED, "reason": step.reason}
             _create(work, stack, design, step, {**failed, "needs": sorted(step.needs)})
         case Step(do=Do.UPDATE, row=Row() as row):
-            state = {"properties": step.properties}
-            change(work, row.id, _begun(Action.UPDATE) | begun | wanted, **state)
+            type_ = design.resources[step.name].type  # a nested template may have another name
+            change(
+                work,
+                row.id,
+                _begun(Action.UPDATE) | begun | wanted | {"type": type_},
+                kind=resolve(type_, design.given),
+                properties=step.properties,
+                update_policy=step.policies.update,
+            )
         case Step(do=Do.KEEP, row=Row() as row):
-            keeps = {"is_kept": design.keeps(step.name), "revision": stack["revision"]}
-            update_silently(work, row.id, {**wanted, **keeps})
-        case Step(do=Do.RETIRE, row=Row() as row):
-            update_silently(work, row.id, {"is_former": True})
+            update_silently(work, row.id, {**wanted, "revision": stack["revision"]})
+        case Step(do=Do.RETIRE, row=Row()):
+            _retire(work, stack, step)
         case Step(do=Do.RESTORE, row=Row() as row):
-            others = (resources.c.stack_id == stack["id"]) & (resources.c.name == step.name)
-            retired = update(resources).where(others).values(is_former=True)
-            work.connection.execute(retired)
+            _retire(work, stack, step)
             change(work, row.id, _begun(Action.CHECK) | begun | wanted | {"is_former": False})
         case Step(do=Do.DELETE, row=Row() as row):
             change(work, row.id, _begun(Action.DELETE) | begun)
@@ -88,6 +93,14 @@ def _shown(metadata: Mapping[str, Any]) -> dict[str, Any]:
     return {masked(name): masked(value) for name, value in metadata.items()}
 
 
+def _retire(work: Work, stack: Ref, step: Step) -> None:
+    """Mark the step's present resource, if there is one, as replaced."""
+    named = (resources.c.stack_id == stack["id"]) & (resources.c.name == step.name)
+    for row in work.rows(select(resources).where(named, ~resources.c.is_former)):
+        is_kept = step.policies.retains_replaced(was_retained=row["is_kept"])
+        update_silently(work, row["id"], {"is_former": True, "is_kept": is_kept})
+
+
 def _begun(action: Action) -> dict[str, Any]:
     return {"action": action, "status": Status.IN_PROGRESS}
 
@@ -102,7 +115,6 @@ def _create(work: Work, stack: Ref, design: Design, step: Step, facts: Mapping[s
         "thing_id": left.get("id", ""),
         "created_at": work.now(),
         "updated_at": work.now(),
-        "is_kept": design.keeps(step.name),
         **_begun(Action.CREATE),
         **facts,
     }
@@ -110,6 +122,8 @@ def _create(work: Work, stack: Ref, design: Design, step: Step, facts: Mapping[s
         kind=resolve(row["type"], design.given),
         properties=step.properties,
         memory=left.get("memory", {}),
+        update_policy=step.policies.update,
+        deletion_policy=step.policies.deletion,
     )
     sealed = work.seal(asdict(state), row["id"])
     work.connection.execute(insert(resources).values(sealed_state=sealed, **row))

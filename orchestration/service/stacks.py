@@ -20,12 +20,14 @@ from orchestration.template.secrecy import masked
 
 TIMEOUT_MIN: Final = 60
 """How long an action may take, unless the user says else."""
+REVISION_HEADER: Final = "x-atoll-stack-revision"
+"""With this header, an update is refused unless the stack still has that revision."""
 
 
 def given_of(work: Work, stack: Ref, column: str = "sealed_wanted") -> Given | None:
     """Return what was given for a stack: what it is to be, or (`sealed_settled`) last was."""
     stored = work.open(stack[column], stack["id"])
-    return None if stored is None else Given(**stored)
+    return None if stored is None else Given(**{"is_lenient": True} | stored)
 
 
 def stored(given: Given) -> dict[str, Any]:
@@ -216,7 +218,7 @@ def exports(work: Work, project_id: str) -> dict[str, Any]:
     """Return what a project's stacks export: name → value."""
     mine = (stacks.c.project_id == project_id) & (stacks.c.deleted_at == "")
     found: dict[str, Any] = {}
-    for stack in work.rows(select(stacks).where(mine)):
+    for stack in work.rows(select(stacks).where(mine, stacks.c.action != Action.DELETE)):
         values = outputs_of(work, stack)[0] if stack["exports"] else {}
         for name, output in stack["exports"].items():
             found[name] = values.get(output)

@@ -33,6 +33,7 @@ class Given:
         defaults: values for parameters of these names, where the template has them.
         types: resource type → the type or template file that stands for it.
         things: resource → what another stack has left for it: its id, and what its type noted.
+        is_lenient: whether an earlier release accepted it, ignoring what it did not support.
     """
 
     template: str | Mapping[str, Any]
@@ -41,6 +42,7 @@ class Given:
     defaults: Mapping[str, Any] = field(default_factory=dict)
     types: Mapping[str, str] = field(default_factory=dict)
     things: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    is_lenient: bool = False
 
     @cached_property
     def _parsed(self) -> dict[str, Template]:
@@ -209,19 +211,11 @@ class Design:
         """Return a resource's metadata."""
         return self._mapping(name, "metadata", _Scope(self, things))
 
-    def keeps(self, name: str) -> bool:
-        """Return whether a resource's thing stays when the resource goes.
-
-        Raises:
-            StackValidationFailed: the policy is none that there is.
-        """
-        with self._evaluating(Later(), "resources", name, "deletion_policy") as evaluate:
-            policy = str(evaluate(self.resources[name].deletion)).lower()
-            if policy not in ("delete", "retain", "retainexceptoncreate"):
-                raise StackValidationFailed(
-                    f"Invalid deletion policy {policy!r}; use delete or retain"
-                )
-        return policy != "delete"
+    def policy(self, name: str, word: str, expression: Any) -> Any:
+        """Return the value of a resource's policy, which cannot depend on any resource."""
+        with self._evaluating(Later(), "resources", name, word) as evaluate:
+            value = check(evaluate(expression))
+        return None if value is ABSENT else value
 
     def outputs(self) -> dict[str, Output]:
         """Return the outputs whose conditions hold."""

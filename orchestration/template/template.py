@@ -50,6 +50,9 @@ class Resource:
         depends_on: resources that must be there before.
         condition: under which it is there; None is always.
         deletion: what happens to the thing when the resource goes: "delete" or "retain".
+        replacement: the same for the old thing when it is replaced; None if not given.
+        update_policy: how the resource is updated.
+        creation_policy: what its creation waits for.
         about: what it is for.
     """
 
@@ -60,6 +63,9 @@ class Resource:
     depends_on: Sequence[str] = ()
     condition: Any = None
     deletion: Any = "delete"
+    replacement: Any = None
+    update_policy: Any = None
+    creation_policy: Any = None
     about: str = ""
 
 
@@ -295,6 +301,9 @@ def _resource(words: _Words, name: str, members: Mapping[str, Any]) -> Resource:
         depends_on=tuple(before),
         condition=found.get("condition"),
         deletion=found.get("deletion_policy") or "delete",
+        replacement=found.get("replacement_policy"),
+        update_policy=found.get("update_policy"),
+        creation_policy=found.get("creation_policy"),
         about=as_text(found.get("description")),
     )
 

@@ -1,5 +1,6 @@
 """Stacks in a cloud of real processes, by OpenStack's and AWS's own clients."""
 
+import json
 import os
 import subprocess
 from collections.abc import Iterator
@@ -112,6 +113,42 @@ def test_a_bucket_by_cloudformation(cloud: RunningCloud) -> None:
     stacks.delete_stack(StackName="films")
     wait(stacks, "stack_delete_complete")
     assert store.list_buckets()["Buckets"] == []
+
+
+def test_a_bucket_and_a_user_are_updated_in_place(cloud: RunningCloud) -> None:
+    stacks, store, iam = (client(cloud, one) for one in ("cloudformation", "s3", "iam"))
+    read = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::kept/*"}
+    policy = {"Version": "2012-10-17", "Statement": [read]}
+
+    def template(path: str, own: str, **bucket: Any) -> dict[str, str]:
+        policies = [{"PolicyName": own, "PolicyDocument": policy}]
+        user = {"UserName": "kept", "Path": path, "Policies": policies}
+        resources = {
+            "B": {"Type": "AWS::S3::Bucket", "Properties": {"BucketName": "kept", **bucket}},
+            "U": {"Type": "AWS::IAM::User", "Properties": user},
+            "P": {
+                "Type": "AWS::S3::BucketPolicy",
+                "Properties": {
+                    "Bucket": {"Ref": "B"},
+                    "PolicyDocument": {**policy, "Statement": [{**read, "Principal": "*"}]},
+                },
+            },
+        }
+        return {"StackName": "films", "TemplateBody": json.dumps({"Resources": resources})}
+
+    versioned = {"VersioningConfiguration": {"Status": "Enabled"}}
+    stacks.create_stack(**template("/", "first", **versioned), Tags=[{"Key": "a", "Value": "b"}])
+    wait(stacks, "stack_create_complete")
+    iam.put_user_policy(UserName="kept", PolicyName="other", PolicyDocument=json.dumps(policy))
+    stacks.update_stack(**template("/new/", "second", AccessControl="PublicRead"), Tags=[])
+    wait(stacks, "stack_update_complete")
+    assert iam.get_user(UserName="kept")["User"]["Path"] == "/new/"
+    assert iam.list_user_policies(UserName="kept")["PolicyNames"] == ["other", "second"]
+    assert len(store.get_bucket_acl(Bucket="kept")["Grants"]) == 2
+    assert store.get_bucket_versioning(Bucket="kept")["Status"] == "Suspended"
+    assert stacks.describe_stacks(StackName="films")["Stacks"][0]["Tags"] == []
+    stacks.delete_stack(StackName="films")
+    wait(stacks, "stack_delete_complete")
 
 
 def test_a_container_by_the_command_line(cloud: RunningCloud, tmp_path: Path) -> None:

@@ -88,7 +88,7 @@ async def mortal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
     @asynccontextmanager
     async def opened(context: ServiceContext) -> AsyncIterator[Orchestration]:
         other = stacks_of(context)
-        monkeypatch.setattr(other, "_database", Dying(context.database, realm.fate))
+        monkeypatch.setattr(other._runner, "database", Dying(context.database, realm.fate))
         lives.append(other)
         yield stacks_of(context)
 
@@ -120,7 +120,7 @@ async def test_a_busy_database_fails_nothing(
     mortal: Mortal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(running, "LOOK_S", 0.05)
-    monkeypatch.setattr(mortal.state, "_database", Moody(mortal.state._database))
+    monkeypatch.setattr(mortal.state._runner, "database", Moody(mortal.state._runner.database))
     path = await mortal.heat.tenant.create("s", FIRST)
     assert await mortal.settle(path, 0) == "CREATE_COMPLETE"
 

@@ -143,8 +143,10 @@ async def test_a_site(heat: Heat) -> None:
 
     asked = {"image": "small", "flavor": "m1.tiny", "note": "two", "size": 2}
     await tenant.update(path, SITE, parameters=asked)
-    stack = await tenant.becomes(path, "UPDATE_FAILED")
-    assert "flavor_update_policy: REPLACE" in stack["stack_status_reason"]
+    await tenant.becomes(path, "UPDATE_COMPLETE")
+    shown = (await tenant.at("compute").get(f"/v2.1/servers/{server}"))["server"]
+    flavor = await tenant.at("compute").get(f"/v2.1/flavors/{shown['flavor']['id']}")
+    assert (shown["status"], flavor["flavor"]["name"]) == ("ACTIVE", "m1.tiny")
 
     await tenant.do("DELETE", path, status=204)
     await tenant.becomes(path, "DELETE_COMPLETE")

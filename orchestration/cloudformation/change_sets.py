@@ -1,0 +1,214 @@
+"""Change sets: updates that are planned first, and executed only if the plan still holds."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from sqlalchemy import delete, insert, select, update
+
+from orchestration.cloudformation.asking import (
+    Account,
+    Answer,
+    changes,
+    reads,
+    stack_arn,
+)
+from orchestration.cloudformation.changing import (
+    NOTHING_TO_DO,
+    change_of,
+    heat_request,
+    is_unchanged,
+    path_of,
+    planned_changes,
+)
+from orchestration.cloudformation.errors import Refusal
+from orchestration.cloudformation.forms import (
+    CreateChangeSet,
+    ExecuteChangeSet,
+    OfChangeSet,
+    OfStack,
+)
+from orchestration.model import change_sets as table
+from orchestration.service import stacks
+from orchestration.service.work import Ref, Work
+
+_NESTED: Final = "AWS::CloudFormation::Stack"
+CHANGE_SETS_MAX: Final = 100
+"""Change sets of a project; the oldest go first."""
+
+
+async def create_change_set(account: Account, asked: CreateChangeSet) -> Answer:
+    """Look what a stack would become, and remember it until somebody wants it."""
+    if asked.change_set_type == "CREATE":
+        stack, path = None, "stacks"
+        body = await heat_request(account, asked) | {"stack_name": asked.stack_name}
+        told = await account.heat("POST", "stacks/preview", body)
+        planned = [change_of("Add", one) for one in told["stack"]["resources"]]
+        is_empty = False
+    else:
+        stack = await account.find(asked.stack_name)
+        path = path_of(stack)
+        former = await account.given(stack)
+        body = await heat_request(account, asked, former)
+        planned = await planned_changes(account, stack, body)
+        is_empty = not planned and is_unchanged(body, stack, former)
+    status = {"status": "CREATE_COMPLETE", "execution": "AVAILABLE", "reason": ""}
+    nested = (one["ResourceChange"]["ResourceType"] == _NESTED for one in planned)
+    if asked.include_nested_stacks and any(nested):
+        raise Refusal("ValidationError", "Change sets of nested stacks are not supported.")
+    wanted = {"path": path, "body": body, "revision": stack["revision"] if stack else None}
+    if is_empty:
+        status = {"status": "FAILED", "execution": "UNAVAILABLE", "reason": NOTHING_TO_DO}
+
+    def work(transaction: Work) -> str:
+        id_ = transaction.new_id()
+        row = {
+            "id": id_,
+            "name": asked.change_set_name,
+            "project_id": account.project_id,
+            "stack_name": stack["name"] if stack else asked.stack_name,
+            "stack_id": stack["id"] if stack else "",
+            "about": asked.description,
+            "changes": planned,
+            "created_at": transaction.now(),
+            "sealed_asked": transaction.seal(wanted, id_),
+            **status,
+        }
+        same = (table.c.name == row["name"]) & (table.c.stack_name == row["stack_name"])
+        mine = table.c.project_id == account.project_id
+        if transaction.row(select(table.c.id).where(mine, same)):
+            told = f"ChangeSet {asked.change_set_name} already exists"
+            raise Refusal("AlreadyExistsException", told)
+        transaction.connection.execute(insert(table).values(row))
+        old = select(table.c.id).where(mine).order_by(table.c.created_at.desc(), table.c.id)
+        gone = [one["id"] for one in transaction.rows(old.offset(CHANGE_SETS_MAX))]
+        transaction.connection.execute(delete(table).where(table.c.id.in_(gone)))
+        return id_
+
+    id_ = await account.state.write(work)
+    return {
+        "Id": _arn(account, asked.change_set_name, id_),
+        "StackId": _stack_id(account, stack, asked.stack_name),
+    }
+
+
+def _arn(account: Account, name: str, id_: str) -> str:
+    return f"arn:openstack:heat::{account.project_id}:changeSet/{name}/{id_}"
+
+
+def _stack_id(account: Account, stack: Ref | None, name: str) -> str:
+    """Return the id of a stack; one that is not there yet has no more than a name."""
+    return stack_arn(stack) if stack else f"arn:openstack:heat::{account.project_id}:stacks/{name}"
+
+
+async def _find(account: Account, asked: OfChangeSet) -> Ref:
+    """Return a change set by its ARN, or by its name and that of its stack."""
+    named = asked.change_set_name
+    is_it = table.c.id == named.rpartition("/")[2]
+    if not named.startswith("arn:"):
+        stack = asked.stack_name
+        if stack.startswith("arn:"):
+            stack = stack.partition("stacks/")[2].partition("/")[0]
+        is_it = (table.c.name == named) & (table.c.stack_name == stack)
+    mine = table.c.project_id == account.project_id
+    found = await account.state.read(Work.row, select(table).where(mine, is_it))
+    if found is None:
+        raise Refusal("ChangeSetNotFound", f"ChangeSet [{named}] does not exist")
+    return await account.state.read(_with_execution, found)
+
+
+def _with_execution(work: Work, row: Ref) -> Ref:
+    """Return a change set, as OBSOLETE if anything was done to its stack since it was created."""
+    if row["execution"] != "AVAILABLE" or not row["stack_id"]:
+        return row
+    stack = stacks.get(work, row["stack_id"])
+    revision = work.open(row["sealed_asked"], row["id"]).get("revision")
+    if stack is None:
+        is_current = False
+    elif revision is None:  # an earlier release created it
+        is_current = stack["updated_at"] < row["created_at"]
+    else:
+        is_current = stack["revision"] == revision
+    return row if is_current else {**row, "execution": "OBSOLETE"}
+
+
+def _summary(account: Account, row: Ref) -> dict[str, Any]:
+    stack = f"arn:openstack:heat::{account.project_id}:stacks/{row['stack_name']}"
+    told = {
+        "ChangeSetName": row["name"],
+        "ChangeSetId": _arn(account, row["name"], row["id"]),
+        "StackId": f"{stack}/{row['stack_id']}" if row["stack_id"] else stack,
+        "StackName": row["stack_name"],
+        "Description": row["about"],
+        "CreationTime": row["created_at"],
+        "ExecutionStatus": row["execution"],
+        "Status": row["status"],
+    }
+    return {**told, "StatusReason": row["reason"]} if row["reason"] else told
+
+
+async def describe_change_set(account: Account, asked: OfChangeSet) -> Answer:
+    """Show what a change set would do."""
+    if asked.include_property_values:
+        raise Refusal("ValidationError", "IncludePropertyValues is not supported.")
+    row = await _find(account, asked)
+    return {**_summary(account, row), "Changes": row["changes"], "Capabilities": []}
+
+
+async def list_change_sets(account: Account, asked: OfStack) -> Answer:
+    """List the change sets of a stack."""
+    name = asked.stack_name.partition("stacks/")[2].partition("/")[0] or asked.stack_name
+    mine = (table.c.project_id == account.project_id) & (table.c.stack_name == name)
+    found = await account.state.read(Work.rows, select(table).where(mine))
+    current = [await account.state.read(_with_execution, row) for row in found]
+    return {"Summaries": [_summary(account, row) for row in current]}
+
+
+async def execute_change_set(account: Account, asked: ExecuteChangeSet) -> Answer:
+    """Have what a change set describes."""
+    row = await _find(account, asked)
+    if row["execution"] != "AVAILABLE":
+        told = f"ChangeSet [{row['name']}] cannot be executed: it is {row['execution']}"
+        raise Refusal("InvalidChangeSetStatus", told)
+    wanted = await account.state.read(Work.open, row["sealed_asked"], row["id"])
+    body = wanted["body"] | ({"disable_rollback": True} if asked.disable_rollback else {})
+    if row["stack_id"]:
+        stack = await account.find(row["stack_id"])
+        # Without any update, a nested template or an import may have changed.
+        if await planned_changes(account, stack, body) != row["changes"]:
+            told = f"ChangeSet [{row['name']}] no longer describes what would happen"
+            raise Refusal("InvalidChangeSetStatus", told)
+        revision = str(wanted.get("revision", stack["revision"]))
+        await account.heat("PUT", wanted["path"], body, {stacks.REVISION_HEADER: revision})
+    else:
+        await account.heat("POST", wanted["path"], body)
+
+    def work(transaction: Work) -> None:
+        done = update(table).where(table.c.id == row["id"]).values(execution="EXECUTE_COMPLETE")
+        transaction.connection.execute(done)
+
+    await account.state.write(work)
+    return {}
+
+
+async def delete_change_set(account: Account, asked: OfChangeSet) -> Answer:
+    """Forget a change set; it is no error if there is none."""
+    try:
+        row = await _find(account, asked)
+    except Refusal:
+        return {}
+
+    def work(transaction: Work) -> None:
+        transaction.connection.execute(delete(table).where(table.c.id == row["id"]))
+
+    await account.state.write(work)
+    return {}
+
+
+ROUTES: Final = (
+    changes("CreateChangeSet", create_change_set, CreateChangeSet),
+    reads("DescribeChangeSet", describe_change_set, OfChangeSet),
+    reads("ListChangeSets", list_change_sets, OfStack),
+    changes("ExecuteChangeSet", execute_change_set, ExecuteChangeSet),
+    changes("DeleteChangeSet", delete_change_set, OfChangeSet),
+)

@@ -1,0 +1,191 @@
+"""Forecasts what an action would do to a stack and its nested stacks, and refuses it early.
+
+Nothing here changes anything. The forecast uses the engine's own decision, `planning.assess`.
+Attributes that only a service can tell are assumed to stay; the engine assesses each resource again
+when its turn comes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from orchestration.engine.asking import Asker
+from orchestration.engine.blueprint import build
+from orchestration.engine.job import job_for
+from orchestration.engine.planning import Board, Do, Present, Row, Step, assess
+from orchestration.engine.store import StoreClient
+from orchestration.errors import StackValidationFailed, at
+from orchestration.resources.kinds import kind_of
+from orchestration.resources.nested import StackWithin
+from orchestration.resources.properties import read_properties, with_ids
+from orchestration.service import exports, resources, stacks
+from orchestration.service.orchestration import Orchestration
+from orchestration.service.work import Ref
+from orchestration.template.design import Design, Facts
+from orchestration.template.values import UNKNOWN, as_json, has_unknown
+
+
+@dataclass(frozen=True, kw_only=True)
+class Forecast:
+    """What an action would do.
+
+    Attributes:
+        steps: resource → its step: CREATE, UPDATE, RETIRE (it is replaced) or KEEP.
+        removed: the resources that the template no longer has.
+        conditional: resources that are replaced if an attribute of an updated one changes.
+    """
+
+    steps: Mapping[str, Step]
+    removed: Sequence[Row]
+    conditional: Collection[str] = ()
+
+    @property
+    def changes_nothing(self) -> bool:
+        """Whether all resources stay as they are."""
+        return not self.removed and all(step.do is Do.KEEP for step in self.steps.values())
+
+
+class _Foreseen(Present):
+    """The resources as they will be after the steps that were assessed so far."""
+
+    def __init__(self, board: Board, volatile: Collection[str]) -> None:
+        """Take the stack, and the resources whose attributes may change."""
+        super().__init__(board)
+        self._volatile = set(volatile)
+
+    def advance(self, step: Step) -> None:
+        """Assume that a step was taken."""
+        if step.do is Do.RETIRE:
+            del self._rows[step.name]
+        elif step.row and (attributes := step.row.kind.predict(step.properties)) is not None:
+            state = replace(step.row.state, attributes=attributes)
+            self._rows[step.name] = replace(step.row, state=state)
+            self._volatile.discard(step.name)
+
+    def attribute(self, name: str, attribute: str) -> Any:
+        """Return an attribute of a resource, or all."""
+        return UNKNOWN if name in self._volatile else super().attribute(name, attribute)
+
+
+def _walk(board: Board, volatile: Collection[str] = ()) -> tuple[dict[str, Step], _Foreseen]:
+    there = {row.name: row for row in board.rows if not row.is_former}
+    steps, foreseen = {}, _Foreseen(board, volatile)
+    for name in board.design.order():
+        steps[name] = assess(board, name, there.get(name), foreseen)
+        foreseen.advance(steps[name])
+    return steps, foreseen
+
+
+def _exports(design: Design, foreseen: _Foreseen) -> dict[str, Any]:
+    names = {output: design.export(output) for output in design.outputs()}
+    return {name: design.output(output, foreseen) for output, name in names.items() if name}
+
+
+class Preflight:
+    """Makes forecasts with one user's rights."""
+
+    def __init__(self, orchestration: Orchestration, asker: Asker) -> None:
+        """Take the stacks, and the rights."""
+        self._state = orchestration
+        self._asker = asker
+        self._run = orchestration.compute
+        self._region = orchestration.neighbours.region
+
+    async def forecast(self, design: Design, stack: Ref | None) -> Forecast:
+        """Return what it takes to reach a design, from a stack or from nothing.
+
+        Raises:
+            StackValidationFailed: a part of that is not supported; the error names the place.
+            ExportInUse: it would change or remove an export that another stack imports.
+        """
+        rows = await self._state.read(resources.of_stack, stack["id"]) if stack else []
+        board = Board(
+            design=design, revision=-1, rows=rows, kind_of=lambda one: kind_of(one, design.given)
+        )
+        steps, foreseen = await self._run(_walk, board)
+        for step in steps.values():
+            if step.do is Do.REFUSE:
+                raise StackValidationFailed(step.reason)
+        exported = await self._run(_exports, design, foreseen)
+        project_id = self._asker.rights.project_id
+        await self._state.read(exports.check_update, self._region, project_id, stack, exported)
+        removed = [row for row in rows if not row.is_former and row.name not in steps]
+        if stack is None:
+            return Forecast(steps=steps, removed=removed)
+        for name, step in steps.items():
+            with at("resources", name):
+                steps[name] = await self._examine(board, stack, step)
+        for row in (*removed, *(step.row for step in steps.values() if step.do is Do.RETIRE)):
+            if row and isinstance(row.kind, StackWithin) and not row.is_kept:
+                await self._state.read(exports.check_delete, self._region, project_id, row.thing_id)
+        updated = [name for name, step in steps.items() if step.do is Do.UPDATE]
+        worst = (await self._run(_walk, board, updated))[0] if updated else steps
+        conditional = [
+            name
+            for name in steps
+            if worst[name].do is Do.RETIRE and steps[name].do is not Do.RETIRE
+        ]
+        return Forecast(steps=steps, removed=removed, conditional=conditional)
+
+    async def _examine(self, board: Board, stack: Ref, step: Step) -> Step:
+        """Return a step, after the checks that need the services or a nested stack."""
+        row, design = step.row, board.design
+        if row is not None and step.do is Do.RETIRE and step.changed:
+            await self._check_spelling(design, row, step)
+        if row is not None and step.do is Do.UPDATE and isinstance(row.kind, StackWithin):
+            try:
+                is_same = await self._examine_nested(design, stack, row, step)
+            except _Unreadable:
+                return step
+            if is_same and not step.changed:
+                return replace(step, do=Do.KEEP)
+        return step
+
+    async def _check_spelling(self, design: Design, row: Row, step: Step) -> None:
+        """Refuse a replacement whose only cause is a name in place of the same resource's id."""
+        kind = row.kind
+        try:
+            ids = await with_ids(kind.schema(design.given), step.properties, self._asker.find_id)
+        except StackValidationFailed:  # it names something that this update creates
+            return
+        if not kind.needs_replacement(kind.changes(row.state.resolved or {}, ids), ids):
+            raise StackValidationFailed(
+                f"A property ({', '.join(step.changed)}) names the same resource in another way, "
+                "which would replace this one. Write it as before, or give the id."
+            )
+
+    async def _examine_nested(self, design: Design, stack: Ref, row: Row, step: Step) -> bool:
+        """Forecast the update of a nested stack; return whether it would change nothing.
+
+        Raises:
+            _Unreadable: its template or parameters depend on values that are not known yet.
+        """
+        kind = kind_of(design.resources[step.name].type, design.given)
+        child = await self._state.read(stacks.get, row.thing_id)
+        if not isinstance(kind, StackWithin) or not child or child["parent_id"] != stack["id"]:
+            raise _Unreadable
+        state, store_url = self._state, self._state.neighbours.store_url
+        store = StoreClient(state.world, state.config, store_url, self._region, self._asker)
+        job = job_for(state, stack, design.given, row, self._asker, store)
+        facts = Facts(
+            name=child["name"], id=child["id"], project_id=child["project_id"], region=self._region
+        )
+        try:
+            # An unknown value becomes a placeholder, which differs from the present value.
+            properties = read_properties(kind.schema(design.given), as_json(dict(step.properties)))
+            given = await kind.given_for(job.saying(properties, job.properties))
+            imports = await state.read(stacks.exports, child["project_id"])
+            inner = await self._run(build, given, facts, imports)
+        except StackValidationFailed as failure:
+            if has_unknown(dict(step.properties)):
+                raise _Unreadable from failure
+            raise
+        former = await state.read(stacks.given_of, child)
+        is_same = former is not None and former.template == given.template
+        return (await self.forecast(inner, child)).changes_nothing and is_same
+
+
+class _Unreadable(Exception):
+    """A nested stack cannot be forecast."""

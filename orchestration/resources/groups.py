@@ -1,0 +1,245 @@
+"""Groups of equal resources, each a nested stack that can be created and updated in batches."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import count, islice
+from typing import Any, Final
+
+from atoll.failures import InvalidError
+from orchestration.resources.kind import Job
+from orchestration.resources.nested import StackWithin, group_of
+from orchestration.resources.properties import LIST, MAP, NUMBER, WHOLE, Property
+from orchestration.template.design import Given
+from orchestration.template.evaluating import pick
+
+COUNT_MAX: Final = 1000
+"""Members of a group."""
+REMOVED_MAX: Final = 10_000
+"""Names that a group's removal policies have taken out of use."""
+_BATCHES: Final = {
+    "max_batch_size": Property(type=WHOLE, default=1, about="Members that change at once."),
+    "pause_time": Property(type=NUMBER, default=0, about="Seconds between two batches."),
+}
+ROLLING: Final = Property(
+    type=MAP,
+    is_updatable=True,
+    members={
+        **_BATCHES,
+        "min_in_service": Property(type=WHOLE, default=0, about="Members outside the batch."),
+    },
+    about="Changes the members in batches.",
+)
+
+
+def _chunks(names: Sequence[str], policy: Mapping[str, Any]) -> list[list[str]]:
+    size = policy["max_batch_size"]
+    if size < 1 or policy["pause_time"] < 0 or policy.get("min_in_service", 0) < 0:
+        raise InvalidError(
+            "max_batch_size is at least 1; pause_time and min_in_service at least 0."
+        )
+    return [list(names[start : start + size]) for start in range(0, len(names), size)]
+
+
+def rolling_batches(
+    present: Mapping[str, Any], wanted: Mapping[str, Any], policy: Mapping[str, Any]
+) -> list[list[str]]:
+    """Return the members that get the new definition, batch by batch.
+
+    New members come first, with temporary ones if `min_in_service` needs them. Members that are
+    not wanted stay until after the last batch.
+    """
+    stale = [name for name in wanted if name in present and present[name] != wanted[name]]
+    batches = _chunks(stale, policy)
+    if not batches:
+        return []
+    taken = {*present, *wanted}
+    needed = min(policy["min_in_service"], len(wanted)) + len(batches[0])
+    free = (name for name in map(str, count()) if name not in taken)
+    added = [name for name in wanted if name not in present]
+    added += islice(free, max(0, needed - len(taken)))
+    return [added, *batches] if added else batches
+
+
+def members_of(given: Given | None) -> Mapping[str, Any]:
+    """Return name → definition of the members in a group's nested stack."""
+    if given is None or isinstance(given.template, str):
+        return {}
+    members: Mapping[str, Any] = given.template.get("resources", {})
+    return members
+
+
+class ResourceGroup(StackWithin):
+    """OS::Heat::ResourceGroup."""
+
+    type = "OS::Heat::ResourceGroup"
+    about = "Resources that are alike."
+    properties: Mapping[str, Property] = {
+        "count": Property(type=WHOLE, default=1, is_updatable=True, about="How many."),
+        "index_var": Property(
+            default="%index%", is_updatable=True, about="A word that becomes the number of each."
+        ),
+        "resource_def": Property(
+            type=MAP,
+            is_required=True,
+            is_updatable=True,
+            members={
+                "type": Property(is_required=True),
+                "properties": Property(type=MAP, default={}),
+                "metadata": Property(type=MAP, default={}),
+            },
+            about="What they are.",
+        ),
+        "removal_policies": Property(
+            type=LIST,
+            default=[],
+            is_updatable=True,
+            entries=Property(
+                type=MAP,
+                members={"resource_list": Property(type=LIST, default=[], entries=Property())},
+            ),
+            about="Members to remove, by name or reference. Their names are not used again.",
+        ),
+        "removal_policies_mode": Property(
+            choices=("append", "update"),
+            is_updatable=True,
+            about="With update, names that are no longer listed can be used again.",
+        ),
+    }
+    update_policy: Mapping[str, Property] = {
+        "rolling_update": ROLLING,
+        "batch_create": Property(type=MAP, members=_BATCHES),
+    }
+    attributes: Mapping[str, str] = {
+        "refs": "What stands for each.",
+        "refs_map": "The same, by their names.",
+        "attributes": "An attribute of each, by their names.",
+    }
+
+    async def membership(self, job: Job) -> dict[str, Any]:
+        """Return what to note about the members: their names as `members`, and what else counts."""
+        if not 0 <= job["count"] <= COUNT_MAX:
+            raise InvalidError(f"A group has from 0 to {COUNT_MAX} members.")
+        policies = job["removal_policies"]
+        listed = {str(one) for policy in policies for one in policy.get("resource_list", ())}
+        child = await job.children.look(job.id) if listed and job.id else None
+        known = {str(one[0]): name for name, one in child.resources.items()} if child else {}
+        # A reference means nothing once its member is gone, so its name is remembered with it.
+        former = job.memory.get("removed", {})
+        removed = {} if job["removal_policies_mode"] == "update" else dict(former)
+        for one in listed:
+            if name := known.get(one) or former.get(one) or (one if one.isdecimal() else ""):
+                removed[one] = name
+        if len(removed) > REMOVED_MAX:
+            raise InvalidError(f"Removal policies can name at most {REMOVED_MAX} members.")
+        skipped = set(removed.values())
+        free = (name for name in map(str, count()) if name not in skipped)
+        return {"members": list(islice(free, job["count"])), "removed": removed}
+
+    def stack_of(self, job: Job, names: list[str]) -> Given:
+        """Return a nested stack of members with the template's definition."""
+        return group_of(job, names, job["resource_def"], job["index_var"])
+
+    def rolling_policy(self, job: Job) -> Mapping[str, Any] | None:
+        """Return how members are updated in batches; None if all are updated at once."""
+        return job.update_policy.get("rolling_update")
+
+    async def given_for(self, job: Job) -> Given:
+        """Return the nested stack as it is after the last batch."""
+        return self.stack_of(job, (await self.membership(job))["members"])
+
+    async def create(self, job: Job) -> str:
+        """Begin the nested stack, with the first batch or with all members."""
+        facts = await self.membership(job)
+        policy = job.update_policy.get("batch_create")
+        batches = _chunks(facts["members"], policy) if policy else []
+        first = batches[0] if batches else facts["members"]
+        await self._plan(job, facts, batches[1:], policy)
+        return await job.children.create(job.full_name, self.stack_of(job, first))
+
+    async def update(self, job: Job) -> None:
+        """Begin the first batch, or the update of all members."""
+        facts, policy = await self.membership(job), self.rolling_policy(job)
+        wanted = self.stack_of(job, facts["members"])
+        present = members_of(await job.children.given(job.id))
+        batches = rolling_batches(present, members_of(wanted), policy) if policy else []
+        # The empty batch at the end removes the members that are temporary or not wanted.
+        await self._plan(job, facts, [*batches[1:], []] if batches else [], policy)
+        await self._begin_batch(job, batches[0] if batches else [])
+
+    async def settle(self, job: Job) -> bool:
+        """Begin the next batch once the last one and the pause are over."""
+        if not await super().settle(job):
+            return False
+        batches = job.memory.get("batches")
+        if not batches:
+            return True
+        if job.memory["resume_s"] is None:
+            await job.note(resume_s=job.now_s() + (job.memory["pause_s"] if batches[0] else 0))
+        if job.now_s() >= job.memory["resume_s"]:
+            await self._begin_batch(job, batches[0])
+            await job.note(batches=batches[1:], resume_s=None)
+        return False
+
+    async def _plan(
+        self,
+        job: Job,
+        facts: Mapping[str, Any],
+        batches: list[list[str]],
+        policy: Mapping[str, Any] | None,
+    ) -> None:
+        pause_s = policy["pause_time"] if policy else 0
+        await job.note(**facts, batches=batches, pause_s=pause_s, resume_s=None)
+
+    async def _begin_batch(self, job: Job, names: list[str]) -> None:
+        """Give some members the new definition; without names, have exactly the wanted members."""
+        given = self.stack_of(job, names or job.memory["members"])
+        if names and (present := await job.children.given(job.id)):
+            members = {**members_of(present), **members_of(given)}
+            template = {"heat_template_version": "2021-04-16", "resources": members}
+            # Members with the old definition still need the old files.
+            files, types = {**present.files, **given.files}, {**present.types, **given.types}
+            given = replace(given, template=template, files=files, types=types)
+        await job.children.update(job.id, given)
+
+    async def show(self, job: Job) -> Mapping[str, Any]:
+        """Return what stands for each member, and their attributes."""
+        members = dict(sorted((await self._look(job)).resources.items(), key=_by_number))
+        return {
+            "refs": [reference for reference, _ in members.values()],
+            "refs_map": {name: reference for name, (reference, _) in members.items()},
+            "members": {name: dict(attributes) for name, (_, attributes) in members.items()},
+        }
+
+    def has_attribute(self, _name: str) -> bool:
+        """Return that any may be asked for: those of the members."""
+        return True
+
+    def attribute(self, attributes: Mapping[str, Any], name: str) -> Any:
+        """Return an attribute of the group, of one member, or of each."""
+        members = attributes.get("members", {})
+        if name in ("refs", "refs_map"):
+            return attributes.get(name)
+        if name == "attributes":
+            names = {attribute for member in members.values() for attribute in member}
+            return {
+                attribute: {name: member.get(attribute) for name, member in members.items()}
+                for attribute in names
+            }
+        if name.startswith("resource."):
+            _, number, *path = name.split(".")
+            return (
+                pick(members, [number, ".".join(path)])
+                if path
+                else attributes.get("refs_map", {}).get(number)
+            )
+        return [member.get(name) for member in members.values()]
+
+
+def _by_number(member: tuple[str, Any]) -> tuple[int, str]:
+    name = member[0]
+    return (int(name), "") if name.isdecimal() else (COUNT_MAX, name)
+
+
+KINDS: Final = (ResourceGroup,)

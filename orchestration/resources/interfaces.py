@@ -1,0 +1,129 @@
+"""A server's network interfaces and their security groups, reconciled with the template."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, TypeAlias
+
+from atoll.failures import ConflictError, InvalidError
+from orchestration.resources.kind import Job
+from orchestration.resources.managed import dropped_entries, release_entries
+
+DETACH_DEADLINE_S: Final = 300
+
+Entry: TypeAlias = Mapping[str, Any]
+"""An entry of the property `networks`."""
+Interface: TypeAlias = Mapping[str, Any]
+"""An interface as Nova shows it."""
+
+
+async def interfaces_of(job: Job, server_id: str) -> list[Interface]:
+    """Return a server's interfaces. Ask Nova: any tenant can set a port's `device_id`."""
+    listed = await job.ask("compute", "GET", f"/v2.1/servers/{server_id}/os-interface")
+    return list(listed["interfaceAttachments"])
+
+
+async def requested_interface(job: Job, entry: Entry) -> dict[str, Any]:
+    """Return an interface as a request for a new server has it; a subnet stands for its network."""
+    if entry.get("port"):
+        return {"port": entry["port"]}
+    network = entry.get("network") or entry.get("uuid")
+    if not network and entry.get("subnet"):
+        shown = await job.ask("network", "GET", f"/v2.0/subnets/{entry['subnet']}")
+        network = shown["subnet"]["network_id"]
+    if not network:
+        raise InvalidError("An interface needs a network, a subnet or a port.")
+    return {"uuid": network, **({"fixed_ip": entry["fixed_ip"]} if entry.get("fixed_ip") else {})}
+
+
+async def check_subnets(job: Job) -> None:
+    """Check that a new server has its addresses in the subnets that the template names.
+
+    Raises:
+        ConflictError: Neutron chose another subnet of the network.
+    """
+    entries = [one for one in job["networks"] or () if one.get("subnet")]
+    if entries and (missing := _match(entries, await interfaces_of(job, job.id))[1]):
+        raise _wrong_subnet(missing[0])
+
+
+async def reconcile_interfaces(job: Job) -> bool:
+    """Detach or attach one interface; return whether none was left to do.
+
+    Raises:
+        ConflictError: an interface could not be detached, or is in the wrong subnet.
+    """
+    path = f"/v2.1/servers/{job.id}/os-interface"
+    there = await interfaces_of(job, job.id)
+    kept, missing = _match(job["networks"] or (), there)
+    others = [one for one in there if one["port_id"] not in kept]
+    if leaving := _match(dropped_entries(job, "networks"), others)[0]:
+        port_id = next(iter(leaving))
+        if job.memory.get("requested") != port_id:
+            await job.ask("compute", "DELETE", f"{path}/{port_id}")
+            await job.note(requested=port_id, requested_s=job.now_s())
+        elif job.now_s() - job.memory["requested_s"] > DETACH_DEADLINE_S:
+            raise ConflictError(f"Port {port_id} was not detached within {DETACH_DEADLINE_S} s.")
+    elif missing:
+        wanted = await requested_interface(job, missing[0])
+        body = {"port_id": wanted["port"]} if "port" in wanted else {"net_id": wanted["uuid"]}
+        if "fixed_ip" in wanted:
+            body["fixed_ips"] = [{"ip_address": wanted["fixed_ip"]}]
+        added = await job.ask("compute", "POST", path, {"interfaceAttachment": body})
+        if not _fits(missing[0], added["interfaceAttachment"]):
+            await job.ask("compute", "DELETE", f"{path}/{added['interfaceAttachment']['port_id']}")
+            raise _wrong_subnet(missing[0])
+    else:
+        await release_entries(job, "networks")
+    return not leaving and not missing
+
+
+async def apply_security_groups(job: Job) -> None:
+    """Set the server's groups on the ports that Nova created for the template's networks."""
+    there = await interfaces_of(job, job.id)
+    matched = _match(job["networks"] or [{}], there)[0]
+    groups = job["security_groups"]
+    if not groups:
+        path = f"/v2.0/security-groups?name=default&project_id={job.project_id}"
+        groups = [one["id"] for one in (await job.ask("network", "GET", path))["security_groups"]]
+    for port_id, entry in matched.items():
+        if not entry.get("port"):
+            body = {"port": {"security_groups": groups}}
+            await job.ask("network", "PUT", f"/v2.0/ports/{port_id}", body)
+
+
+def _match(
+    entries: Sequence[Entry], interfaces: Sequence[Interface]
+) -> tuple[dict[str, Entry], list[Entry]]:
+    """Return port id → entry, and the entries without an interface. Specific ones choose first."""
+    matched: dict[str, Entry] = {}
+    missing = []
+    for entry in sorted(
+        entries, key=lambda e: [not e.get(n) for n in ("port", "fixed_ip", "subnet")]
+    ):
+        free = (one for one in interfaces if one["port_id"] not in matched)
+        if found := next((one for one in free if _fits(entry, one)), None):
+            matched[found["port_id"]] = entry
+        else:
+            missing.append(entry)
+    return matched, missing
+
+
+def _fits(entry: Entry, interface: Interface) -> bool:
+    if entry.get("port"):
+        return bool(entry["port"] == interface["port_id"])
+    addresses = interface["fixed_ips"]
+    actual = {
+        "network": [interface["net_id"]],
+        "uuid": [interface["net_id"]],
+        "subnet": [one["subnet_id"] for one in addresses],
+        "fixed_ip": [one["ip_address"] for one in addresses],
+    }
+    return all(entry[name] in values for name, values in actual.items() if entry.get(name))
+
+
+def _wrong_subnet(entry: Entry) -> ConflictError:
+    return ConflictError(
+        f"The server got no address in subnet {entry.get('subnet')}. In a network with several "
+        "subnets, give a fixed_ip or a port."
+    )

@@ -1,0 +1,41 @@
+"""Finds what an interrupted `create` made, by the mark that it carries.
+
+A mark is a tag or an item of metadata, so any tenant who sees one can copy it. It therefore counts
+only in the stack's own project, and only on the oldest resource that has it: copies come later.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from orchestration.resources.kind import Job
+
+MARK: Final = "stack_resource"
+"""The metadata key that holds the mark of a server or volume."""
+
+
+async def find_tagged(job: Job, members: str, project_id: str) -> str:
+    """Return the id of the project's Neutron resource that has the job's mark as a tag."""
+    query = urlencode({"tags": job.mark, "project_id": project_id})
+    listed = await job.ask("network", "GET", f"/v2.0/{members.replace('_', '-')}?{query}")
+    return _oldest(listed[members])
+
+
+async def find_marked(job: Job, service: str, path: str, members: str) -> str:
+    """Return the id of the server or volume whose metadata has the job's mark.
+
+    Both listings show only the token's project, even to administrators.
+    """
+    marked = []
+    listed = (await job.ask(service, "GET", path))[members]
+    while listed:
+        marked += [one for one in listed if one["metadata"].get(MARK) == job.mark]
+        listed = (await job.ask(service, "GET", f"{path}?marker={listed[-1]['id']}"))[members]
+    return _oldest(reversed(marked))  # the newest are listed first, which settles ties
+
+
+def _oldest(found: Iterable[Mapping[str, Any]]) -> str:
+    oldest = min(found, key=lambda one: one.get("created_at") or one["created"], default=None)
+    return str(oldest["id"]) if oldest else ""

@@ -1,0 +1,40 @@
+"""Tenants can copy the marks by which a stack finds its resources after a crash."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from orchestration.resources.cinder import Volume
+from orchestration.resources.neutron import Net
+
+pytestmark = pytest.mark.slow
+
+
+class Job(SimpleNamespace):
+    def __getitem__(self, _name):
+        return None
+
+
+def job_of(tenant):
+    async def ask(service, _method, path):
+        return await tenant.at(service).get(path)
+
+    return Job(ask=ask, mark="stack-1", project_id=tenant.project_id)
+
+
+async def test_a_copied_mark_is_not_trusted(heat):
+    tenant, job = heat.tenant, job_of(heat.tenant)
+    forged = {"network": {"tags": [job.mark], "shared": True, "project_id": "f" * 32}}
+    assert (
+        await heat.cloud.admin_of("network").ask("POST", "/v2.0/networks", forged)
+    ).status == 201
+    assert await Net().find(job) == ""
+    own = await tenant.at("network").ask(
+        "POST", "/v2.0/networks", {"network": {"tags": [job.mark]}}
+    )
+    assert await Net().find(job) == own.json["network"]["id"]
+
+    body = {"volume": {"size": 1, "metadata": {"stack_resource": job.mark}}}
+    path = f"/v3/{tenant.project_id}/volumes"
+    first, _copy = [(await tenant.at("volume").ask("POST", path, body)).json for _ in range(2)]
+    assert await Volume().find(job) == first["volume"]["id"]

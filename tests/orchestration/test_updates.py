@@ -1,0 +1,199 @@
+"""Updates keep what Heat keeps, and refuse beforehand what they cannot do."""
+
+import pytest
+from stack_driver import Stack, hot, ref, resource, volumes
+
+pytestmark = pytest.mark.slow
+BROKEN = resource("OS::Heat::RandomString", length=0)
+
+
+def volume(**properties):
+    return resource("OS::Cinder::Volume", **{"size": 1, **properties})
+
+
+async def test_a_volume_survives_updates(heat):
+    tenant, admin = heat.tenant, heat.cloud.admin_of("volume")
+    body = {"volume_type": {"name": "fast"}}
+    projects = (await heat.cloud.admin.get("/v3/projects?name=admin"))["projects"]
+    assert (await admin.ask("POST", f"/v3/{projects[0]['id']}/types", body)).status == 200
+    stack = await Stack.create(tenant, hot({"v": volume(image="small")}))
+    id_ = (await stack.ids())["v"]
+    await stack.update(hot({"v": volume(image=heat.image_id, volume_type="fast", size=2)}))
+    found = await volumes(tenant)
+    assert (list(found), found[id_]["volume_type"], found[id_]["size"]) == ([id_], "fast", 2)
+    await stack.refuses(hot({"v": volume(image=heat.image_id, size=1)}), "cannot shrink")
+    await stack.refuses(hot({"v": volume(image="small", size=2)}), "same resource in another way")
+
+    # A policy counts also when it arrives together with another change.
+    retained = {**volume(image=heat.image_id, size=2), "deletion_policy": "Retain"}
+    await stack.update(hot({"v": retained}))
+    await stack.delete()
+    assert list(await volumes(tenant)) == [id_]
+
+
+def site(networks="a", **properties):
+    resources = {"group": resource("OS::Neutron::SecurityGroup")}
+    for number, name in enumerate("ab"):
+        cidr = f"10.{number}.0.0/24"
+        resources[name] = resource("OS::Neutron::Net")
+        resources[f"in_{name}"] = resource("OS::Neutron::Subnet", network=ref(name), cidr=cidr)
+    server = {"image": "small", "flavor": "m1.nano", "security_groups": [ref("group")]}
+    server["networks"] = [{"network": ref(name)} for name in networks]
+    return hot({**resources, "server": resource("OS::Nova::Server", **server | properties)})
+
+
+async def test_a_server_survives_updates(heat):
+    tenant, images = heat.tenant, heat.tenant.at("image")
+    stack = await Stack.create(tenant, site())
+    ids = await stack.ids()
+
+    async def ports():
+        found = await tenant.at("network").get(f"/v2.0/ports?device_id={ids['server']}")
+        return {one["network_id"]: (one["id"], one["security_groups"]) for one in found["ports"]}
+
+    first = (await ports())[ids["a"]]
+    await stack.refuses(site(admin_pass="other"), "server.properties.admin_pass")
+    await stack.update(site("ab"))
+    both = await ports()
+    assert (both[ids["a"]], both[ids["b"]][1]) == (first, [ids["group"]])
+
+    about = {"name": "next", "disk_format": "raw", "container_format": "bare"}
+    image = (await images.ask("POST", "/v2/images", about)).json["id"]
+    content = {"Content-Type": "application/octet-stream"}
+    await images.ask("PUT", f"/v2/images/{image}/file", bytes(1024), content)
+    await stack.update(site("b", image="next"))
+    assert await ports() == {ids["b"]: both[ids["b"]]}
+    shown = await tenant.at("compute").get(f"/v2.1/servers/{ids['server']}")
+    assert shown["server"]["image"]["id"] == image
+
+    # A rollback restores the replaced server, although the old template would resize the new one.
+    failing = site("b", image="next", flavor="m1.tiny", flavor_update_policy="REPLACE")
+    failing["resources"]["broken"] = {**BROKEN, "depends_on": "server"}
+    await stack.update(failing, "ROLLBACK_COMPLETE", disable_rollback=False)
+    assert await stack.ids() == ids
+
+
+async def test_rules_of_others_survive(heat):
+    def guard(text, port):
+        rules = [{"protocol": "tcp", "port_range_min": port, "port_range_max": port}]
+        return hot(
+            {
+                "group": resource("OS::Neutron::SecurityGroup", description=text, rules=rules),
+                "ssh": ssh(ref("group")),
+            }
+        )
+
+    def ssh(group):
+        ports = {"port_range_min": 22, "port_range_max": 22}
+        return resource(
+            "OS::Neutron::SecurityGroupRule", security_group=group, protocol="tcp", **ports
+        )
+
+    async def ports():
+        shown = await heat.tenant.at("network").get(f"/v2.0/security-groups/{group}")
+        rules = shown["security_group"]["security_group_rules"]
+        return sorted(one["port_range_min"] or 0 for one in rules)
+
+    stack = await Stack.create(heat.tenant, guard("one", 80))
+    group = (await stack.ids())["group"]
+    await stack.update(guard("two", 80))
+    assert await ports() == [0, 0, 22, 80]
+    await stack.update(guard("two", 443))
+    assert await ports() == [0, 0, 22, 443]
+
+    # A stack that fails because the rule exists must not take it along when it is deleted.
+    other = await Stack.create(heat.tenant, hot({"ssh": ssh(group)}), "other", "CREATE_FAILED")
+    await other.delete()
+    assert await ports() == [0, 0, 22, 443]
+
+
+def group(salt="a", policy=None, **properties):
+    member = resource("OS::Heat::RandomString", salt=salt)
+    found = resource("OS::Heat::ResourceGroup", resource_def=member, **properties)
+    return hot({"all": {**found, "update_policy": policy}})
+
+
+async def test_removal_policies_choose_the_member(alone):
+    def with_refs(**properties):
+        refs = {"value": {"get_attr": ["all", "refs_map"]}}
+        return {**group(**properties), "outputs": {"refs": refs}}
+
+    stack = await Stack.create(alone.tenant, with_refs(count=4))
+    before = (await alone.tenant.outputs(stack.path))["refs"]
+    await stack.update(with_refs(count=2, removal_policies=[{"resource_list": [0, before["2"]]}]))
+    assert (await alone.tenant.outputs(stack.path))["refs"] == {name: before[name] for name in "13"}
+    await stack.update(with_refs(count=3))
+    assert list((await alone.tenant.outputs(stack.path))["refs"]) == ["1", "3", "4"]
+
+
+async def test_members_change_in_batches(alone):
+    policy = {
+        "batch_create": {"max_batch_size": 1},
+        "rolling_update": {"max_batch_size": 1, "min_in_service": 2},
+    }
+    stack = await Stack.create(alone.tenant, group("a", policy, count=2))
+    await stack.update(group("b", policy, count=2))
+    steps = [
+        f"{one['resource_status'][0]}{one['resource_name']}"
+        for one in await stack.events()
+        if one["resource_name"].isdecimal() and one["resource_status"].endswith("COMPLETE")
+    ]
+    assert steps == ["C0", "C1", "C2", "C0", "D0", "C1", "D1", "D2"]
+
+
+async def test_a_scaling_group_loses_its_oldest_members(alone):
+    def scaled(size):
+        member = resource("OS::Heat::RandomString")
+        sizes = {"min_size": 0, "max_size": 3, "desired_capacity": size}
+        return hot({"all": resource("OS::Heat::AutoScalingGroup", resource=member, **sizes)})
+
+    stack = await Stack.create(alone.tenant, scaled(2))
+    before = await stack.ids()
+    await stack.update(scaled(1))
+    assert await stack.ids() == {name: before[name] for name in ("all", "1")}
+
+
+async def test_nested_stacks_are_updated_in_place(alone):
+    kept = {"kept": resource("OS::Heat::RandomString")}
+    failing = hot({**kept, "broken": {**BROKEN, "depends_on": "kept"}})
+    outer = hot({"inner": resource("a.yaml")})
+    stack = await Stack.create(
+        alone.tenant, outer, status="CREATE_FAILED", files={"a.yaml": str(failing)}
+    )
+    first = (await stack.ids())["kept"]
+    await stack.update(outer, files={"a.yaml": str(hot(kept))})
+    more = str(hot({**kept, "more": resource("OS::Heat::None")}))
+    await stack.update(outer, files={"a.yaml": more})
+    assert "more" in await stack.ids(), "only the file has changed"
+    await stack.update(hot({"inner": resource("b.yaml")}), files={"b.yaml": more})
+    assert (await stack.ids())["kept"] == first
+
+
+async def test_a_refusal_in_a_group_comes_before_any_change(heat):
+    def disks(size):
+        members = resource(
+            "OS::Heat::ResourceGroup", resource_def=volume(size={"get_attr": ["size", "value"]})
+        )
+        return hot({"size": resource("OS::Heat::Value", value=size), "disks": members})
+
+    stack = await Stack.create(heat.tenant, disks(2))
+    await stack.refuses(disks(1), "resources.disks: resources.0.properties.size")
+
+
+async def test_what_would_be_ignored_is_refused(alone):
+    word = resource("OS::Heat::RandomString")
+    stack = await Stack.create(alone.tenant, hot({"a": word}))
+    handle = {"Type": "AWS::CloudFormation::WaitConditionHandle"}
+    for name, value in (
+        ("UpdatePolicy", {"AutoScalingRollingUpdate": {}}),
+        ("CreationPolicy", {"ResourceSignal": {}}),
+        ("UpdateReplacePolicy", "Snapshot"),
+        ("DeletionPolicy", "Snapshot"),
+    ):
+        await stack.refuses({"Resources": {"a": {**handle, name: value}}}, name)
+    await stack.refuses(hot({"a": {**word, "update_policy": {"x": 1}}}), "update_policy")
+    await stack.refuses(group(policy={"rolling": {}}), "Unknown Property rolling")
+    queued = resource("OS::Heat::WaitConditionHandle", signal_transport="ZAQAR_SIGNAL")
+    await stack.refuses(hot({"a": queued}), "signal_transport")
+    await stack.refuses(hot({}), "converge", converge=True)
+    await stack.refuses(hot({}), "event_sinks", environment={"event_sinks": [{"type": "x"}]})
