@@ -261,5 +261,7 @@ def test_the_test_of_rooms(name: str, text: str, wrong: bool) -> None:
 
 def test_every_test_file_has_a_name_of_its_own() -> None:
     """Else pytest takes the second one for the first, and runs neither."""
-    names = Counter(path.name for path in (ROOT / "tests").rglob("*.py"))
+    frozen = ROOT / "tests" / "released" / "df910c93"  # imported by its full name
+    paths = (ROOT / "tests").rglob("*.py")
+    names = Counter(path.name for path in paths if frozen not in path.parents)
     assert {name for name, count in names.items() if count > 1} <= {"conftest.py", "__init__.py"}

@@ -1,16 +1,17 @@
 """Clouds that start in the data folders that a released version wrote."""
 
 import sys
-import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
+sys.path += [str(Path(__file__).parents[1] / name) for name in ("compute", "dashboard")]
+sys.path += [str(Path(__file__).parents[1] / name) for name in ("net", "orchestration")]
 
 from running_cloud import RunningCloud
-from stored import FLAGS
+from stored import FLAGS, unpack
 
 from tests.tiers import needs
 
@@ -18,15 +19,12 @@ HERE = Path(__file__).parent
 
 
 @pytest.fixture(
-    params=sorted(HERE.glob("*/*.tar.xz")), ids=lambda path: path.parent.name + path.name
+    params=sorted(HERE.glob("8145d16/*.tar.xz")), ids=lambda path: path.parent.name + path.name
 )
 @needs("process")
 def released(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[RunningCloud]:
     """A running cloud of today on a data folder of then: one node, or four."""
-    with tarfile.open(request.param) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.4 has it
-        archive.extractall(tmp_path)  # noqa: S202
-    cloud = RunningCloud(tmp_path / request.param.name.removesuffix(".tar.xz"))
+    cloud = RunningCloud(unpack(request.param, tmp_path))
     try:
         assert cloud.try_to_start(*FLAGS), cloud.errors[-4000:]
         yield cloud

@@ -4,6 +4,8 @@ Objects of all sizes in copies and in fragments, a multipart upload, versions un
 tags, rules for their lifecycle, an encrypted object, and an IAM user with an access key.
 """
 
+import tarfile
+from pathlib import Path
 from typing import Any, TypedDict
 
 import boto3
@@ -16,6 +18,14 @@ FLAGS = ("--services", "identity", "--set", "control.listen=127.0.0.1:0")
 BUCKETS = {"plain": "", "cold": "cold"}
 """Buckets, and their storage policies."""
 SIZES = {"empty": 0, "one": 1, "small": 4096, "edge": 16384, "mid": 300_000, "big": 2_000_000}
+
+
+def unpack(path: Path, target: Path) -> Path:
+    """Extract a data folder below the target; return it."""
+    with tarfile.open(path) as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.4 has it
+        archive.extractall(target)  # noqa: S202
+    return target / path.name.removesuffix(".tar.xz")
 
 
 def content(size_bytes: int, seed: str) -> bytes:

@@ -1,0 +1,135 @@
+"""Things that exist nowhere else, a type of resources that makes them, and processes that die."""
+
+import random
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+import trio
+
+from atoll.failures import ConflictError
+from atoll.sql import BusyError
+from orchestration.engine.running import Runner
+from orchestration.resources.kind import Job, Kind, RefusedError
+from orchestration.resources.properties import ANY, TRUTH, WHOLE, Property
+from orchestration.service.orchestration import Orchestration
+
+
+class Death(BaseException):
+    """The process dies: nothing of ours catches that."""
+
+
+@dataclass
+class Fate:
+    """Tells when the process dies: after so many moments, or not at all."""
+
+    moments: int = -1
+
+    async def moment(self) -> None:
+        """Go on, or die."""
+        await trio.lowlevel.checkpoint()
+        self.moments -= 1
+        if self.moments == 0:
+            raise Death
+
+
+@dataclass
+class Thing:
+    """A thing; it is there after somebody has looked at it twice."""
+
+    mark: str
+    color: str
+    size: int
+    looks: int = 0
+    is_leaving: bool = False
+
+
+@dataclass
+class Realm:
+    """All things.
+
+    Attributes:
+        fate: when who asks for them dies.
+        things: by id.
+        made: how many there ever were.
+    """
+
+    fate: Fate = field(default_factory=Fate)
+    things: dict[str, Thing] = field(default_factory=dict)
+    made: int = 0
+
+    def found(self, thing_id: str) -> Thing:
+        """Return a thing."""
+        if thing_id not in self.things:
+            raise RefusedError(404, f"There is no thing {thing_id}.")
+        return self.things[thing_id]
+
+
+class ThingKind(Kind):
+    """Test::Thing."""
+
+    type = "Test::Thing"
+    properties: Mapping[str, Property] = {
+        "color": Property(default="red"),
+        "size": Property(type=WHOLE, default=1, is_updatable=True),
+        "near": Property(type=ANY, is_updatable=True),
+        "is_cursed": Property(type=TRUTH, default=False, is_updatable=True),
+    }
+    attributes: Mapping[str, str] = {"color": "Its color.", "size": "Its size."}
+
+    def __init__(self, realm: Realm) -> None:
+        self.realm = realm
+
+    async def create(self, job: Job) -> str:
+        await self.realm.fate.moment()
+        if job["is_cursed"]:
+            raise ConflictError("it is cursed")
+        self.realm.made += 1
+        thing_id = f"thing-{self.realm.made}"
+        self.realm.things[thing_id] = Thing(job.mark, job["color"], job["size"])
+        await self.realm.fate.moment()
+        return thing_id
+
+    async def find(self, job: Job) -> str:
+        await self.realm.fate.moment()
+        return next((id_ for id_, one in self.realm.things.items() if one.mark == job.mark), "")
+
+    async def settle(self, job: Job) -> bool:
+        await self.realm.fate.moment()
+        thing = self.realm.found(job.id)
+        thing.looks += 1
+        return thing.looks > 1
+
+    async def update(self, job: Job) -> None:
+        await self.realm.fate.moment()
+        if job["is_cursed"]:
+            raise ConflictError("it is cursed")
+        changed = self.changes(job.former, job.properties)
+        assert "color" not in changed
+        if "size" in changed:
+            self.realm.found(job.id).size = job["size"]
+        await self.realm.fate.moment()
+
+    async def show(self, job: Job) -> Mapping[str, Any]:
+        await self.realm.fate.moment()
+        thing = self.realm.found(job.id)
+        return {"color": thing.color, "size": thing.size}
+
+    async def delete(self, job: Job) -> bool:
+        await self.realm.fate.moment()
+        thing = self.realm.found(job.id)
+        if thing.is_leaving:
+            del self.realm.things[job.id]
+        thing.is_leaving = True
+        return False
+
+
+REALM = Realm()
+
+
+class InstalledThingKind(ThingKind):
+    """The same as an entry point, which is called without arguments."""
+
+    def __init__(self) -> None:
+        super().__init__(REALM)
