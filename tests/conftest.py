@@ -4,6 +4,7 @@ import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
+import numpy  # noqa: F401 - once it is loaded, rings are built without starting a process
 import pytest
 
 import atoll.log

@@ -61,6 +61,10 @@ class _Costs:
         self._seconds: dict[str, float] = defaultdict(float)
         self._cpu_s: dict[str, float] = defaultdict(float)
 
+    def pytest_runtest_logstart(self) -> None:
+        """Charge a test neither for the collection nor for a sandbox that ran before it."""
+        self._counted_s = _cpu_s()
+
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
         """Add to a report what its phase took of the processor; it may go to another process."""

@@ -32,5 +32,6 @@ def new_pages(choice: str) -> int:
     return int(done.stdout)
 
 
+@pytest.mark.process
 def test_buffers_are_used_again() -> None:
     assert new_pages("keep") < new_pages("return") / 10

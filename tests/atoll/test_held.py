@@ -27,6 +27,7 @@ def connection() -> Iterator[tuple[socket.socket, socket.socket]]:
         yield ours, theirs
 
 
+@pytest.mark.process
 def test_process_that_is_held_is_known_and_hung_up_for(
     connection: tuple[socket.socket, socket.socket],
 ) -> None:
@@ -46,6 +47,7 @@ def test_process_that_is_held_is_known_and_hung_up_for(
         process.wait()
 
 
+@pytest.mark.process
 def test_process_that_has_ended_is_not_held() -> None:
     with subprocess.Popen([sys.executable, "-c", ""]) as process:
         process.wait()

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from atoll.large_pages import code_around
 
 MAPS = """\
@@ -39,6 +41,7 @@ def test_whole_pages_of_the_file_are_found() -> None:
     assert not code_around(MOVED, 0x500000)  # done already
 
 
+@pytest.mark.process
 def test_the_interpreter_runs_on_large_pages() -> None:
     ran = subprocess.run([sys.executable, "-c", ASK], capture_output=True, text=True)
     assert ran.returncode == 0, ran.stderr

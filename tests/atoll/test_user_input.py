@@ -37,6 +37,7 @@ def test_what_is_not_json_is_refused(text):
         parse_json(text, "The filter")
 
 
+@pytest.mark.process
 def test_a_pattern_does_not_backtrack():
     def match():
         assert not Pattern("(a+)+$").search("a" * 50_000 + "!")
@@ -73,6 +74,7 @@ def test_fuzzed_patterns():
     fuzz(lambda text: Pattern(text).search("a" * 255), samples, size_bytes_max=2000)
 
 
+@pytest.mark.process
 @pytest.mark.parametrize(
     ("parse", "message"),
     [

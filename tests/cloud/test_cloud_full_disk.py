@@ -158,6 +158,7 @@ def fill_up(filler: Path) -> None:
             pass
 
 
+@pytest.mark.long
 def test_a_full_index_takes_deletions(cloud: RunningCloud) -> None:
     cloud.start("--workers", "1", "--set", f"device.map_size_bytes={16 * MIB}")
     with SwiftClient(cloud) as client:

@@ -176,7 +176,7 @@ def grown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Grown]:
 
 
 @pytest.mark.parametrize("table", ["objects", "rows", "containers", "inline"])
-@pytest.mark.parametrize("how", ["stale", "zeroed"])
+@pytest.mark.parametrize("how", ["stale", pytest.param("zeroed", marks=pytest.mark.long)])
 def test_a_lost_subtree_fails_the_device(
     cloud: RunningCloud, grown: Grown, table: str, how: str
 ) -> None:

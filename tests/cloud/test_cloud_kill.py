@@ -20,7 +20,7 @@ WRITERS = 6
 CONTAINER = "kills"
 
 
-@pytest.mark.parametrize(("devices", "seed"), [(1, 1), (3, 2)])
+@pytest.mark.parametrize(("devices", "seed"), [(1, 1), pytest.param(3, 2, marks=pytest.mark.long)])
 def test_acknowledged_writes_survive_kills(cloud: RunningCloud, devices: int, seed: int) -> None:
     random_ = random.Random(seed)
     flags = [

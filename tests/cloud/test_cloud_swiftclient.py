@@ -74,6 +74,7 @@ class SwiftCommand:
         return {name.strip(): value.strip() for name, _, value in lines}
 
 
+@pytest.mark.long
 def test_a_tree_goes_up_and_comes_down_the_same(cloud: RunningCloud, tmp_path: Path) -> None:
     tree = tmp_path / "tree"
     tree.mkdir()

@@ -29,6 +29,7 @@ from storage.volume.printing import attach_lines
 MIB = 2**20
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_manual_is_true(cloud: RunningCloud, tmp_path: Path) -> None:
     cloud.start()
@@ -165,6 +166,7 @@ def test_killed_commands_leave_nothing_in_the_way(cloud: RunningCloud, tmp_path:
     qemu_io(volume(cloud, "attach", "half")["uri"], "read -P 7 0 1M")
 
 
+@pytest.mark.process
 @pytest.mark.parametrize(
     ("flags", "reason"),
     [

@@ -1,5 +1,6 @@
 """A registry for `atoll up`: all services, two simulated hosts, and no packets."""
 
+import json
 import os
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
@@ -59,6 +60,9 @@ async def with_hosts(open_compute: Any, context: Any) -> AsyncIterator[Any]:
     from volume.driver.simulated import SimulatedDriver as SimulatedDisks
 
     data, world, bus, disks = context.data, context.world, context.bus, SimulatedDisks()
+    if (stored := data / "simulated-disks.json").exists():  # in a released version's folder
+        for disk_id, size_bytes in json.loads(stored.read_text()).items():
+            await disks.create(disk_id, size_bytes)
     async with open_compute(context) as compute, trio.open_nursery() as nursery:
         for name in HOSTS:
             guests = SimulatedDriver(vcpus=64, memory_mib=262_144, boot_s=0, answer_s=0.02)

@@ -38,6 +38,7 @@ def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
     assert cloud.surprises() == []
 
 
+@pytest.mark.long
 def test_a_server_by_aws(
     cloud: RunningCloud, tiny_image: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -43,6 +43,7 @@ def first_words(url: str) -> bytes:
     return b""
 
 
+@pytest.mark.long
 def test_servers_by_the_command_line(cloud: RunningCloud) -> None:
     client = Client(cloud)
     assert client.run("flavor", "show", "m1.nano", "-f", "json")["ram"] == 128
@@ -70,6 +71,7 @@ def test_servers_by_the_command_line(cloud: RunningCloud) -> None:
     assert not (cloud.folder.root / "compute" / "guests" / server_id).exists()
 
 
+@pytest.mark.long
 def test_guests_stop_with_their_cloud_and_start_with_it(cloud: RunningCloud) -> None:
     client = Client(cloud)
     server_id = client.create()

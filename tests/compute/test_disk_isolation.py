@@ -65,6 +65,7 @@ def can_open(uid: int, disk: Disk) -> bool:
     return done.returncode == 0
 
 
+@pytest.mark.process
 async def test_only_its_guest_opens_a_disk(volumes, tmp_path: Path) -> None:
     rig = QemuRig(tmp_path, Path())
     async with rig.open() as driver, AsyncExitStack() as stack:

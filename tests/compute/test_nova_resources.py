@@ -54,6 +54,7 @@ async def test_flavors(cloud: Nova) -> None:
         await cloud.admin.refused(400, "POST", "flavors", {"flavor": {**asked, **wrong}})
 
 
+@pytest.mark.process
 async def test_a_key_pair_that_is_made_opens_what_its_public_half_locks(
     cloud: Nova, tmp_path: Path
 ) -> None:
@@ -88,6 +89,7 @@ async def test_a_key_pair_that_is_made_opens_what_its_public_half_locks(
     assert await cloud.alice.get("os-keypairs") == []
 
 
+@pytest.mark.process
 async def test_public_keys_are_kept_as_guests_read_them(cloud: Nova, tmp_path: Path) -> None:
     async def kept(text: str) -> str:
         body = {"keypair": {"name": "mine", "public_key": text}}

@@ -15,7 +15,7 @@ sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
 from real_cloud import FLAGS, OURS, Client, end, is_over, process_of, processes, traces
 from running_cloud import ATOLL, RunningCloud, wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
+pytestmark = [pytest.mark.long, pytest.mark.slow, pytest.mark.sandbox]
 
 USER, LENT = 65534, 300_000
 AS_USER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups")

@@ -7,7 +7,7 @@ from real_user import User, until
 from tempest_rig import QUICK_LOGINS, configuration, judge, run
 from two_hosts import two_hosts
 
-pytestmark = [pytest.mark.slow, pytest.mark.sandbox(deadline_s=1800)]
+pytestmark = [pytest.mark.long, pytest.mark.slow, pytest.mark.sandbox(deadline_s=1800)]
 
 SKIPPED = {"Horizon": "the dashboard is another one"}
 """What tempest says of tests that it skips → why that is so."""

@@ -202,7 +202,7 @@ def test_without_script_on_a_telephone(begin: Begin) -> None:
     walk.sees("Sign in to Atoll")
 
 
-@pytest.mark.parametrize("proxy", ["nginx", "apache"])
+@pytest.mark.parametrize("proxy", ["nginx", pytest.param("apache", marks=pytest.mark.long)])
 def test_behind_the_proxies_of_the_manual(
     there: CloudApart, walks: Begin, proxy: str, tmp_path: Path
 ) -> None:

@@ -20,6 +20,8 @@ from identity.model.people import outsiders
 from identity.service.visiting import visit
 from identity.service.work import Work
 
+pytestmark = pytest.mark.server
+
 PEOPLE = ("ann", "bob", "cy")
 LDIF = "".join(user(name, f"{name}'s") for name in PEOPLE) + group("some", ["bob"])
 NOWHERE = "ldapi://%2Fnowhere"

@@ -14,6 +14,8 @@ from identity.driver.interface import Directory, DirectoryError
 from identity.driver.ldap import directory as ldap_directory
 from identity.query import ALL, Cut, where
 
+pytestmark = pytest.mark.server
+
 PEOPLE, GROUPS = f"ou=people,{SUFFIX}", f"ou=groups,{SUFFIX}"
 GUIDS = {"ann": bytes(range(0xF0, 0x100)), "bob": b"all of it ASCII!", "cy": bytes(16)}
 CONTROLS = {"ann": 512, "bob": 514, "cy": 66050}

@@ -62,6 +62,7 @@ def vhdx_with(flags: int, size: int) -> bytes:
     return changed(image, image.index(b"metadata") + 2**16 + 4, "<IQ", flags, size)
 
 
+@pytest.mark.process
 @pytest.mark.parametrize(("name", "how"), FORMATS)
 def test_what_qemu_makes_is_understood(name: str, how: tuple[str], tmp_path: Path) -> None:
     (tmp_path / "image").write_bytes(image := converted(*how))
@@ -112,6 +113,7 @@ def test_an_ova_describes_itself(encoding: str) -> None:
     assert look(ova(DESCRIPTION.encode(encoding))) == Content("vmdk", len(DISK), "ova", properties)
 
 
+@pytest.mark.process
 @pytest.mark.parametrize(
     ("reason", "make"),
     [

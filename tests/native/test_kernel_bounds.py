@@ -23,10 +23,12 @@ def run_between_guard_pages(argument: str) -> int:
     return subprocess.run(command, env=environment, timeout=60).returncode
 
 
+@pytest.mark.process
 def test_buffers_between_guard_pages(compiled: Kernels) -> None:
     assert run_between_guard_pages(compiled.name) == 0
 
 
+@pytest.mark.process
 def test_the_guard_pages_do_kill() -> None:
     assert run_between_guard_pages("overrun") == -signal.SIGSEGV
 

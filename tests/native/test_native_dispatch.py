@@ -56,6 +56,7 @@ def test_a_level_beyond_the_cpu_is_refused(monkeypatch: pytest.MonkeyPatch) -> N
         choose_level({LEVEL_VARIABLE: "avx2"})
 
 
+@pytest.mark.process
 def test_the_process_obeys_the_environment() -> None:
     program = "import native; native.self_test(); print(native.LEVEL.name)"
     environment = os.environ | {LEVEL_VARIABLE: "portable"}

@@ -41,6 +41,7 @@ def test_help_costs_little_more_than_click() -> None:
     assert ours < RATIO_MAX * click, f"{ours * 1000:.0f} ms against {click * 1000:.0f} ms"
 
 
+@pytest.mark.process
 @pytest.mark.parametrize(
     ("program", "allowed"),
     [

@@ -129,6 +129,7 @@ def test_a_partition_that_is_not_there(partition: int) -> None:
         next(builder.ring().handoffs(partition))
 
 
+@pytest.mark.process
 def test_a_lookup_loads_neither_numpy_nor_the_builder() -> None:
     script = (
         "import sys, ring, ring.lookup, ring.swift_format, ring.cli\n"

@@ -73,6 +73,7 @@ def test_alarms_by_the_command_line(metered: RunningCloud) -> None:
     assert "Alarm hot not found (HTTP 404)" in done.stderr
 
 
+@pytest.mark.long
 def test_the_command_tells_and_proves_what_was_used(metered: RunningCloud) -> None:
     """Also of a project whose name a spreadsheet would run."""
     known = metered.credentials()

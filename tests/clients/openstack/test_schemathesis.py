@@ -7,7 +7,7 @@ import pytest
 from running_cloud import RunningCloud
 from test_openstack_clients import token_for
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.long, pytest.mark.slow]
 
 ROOT = Path(__file__).parents[3]
 PROGRAM = ROOT / ".venv-clients" / "schemathesis" / "bin" / "st"

@@ -15,10 +15,13 @@ Command = Callable[..., str]
 
 def both(*features: str) -> pytest.MarkDecorator:
     """Return what has a test run with both generations, and prove features for each."""
-    generations = ("awscli", "awscli-2024")
+    generations = {"awscli": (), "awscli-2024": (pytest.mark.long,)}
     return pytest.mark.parametrize(
         "client",
-        [pytest.param(one, marks=pytest.mark.proves(one, *features)) for one in generations],
+        [
+            pytest.param(name, marks=(pytest.mark.proves(name, *features), *marks))
+            for name, marks in generations.items()
+        ],
     )
 
 

@@ -31,6 +31,7 @@ def mounted(request, tmp_path):
     run("umount", folder)
 
 
+@pytest.mark.process
 @pytest.mark.parametrize(
     "disk", [real_world().disk, DirectDisk(crowd_min=1)], ids=["cached", "direct"]
 )

@@ -38,6 +38,7 @@ async def cached(memcached, policy="ec:4+2"):
             yield store, record
 
 
+@pytest.mark.server
 @pytest.mark.parametrize("policy", ["ec:4+2", "3"])
 async def test_a_second_read_needs_no_file_and_is_never_stale(memcached, policy):
     async with cached(memcached, policy) as (store, _):
@@ -47,6 +48,7 @@ async def test_a_second_read_needs_no_file_and_is_never_stale(memcached, policy)
         assert await store.get("o") == DATA[::-1]
 
 
+@pytest.mark.server
 async def test_a_lie_is_not_served_but_replaced(memcached):
     async with cached(memcached) as (store, record):
         key = f"atoll:1:{record.payload_digest.hex()}"
@@ -56,6 +58,7 @@ async def test_a_lie_is_not_served_but_replaced(memcached):
             assert client.get(key) == DATA
 
 
+@pytest.mark.server
 @pytest.mark.parametrize("fate", [signal.SIGKILL, signal.SIGSTOP])
 async def test_reads_go_on_without_it(memcached, fate, monkeypatch):
     async with cached(memcached) as (store, _):

@@ -53,6 +53,7 @@ def test_the_folder_is_given_to_the_units_user(tmp_path: Path) -> None:
     assert {path.owner() for path in (data, data / "run", data / "cluster.json")} == {"nobody"}
 
 
+@pytest.mark.process
 def test_systemd_understands_it(tmp_path: Path) -> None:
     if shutil.which("systemd-analyze") is None:
         pytest.skip("there is no systemd")
