@@ -14,7 +14,7 @@ from pydantic_core import from_json
 from atoll.failures import InvalidError, TooLargeError
 
 DEPTH_MAX: Final = 64
-VALUES_MAX: Final = 200_000
+VALUES_MAX: Final = 400_000
 
 # N and I begin NaN and Infinity, and occur nowhere else outside of strings.
 _IRRELEVANT: Final = bytes(set(range(256)) - set(b'"[]{},NI'))

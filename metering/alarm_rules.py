@@ -129,7 +129,9 @@ def join(rule: Any, states: Iterator[str]) -> str:
 
 
 def _check_composite(told: object, depth: int) -> Any:
-    if not isinstance(told, Mapping) or depth > DEPTH_MAX:
+    if depth > DEPTH_MAX:
+        raise InvalidError(f"composite_rule: it is nested more than {DEPTH_MAX} levels deep.")
+    if not isinstance(told, Mapping):
         raise InvalidError("composite_rule: it takes rules, joined by 'and' and 'or'.")
     for joined in ("and", "or"):
         if joined in told:

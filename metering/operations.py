@@ -13,16 +13,22 @@ import math
 import operator
 import re
 import statistics
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeAlias
 
 from atoll.failures import InvalidError
+from metering.budget import Budget
 from metering.times import read_duration_s
 
 DEPTH_MAX: Final = 32
+TOKENS_MAX: Final = 20_000
 WINDOW_MAX: Final = 1000
-_TOKEN: Final = re.compile(r"""\s*([()]|"[^"]*"|'[^']*'|[^\s()"']+)""")
+OPERATION_STEPS: Final = 20
+"""What an operation costs besides its values."""
+_TOO_DEEP: Final = f"Invalid operations: they are nested more than {DEPTH_MAX} levels deep."
+_TOKEN: Final = re.compile(r"""[()]|"[^"]*"|'[^']*'|[^\s()"']+""")
 
 Reference: TypeAlias = tuple[str, ...]
 """Names of a series: id of a metric and its aggregation method, or resource, metric and method."""
@@ -44,6 +50,11 @@ class Grid:
     times_s: Sequence[int]
     rows: Sequence[Sequence[float]]
     length_s: int
+
+    @property
+    def size(self) -> int:
+        """The number of values."""
+        return len(self.rows) * len(self.references)
 
     def map(self, function: Callable[[float], float]) -> Grid:
         """Return the grid with a function applied to each value."""
@@ -97,13 +108,22 @@ _UNARY: Final[Mapping[str, Callable[[float], float]]] = {
     "cos": math.cos,
     "tan": math.tan,
 }
+
+
+def _deviation(values: Sequence[float]) -> float:
+    """Return the sample standard deviation, without the slow fractions of `statistics.stdev`."""
+    if len(values) < 2:
+        return math.nan
+    return math.dist(values, [statistics.fmean(values)] * len(values)) / math.sqrt(len(values) - 1)
+
+
 SUMMARIES: Final[Mapping[str, Callable[[Sequence[float]], float]]] = {
     "mean": statistics.fmean,
     "sum": math.fsum,
     "min": min,
     "max": max,
     "count": lambda values: float(len(values)),
-    "std": lambda values: statistics.stdev(values) if len(values) > 1 else math.nan,
+    "std": _deviation,
     "median": statistics.median,
     "first": lambda values: values[0],
     "last": lambda values: values[-1],
@@ -122,7 +142,9 @@ def parse(told: object) -> Any:
     if rest := _TOKEN.sub("", told).strip():
         raise InvalidError(f"Invalid operations: {rest[:20]!r} cannot be read.")
     stack: list[list[Any]] = [[]]
-    for part in _TOKEN.findall(told):
+    if len(tokens := _TOKEN.findall(told)) > TOKENS_MAX:
+        raise InvalidError(f"Invalid operations: they have more than {TOKENS_MAX} tokens.")
+    for part in tokens:
         if part == "(":
             stack.append([])
         elif part == ")":
@@ -133,7 +155,7 @@ def parse(told: object) -> Any:
         else:
             stack[-1].append(_atom(part))
         if len(stack) > DEPTH_MAX:
-            raise InvalidError("Invalid operations: they are nested too deeply.")
+            raise InvalidError(_TOO_DEEP)
     if len(stack) != 1 or len(stack[0]) != 1:
         raise InvalidError("Invalid operations: they must be one expression in parentheses.")
     return stack[0][0]
@@ -150,7 +172,7 @@ def references_of(tree: Any, depth: int = 0) -> list[tuple[str, str]]:
     if not isinstance(tree, list) or not tree or not isinstance(tree[0], str):
         raise InvalidError(f"Invalid operations: {str(tree)[:50]!r} is no expression.")
     if depth > DEPTH_MAX:
-        raise InvalidError("Invalid operations: they are nested too deeply.")
+        raise InvalidError(_TOO_DEEP)
     if tree[0] == "metric":
         pairs = tree[1:] if all(isinstance(one, list) for one in tree[1:]) else [tree[1:]]
         if not pairs or any(len(pair) != 2 or not _are_texts(pair) for pair in pairs):
@@ -160,34 +182,45 @@ def references_of(tree: Any, depth: int = 0) -> list[tuple[str, str]]:
     return [reference for one in inner for reference in references_of(one, depth + 1)]
 
 
-def evaluate(tree: Any, grid: Grid, columns: Mapping[tuple[str, str], Sequence[int]]) -> Result:
+def evaluate(
+    tree: Any, grid: Grid, columns: Mapping[tuple[str, str], Sequence[int]], budget: Budget
+) -> Result:
     """Return what an expression yields.
 
     Args:
         tree: from `parse`.
         grid: all series that it names.
         columns: metric and method, as the expression names them → their columns in the grid.
+        budget: is charged before each operation.
 
     Raises:
-        InvalidError: an operation is unknown, or has operands that it cannot have.
+        InvalidError: an operation is unknown, has operands that it cannot have, or is too costly.
     """
+    budget.compute(OPERATION_STEPS)
     if isinstance(tree, int | float):
+        if not abs(tree) <= sys.float_info.max:
+            raise InvalidError("Invalid operations: a number is out of range.")
         return float(tree)
+    if not isinstance(tree, list):
+        raise InvalidError(f"Invalid operations: {str(tree)[:50]!r} is no expression.")
     name, operands = tree[0], tree[1:]
     if name == "metric":
-        wanted = [index for one in references_of(tree) for index in columns[one]]
+        named = [columns.get(one, ()) for one in references_of(tree)]
+        budget.compute(len(named) + sum(map(len, named)) * (len(grid.rows) + 1))
+        wanted = [index for some in named for index in some]
         return replace(
             grid,
             references=[grid.references[index] for index in wanted],
             rows=[[row[index] for index in wanted] for row in grid.rows],
         )
     if name in ("aggregate", "resample", "rolling"):
-        return _summarize(name, operands, grid, columns)
+        return _summarize(name, operands, grid, columns, budget)
     if name not in _BINARY and name not in (*_UNARY, "rateofchange"):
         raise InvalidError(f"Invalid operations: there is no operation {str(name)[:50]!r}.")
-    values = [evaluate(one, grid, columns) for one in operands]
+    values = [evaluate(one, grid, columns, budget) for one in operands]
     if len(values) != (2 if name in _BINARY else 1):
         raise InvalidError(f"Invalid operations: {name} has another number of operands.")
+    budget.compute(sum(one.size for one in values if isinstance(one, Grid)))
     if name in _BINARY:
         return _combine(_guarded(_BINARY[name]), values[0], values[1])
     if name == "rateofchange":
@@ -202,16 +235,18 @@ def _summarize(
     operands: Sequence[Any],
     grid: Grid,
     columns: Mapping[tuple[str, str], Sequence[int]],
+    budget: Budget,
 ) -> Grid:
     """Do what joins many values to one: over series, longer periods, or a window of time."""
     count = 2 if name == "aggregate" else 3
-    if len(operands) != count or operands[0] not in SUMMARIES:
+    if len(operands) != count or str(operands[0]) not in SUMMARIES:
         there_are = ", ".join(SUMMARIES)
         raise InvalidError(
             f"Invalid operations: {name} takes one of {there_are}, and its operands."
         )
     summary = SUMMARIES[operands[0]]
-    value = _grid(evaluate(operands[-1], grid, columns), name)
+    value = _grid(evaluate(operands[-1], grid, columns, budget), name)
+    budget.compute(value.size)
     if name == "aggregate":
         rows = [[_summary(summary, row)] for row in value.rows]
         return replace(value, references=[AGGREGATED], rows=rows)
@@ -225,6 +260,7 @@ def _summarize(
         raise InvalidError(f"Invalid operations: rolling takes a window of 1 to {WINDOW_MAX}.")
     size = int(window)
     ends = range(size, len(value.rows) + 1)
+    budget.compute(len(ends) * size * len(value.references))
     rows = [_joined(summary, value.rows[end - size : end]) for end in ends]
     return replace(value, times_s=value.times_s[size - 1 :], rows=rows)
 
@@ -245,7 +281,10 @@ def _joined(
 
 def _summary(summary: Callable[[Sequence[float]], float], values: Sequence[float]) -> float:
     there = [value for value in values if not math.isnan(value)]
-    return summary(there) if there else math.nan
+    try:
+        return summary(there) if there else math.nan
+    except (OverflowError, ValueError):  # the sum is too large, or adds opposite infinities
+        return math.nan
 
 
 def _differences(value: Grid) -> Grid:

@@ -66,7 +66,8 @@ def of_measure(at_ms: int, value: float, weight: float = 1.0) -> Rollup:
 def join(one: Rollup, other: Rollup) -> Rollup:
     """Return the rollup of the measures of two."""
     weight = one.weight + other.weight
-    between = (one.mean - other.mean) ** 2 * one.weight * other.weight / weight if weight else 0.0
+    distance = one.mean - other.mean  # squared by multiplication, since ** raises on overflow
+    between = distance * distance * one.weight * other.weight / weight if weight else 0.0
     first = min(one, other, key=lambda rollup: rollup.first_ms)
     last = max(other, one, key=lambda rollup: rollup.last_ms)
     return Rollup(

@@ -13,6 +13,7 @@ from pydantic_core import from_json, to_json
 from starlette.requests import Request
 from starlette.responses import Response
 
+from atoll.json_input import check_json
 from atoll.web.errors import HttpError, explain
 
 
@@ -73,6 +74,7 @@ class JsonDialect:
 
     def read(self, model: type[BaseModel], _request: Request, data: bytes) -> BaseModel:
         """Return the body as a model."""
+        check_json(data)
         try:
             return model.model_validate_json(data or b"{}")
         except ValidationError as error:
@@ -82,7 +84,8 @@ class JsonDialect:
         """Encode a value; None is a response without a body."""
         if value is None:
             return Response(status_code=204 if status == 200 else status)
-        data = to_json(value, fallback=dict)  # database rows are mappings, but not dictionaries
+        # Database rows are mappings, but not dictionaries. JSON has no infinity.
+        data = to_json(value, fallback=dict, inf_nan_mode="null")
         return Response(data, status, media_type=self.media_type)
 
 
@@ -91,6 +94,7 @@ JSON = JsonDialect()
 
 def _members(data: bytes) -> list[str]:
     """Return the names of a JSON object's members; empty if it is not an object."""
+    check_json(data)
     try:
         told: Any = from_json(data)
     except ValueError:

@@ -33,6 +33,7 @@ STATUSES: Mapping[type[Failure], int] = {
     UnavailableError: 503,
 }
 VALUE_LENGTH_MAX = 100
+ERRORS_MAX = 10_000
 
 
 class HttpError(Exception):
@@ -131,6 +132,8 @@ def problem_of(error: Failure | HttpError, request_id: str) -> Problem:
 
 def explain(error: ValidationError) -> str:
     """Return in one sentence what is wrong with a body: the first error and its position."""
+    if error.error_count() > ERRORS_MAX:  # pydantic returns either all errors or none
+        return f"Invalid body: more than {ERRORS_MAX} of its values are wrong."
     first = error.errors(include_url=False, include_context=False)[0]
     where = "/".join(map(str, first["loc"]))
     value = first["input"]

@@ -14,6 +14,7 @@ from atoll.web import Call, Route
 from metering.api.calls import caller_of, json
 from metering.api.measures import period_of
 from metering.api.resources import expression_of
+from metering.budget import Budget
 from metering.metering import Metering
 from metering.operations import AGGREGATED, Grid, parse, references_of
 from metering.service import aggregates, metrics
@@ -40,9 +41,10 @@ async def compute_aggregates(metering: Metering, call: Call[Aggregates]) -> Resp
     if not asked:
         raise InvalidError("Invalid operations: they name no metric.")
     is_detailed = call.request.query_params.get("details", "").lower() == "true"
+    budget = Budget()
 
     def told(work: Work, named: Sequence[Named]) -> Ref:
-        grids = aggregates.compute(work, tree, named, period_of(work, call), _filling(call))
+        grids = aggregates.compute(work, tree, named, period_of(work, call), _filling(call), budget)
         found: Ref = {"measures": aggregates.tree_of(grids)}
         if is_detailed:
             found["references"] = metrics.show(work, [one.metric for one in named])
@@ -69,7 +71,7 @@ async def aggregate_metrics(metering: Metering, call: Call[None]) -> Response:
 
     def work(transaction: Work) -> list[Any]:
         named = aggregates.by_id(transaction, [(id_, method) for id_ in ids])
-        return _points(transaction, call, tree, named)
+        return _points(transaction, call, tree, named, Budget())
 
     return json(await metering.read(caller_of(call), work))
 
@@ -78,15 +80,15 @@ async def aggregate_resources(metering: Metering, call: Call[None]) -> Response:
     """Aggregate the metrics of one name, of the resources that match an expression (older form)."""
     name, type_ = call.path["name"], call.path["resource_type"]
     method, tree = _older(call, [name])
-    expression = await expression_of(call)
+    expression, budget = await expression_of(call), Budget()
 
     def work(transaction: Work) -> list[Any]:
         groups = _groups(transaction, call, type_, expression, [(name, method)])
         if not _group_names(call):
             found = [one for _, named in groups for one in named]
-            return _points(transaction, call, tree, found)
+            return _points(transaction, call, tree, found, budget)
         return [
-            {"group": group, "measures": _points(transaction, call, tree, named)}
+            {"group": group, "measures": _points(transaction, call, tree, named, budget)}
             for group, named in groups
         ]
 
@@ -101,9 +103,11 @@ def _older(call: Call[None], names: Sequence[str]) -> tuple[str, Any]:
     return method, ["aggregate", query.get("reaggregation") or method, ["metric", *pairs]]
 
 
-def _points(transaction: Work, call: Call[None], tree: Any, named: Sequence[Named]) -> list[Any]:
+def _points(
+    transaction: Work, call: Call[None], tree: Any, named: Sequence[Named], budget: Budget
+) -> list[Any]:
     period, filling = period_of(transaction, call), _filling(call)
-    grids: list[Grid] = aggregates.compute(transaction, tree, named, period, filling)
+    grids: list[Grid] = aggregates.compute(transaction, tree, named, period, filling, budget)
     found: list[Any] = aggregates.tree_of(grids).get(AGGREGATED[0], [])
     return found
 

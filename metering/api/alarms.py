@@ -7,11 +7,12 @@ from functools import partial
 from typing import Any, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, RootModel
-from pydantic_core import from_json, to_json
+from pydantic_core import to_json
 from sqlalchemy import ColumnElement, Table
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
+from atoll.json_input import parse_json
 from atoll.listing import Listing, Page
 from atoll.quotas import limit_of
 from atoll.web import Call, Json, Route
@@ -204,10 +205,7 @@ def _show_change(change: Ref) -> Ref:
 
 
 async def _search(metering: Metering, call: Call[Search], table: Table) -> list[Ref]:
-    try:
-        told = from_json(call.body.filter or "{}")
-    except ValueError as error:
-        raise InvalidError(f"The filter is no JSON: {error}.") from error
+    told = parse_json(call.body.filter or "{}", "The filter")
     page = Page(sort=(("timestamp", True),), limit=call.body.limit)
 
     def work(transaction: Work) -> list[Ref]:

@@ -8,6 +8,7 @@ from typing import Any
 from pydantic_core import to_json
 from starlette.responses import Response
 
+from atoll.failures import ForbiddenError
 from atoll.listing import Listing, Page
 from atoll.policy.caller import ADMIN
 from atoll.web import Call
@@ -16,7 +17,20 @@ from metering.service.work import Caller
 
 
 def caller_of(call: Call[Any], quotas: Mapping[str, int] | None = None) -> Caller:
-    """Return for whom an operation is done; what they see, each function judges by its owner."""
+    """Return for whom an operation is done; what they see, each function judges by its owner.
+
+    Raises:
+        ForbiddenError: the token is not for a project. Its empty project id would match everything
+            that the cloud itself counts.
+    """
+    caller = anybody_of(call, quotas)
+    if not (caller.project_id or caller.is_admin or call.caller.is_system):
+        raise ForbiddenError("This needs a token for a project.")
+    return caller
+
+
+def anybody_of(call: Call[Any], quotas: Mapping[str, int] | None = None) -> Caller:
+    """Return the caller of an operation on what all projects share."""
     caller = call.caller
     call.allow(project=caller.project_id)
     return Caller(
@@ -55,7 +69,7 @@ def page_of(call: Call[Any], listing: Listing, *, id_name: str = "id") -> Page:
 
 def json(value: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
     """Return a response: Gnocchi's are often lists, which `atoll.web` has no type for."""
-    return Response(to_json(value), status, headers, "application/json")
+    return Response(to_json(value, inf_nan_mode="null"), status, headers, "application/json")
 
 
 def paged(call: Call[Any], shown: Sequence[object], next_marker: str) -> Response:

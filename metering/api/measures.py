@@ -3,13 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, NotRequired
 
-from pydantic import BaseModel, ConfigDict, Field, RootModel
+from pydantic import (
+    BaseModel,
+    ConfigDict,
+    Field,
+    RootModel,
+    SkipValidation,
+    TypeAdapter,
+    ValidationError,
+    with_config,
+)
 from starlette.responses import Response
+from typing_extensions import TypedDict
 
 from atoll.failures import InvalidError
 from atoll.web import Call, Json, Limits, Route
+from atoll.web.errors import explain
 from metering.api.calls import caller_of, json, maker_of
 from metering.api.metrics import NAMED, ONE, find_named
 from metering.metering import Metering
@@ -21,22 +32,31 @@ from metering.times import read_duration_s, read_time_s, show_time
 
 MEASURES_MAX = 100_000
 """In one request."""
+VALUE_MAX = 1e140
+"""Of a measure's magnitude. Squares of such values can be summed without overflow."""
+AHEAD_HOURS_MAX = 24
+"""How far a measure may be in the future, where no archive policy makes it expire."""
 LIMITS = Limits(body_size_bytes_max=8 * 2**20)
 
 
-class Posted(BaseModel):
+@with_config(ConfigDict(extra="forbid", allow_inf_nan=False))
+class Posted(TypedDict):
     """A measure; without a time it was taken now."""
 
-    model_config = ConfigDict(extra="forbid", allow_inf_nan=False)
-    timestamp: str | float = "now"
+    timestamp: NotRequired[str | float]
     value: float
 
 
-class Measures(RootModel[list[Posted]]):
+# Validating a whole body in one call would hold the GIL too long, so `_measure` does it one by one.
+PostedList = list[SkipValidation[Posted]]
+_POSTED = TypeAdapter(Posted)
+
+
+class Measures(RootModel[PostedList]):
     """Measures of one metric."""
 
 
-class MeasuresOfMetrics(RootModel[dict[str, list[Posted]]]):
+class MeasuresOfMetrics(RootModel[dict[str, PostedList]]):
     """Measures by the id of their metric."""
 
 
@@ -44,12 +64,12 @@ class WithPolicy(BaseModel):
     """Measures of a metric that may have to be made first."""
 
     model_config = ConfigDict(extra="forbid")
-    measures: list[Posted]
+    measures: PostedList
     archive_policy_name: str | None = None
     unit: str | None = Field(default=None, max_length=31)
 
 
-class MeasuresOfResources(RootModel[dict[str, dict[str, list[Posted] | WithPolicy]]]):
+class MeasuresOfResources(RootModel[dict[str, dict[str, PostedList | WithPolicy]]]):
     """Measures by the id of their resource, and the name of their metric there."""
 
 
@@ -113,16 +133,24 @@ def _add(transaction: Work, told: Sequence[tuple[Ref, Sequence[Posted]]]) -> Non
         raise InvalidError(f"One request has at most {MEASURES_MAX} measures.")
     now_s = transaction.moment.wall_ms / 1000
     added = [
-        (
-            metric,
-            [
-                Measure(metric["id"], int(read_time_s(one.timestamp, now_s) * 1000), one.value)
-                for one in posted
-            ],
-        )
-        for metric, posted in told
+        (metric, [_measure(metric["id"], one, now_s) for one in posted]) for metric, posted in told
     ]
     metrics.add_measures(transaction, added)
+
+
+def _measure(metric_id: str, posted: Posted, now_s: float) -> Measure:
+    try:
+        posted = _POSTED.validate_python(posted)
+    except ValidationError as error:
+        raise InvalidError(explain(error)) from error
+    at_s = read_time_s(posted.get("timestamp", "now"), now_s)
+    if not 0 <= at_s <= now_s + AHEAD_HOURS_MAX * 3600:
+        raise InvalidError(
+            f"The timestamp of a measure must be between 1970 and {AHEAD_HOURS_MAX} hours from now."
+        )
+    if abs(posted["value"]) > VALUE_MAX:
+        raise InvalidError(f"The value of a measure must be between -{VALUE_MAX} and {VALUE_MAX}.")
+    return Measure(metric_id, int(at_s * 1000), posted["value"])
 
 
 async def get_measures(metering: Metering, call: Call[None]) -> Response:
@@ -138,12 +166,11 @@ async def get_measures_of_resource(metering: Metering, call: Call[None]) -> Resp
 async def _get(metering: Metering, call: Call[None], find: Callable[[Work], Ref]) -> Response:
     method = call.request.query_params.get("aggregation") or "mean"
 
-    def work(transaction: Work) -> list[tuple[int, int, float]]:
-        period = period_of(transaction, call)
-        return series.read(transaction, find(transaction), method, period)
+    def work(transaction: Work) -> list[tuple[str, float, float]]:
+        found = series.read(transaction, find(transaction), method, period_of(transaction, call))
+        return [(show_time(at_s), float(length_s), value) for at_s, length_s, value in found]
 
-    found = await metering.read(caller_of(call), work)
-    return json([(show_time(at_s), float(length_s), value) for at_s, length_s, value in found])
+    return json(await metering.read(caller_of(call), work))
 
 
 def period_of(transaction: Work, call: Call[Any]) -> Period:

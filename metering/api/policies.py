@@ -8,7 +8,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from starlette.responses import Response
 
 from atoll.web import Call, Json, Route
-from metering.api.calls import caller_of, json
+from metering.api.calls import anybody_of, caller_of, json
 from metering.metering import Metering
 from metering.service import policies
 
@@ -61,13 +61,13 @@ class RuleChange(BaseModel):
 
 async def list_policies(metering: Metering, call: Call[None]) -> Response:
     """List archive policies."""
-    found = await metering.read(caller_of(call), policies.list_all)
+    found = await metering.read(anybody_of(call), policies.list_all)
     return json([policies.show(one) for one in found])
 
 
 async def get_policy(metering: Metering, call: Call[None]) -> Json:
     """Show an archive policy."""
-    return policies.show(await metering.read(caller_of(call), policies.get, call.path["name"]))
+    return policies.show(await metering.read(anybody_of(call), policies.get, call.path["name"]))
 
 
 async def create_policy(metering: Metering, call: Call[NewPolicy]) -> Json:
@@ -91,12 +91,12 @@ async def delete_policy(metering: Metering, call: Call[None]) -> Json:
 
 async def list_rules(metering: Metering, call: Call[None]) -> Response:
     """List archive policy rules, in the order in which they are tried."""
-    return json(await metering.read(caller_of(call), policies.list_rules))
+    return json(await metering.read(anybody_of(call), policies.list_rules))
 
 
 async def get_rule(metering: Metering, call: Call[None]) -> Json:
     """Show an archive policy rule."""
-    return await metering.read(caller_of(call), policies.get_rule, call.path["name"])
+    return await metering.read(anybody_of(call), policies.get_rule, call.path["name"])
 
 
 async def create_rule(metering: Metering, call: Call[NewRule]) -> Json:

@@ -6,14 +6,14 @@ from dataclasses import replace
 from typing import Any
 
 from pydantic import BaseModel, ConfigDict
-from pydantic_core import from_json
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
+from atoll.json_input import parse_json
 from atoll.listing import Listing, Page
 from atoll.web import Call, Json, Route
 from atoll.web.app import read_body
-from metering.api.calls import caller_of, json, maker_of, page_of, paged
+from metering.api.calls import anybody_of, caller_of, json, maker_of, page_of, paged
 from metering.metering import Metering
 from metering.service import resources, searching, types
 from metering.service.work import Ref, Work, creator_of, resource_id_of
@@ -36,7 +36,7 @@ class ResourceBody(BaseModel):
 
 async def list_kinds(metering: Metering, call: Call[None]) -> Json:
     """List where the resources of each type are."""
-    found = await metering.read(caller_of(call), types.find)
+    found = await metering.read(anybody_of(call), types.find)
     return {one["name"]: call.url(f"/v1/resource/{one['name']}") for one in found}
 
 
@@ -76,11 +76,7 @@ async def expression_of(call: Call[None]) -> object:
     """Return the expression of a search: in the query in words, or in the body as JSON."""
     if words := call.request.query_params.get("filter"):
         return words
-    data = await read_body(call.request, SEARCH_BYTES_MAX)
-    try:
-        return from_json(data or b"{}")
-    except ValueError as error:
-        raise InvalidError(f"The search is no JSON: {error}.") from error
+    return parse_json(await read_body(call.request, SEARCH_BYTES_MAX) or b"{}", "The search")
 
 
 async def create_resource(metering: Metering, call: Call[ResourceBody]) -> Response:

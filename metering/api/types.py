@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from atoll.failures import InvalidError
 from atoll.web import Call, Json, Route
-from metering.api.calls import caller_of, json, maker_of
+from metering.api.calls import anybody_of, caller_of, json, maker_of
 from metering.metering import Metering
 from metering.service import types
 
@@ -40,13 +40,13 @@ class Patch(RootModel[list[Operation]]):
 
 async def list_types(metering: Metering, call: Call[None]) -> Response:
     """List resource types."""
-    found = await metering.read(caller_of(call), types.find)
+    found = await metering.read(anybody_of(call), types.find)
     return json([types.show(one) for one in found])
 
 
 async def get_type(metering: Metering, call: Call[None]) -> Json:
     """Show a resource type."""
-    return types.show(await metering.read(caller_of(call), types.get, call.path["name"]))
+    return types.show(await metering.read(anybody_of(call), types.get, call.path["name"]))
 
 
 async def create_type(metering: Metering, call: Call[NewType]) -> Json:

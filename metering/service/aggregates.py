@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from atoll.failures import InvalidError
 from atoll.listing import Page
+from metering.budget import Budget
 from metering.operations import Grid, Reference, evaluate
 from metering.service import metrics, policies, resources, searching, series
 from metering.service.series import Period
@@ -16,6 +17,8 @@ from metering.service.work import Ref, Work
 from metering.times import show_time
 
 SERIES_MAX: Final = 5000
+QUERY_STEPS: Final = 500
+"""What reading one granularity of one group costs, however few points it has."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,16 +50,15 @@ class Filling:
 
 
 def compute(
-    work: Work, tree: Any, named: Sequence[Named], period: Period, filling: Filling
+    work: Work, tree: Any, named: Sequence[Named], period: Period, filling: Filling, budget: Budget
 ) -> list[Grid]:
     """Return what an expression yields, for each granularity that all of its metrics have.
 
     Raises:
-        InvalidError: they have none in common, or the series overlap too little.
+        InvalidError: they have none in common, overlap too little, or exceed the budget.
         MissingError: a metric does not keep what is asked for.
     """
-    if len(named) > SERIES_MAX:
-        raise InvalidError(f"These are {len(named)} series, and at most {SERIES_MAX} can be.")
+    _check_count(len(named))
     by_name = {policy["name"]: policy for policy in policies.list_all(work)}
     for one in named:
         policy = by_name[one.metric["archive_policy_name"]]
@@ -74,10 +76,13 @@ def compute(
         columns.setdefault(one.asked, []).append(index)
     found = []
     for length_s in sorted(lengths, reverse=True):
-        grid = _align(_read(work, named, length_s, period), named, length_s, period, filling)
-        result = evaluate(tree, grid, columns)
+        budget.compute(QUERY_STEPS)
+        values = _read(work, named, length_s, period, budget)
+        grid = _align(values, named, length_s, period, filling, budget)
+        result = evaluate(tree, grid, columns, budget)
         if not isinstance(result, Grid):
             raise InvalidError("Invalid operations: they name no metric.")
+        budget.produce(result.size)
         found.append(result)
     return found
 
@@ -111,7 +116,14 @@ def by_search(
     page = Page(sort=(("id", False),), limit=SERIES_MAX + 1)
     rows = [dict(row) for row in resources.find(work, type_, page, wanted).entries]
     ids = metrics.names_of(work, [row["id"] for row in rows])
-    pairs = [(row, one) for row in rows for one in dict.fromkeys(asked) if one[0] in ids[row["id"]]]
+    by_name: dict[str, list[tuple[str, str]]] = {}
+    for one in dict.fromkeys(asked):
+        by_name.setdefault(one[0], []).append(one)
+    pairs: list[tuple[Ref, tuple[str, str]]] = []
+    for row in rows:
+        own = ids[row["id"]]
+        pairs += [(row, one) for name, some in by_name.items() if name in own for one in some]
+        _check_count(len(pairs))
     found = metrics.get_many(work, [ids[row["id"]][name] for row, (name, _) in pairs])
     return [
         (row, Named(metric=metric, asked=one, reference=(row["id"], *one)))
@@ -136,13 +148,19 @@ def tree_of(grids: Sequence[Grid]) -> Ref:
     return found
 
 
+def _check_count(count: int) -> None:
+    if count > SERIES_MAX:
+        raise InvalidError(f"The query names more than {SERIES_MAX} series.")
+
+
 def _read(
-    work: Work, named: Sequence[Named], length_s: int, period: Period
+    work: Work, named: Sequence[Named], length_s: int, period: Period, budget: Budget
 ) -> list[Mapping[int, float]]:
     metrics = {one.metric["id"]: one.metric for one in named}
-    kept = series.read_rollups(work, list(metrics.values()), length_s, period)
+    kept = series.read_rollups(work, list(metrics.values()), length_s, period, budget)
     if period.resample_s:
         kept = {id_: series.resample(one, period.resample_s) for id_, one in kept.items()}
+    budget.compute(sum(len(kept[one.metric["id"]]) for one in named))
     return [dict(series.values(kept[one.metric["id"]], one.asked[1])) for one in named]
 
 
@@ -152,9 +170,11 @@ def _align(
     length_s: int,
     period: Period,
     filling: Filling,
+    budget: Budget,
 ) -> Grid:
     """Return series over the same times."""
     times_s = sorted({at_s for one in found for at_s in one})
+    budget.compute(len(times_s) * len(found))  # sparse series grow to this size when filled
     if filling.fill is None and times_s and len(found) > 1:
         common = [at_s for at_s in times_s if all(at_s in one for one in found)]
         if common:

@@ -26,6 +26,7 @@ from metering.alarm_rules import (
     judge,
     leaves,
 )
+from metering.budget import Budget
 from metering.errors import AlarmMissingError
 from metering.service import aggregates, metrics, resources, series
 from metering.service.aggregates import Filling, Named
@@ -181,12 +182,12 @@ def _judge(work: Work, alarm: Ref) -> tuple[str, str]:
     """Return the state that an alarm is in by its values, and why."""
     owner = Caller(user_id=alarm["user_id"], project_id=alarm["project_id"], is_admin=False)
     mine = replace(work, caller=owner)
-    states, reasons = [], []
+    states, reasons, budget = [], [], Budget()
     for told in leaves(alarm["rule"]):
         fields = dict(told)
         rule = RULES[fields.pop("type", alarm["type"])].model_validate(fields)
         try:
-            values = _values(mine, rule)
+            values = _values(mine, rule, budget)
         except Failure as failure:
             states.append(UNKNOWN)
             reasons.append(str(failure))
@@ -198,7 +199,7 @@ def _judge(work: Work, alarm: Ref) -> tuple[str, str]:
     return join(alarm["rule"], iter(states)), "; ".join(reasons)[:255]
 
 
-def _values(work: Work, rule: Threshold) -> list[float]:
+def _values(work: Work, rule: Threshold, budget: Budget) -> list[float]:
     """Return the values that a rule compares, oldest first.
 
     Raises:
@@ -210,7 +211,7 @@ def _values(work: Work, rule: Threshold) -> list[float]:
     if isinstance(rule, OfResource):
         resource = resources.get(work, rule.resource_type, rule.resource_id)
         metric = metrics.get_named(work, resource, rule.metric)
-        return [value for _, _, value in series.read(work, metric, method, period)]
+        return [value for _, _, value in series.read(work, metric, method, period, budget)]
     named: Sequence[Named] = ()
     if isinstance(rule, OfMetrics):
         asked = [(one, method) for one in rule.metrics]
@@ -223,7 +224,7 @@ def _values(work: Work, rule: Threshold) -> list[float]:
         return []
     tree = ["aggregate", method, ["metric", *map(list, asked)]]
     filling = Filling(needed_overlap=0.0)
-    (grid,) = aggregates.compute(work, tree, named, period, filling)
+    (grid,) = aggregates.compute(work, tree, named, period, filling, budget)
     return [row[0] for row in grid.rows]
 
 

@@ -19,8 +19,9 @@ from metering import model
 from metering.axis import Anchor
 from metering.readings import Signer
 from metering.service import anchors, ledger, metrics, policies, resources
+from metering.service.identifiers import counted_ids
 from metering.service.ledger import HOUR_MS, Entry, Total
-from metering.service.work import Ref, Work, chunks, is_counted, metric_id_of, resource_id_of
+from metering.service.work import Ref, Work, chunks, is_counted, metric_id_of
 from metering.timeline import Change, Span, Timeline, owed
 
 TALLIES = model.tallies
@@ -49,14 +50,15 @@ class Counter:
 
     def learn(self, usage: Usage, change: Change) -> None:
         """Take note of a change of one thing, and count the thing until now."""
-        resource_id = resource_id_of(usage.id)
+        (resource_id,) = counted_ids(self.work, [usage])
         row = self.work.row(select(TALLIES).where(TALLIES.c.resource_id == resource_id))
         old = timeline_of(row) if row else Timeline()
         known = replace(old.learn(change), until_ms=max(old.until_ms, self.now.axis_ms))
         if row and known.changes == old.changes and not usage.events:
             return  # it was told before
         events = dict(row["events"]) if row else {}
-        counted = [*pieces(self.now, resource_id, owed(old, known)), *self._events(usage, events)]
+        counted = list(pieces(self.now, resource_id, owed(old, known)))
+        counted += self._events(resource_id, usage, events)
         if row or usage.amounts or usage.events:
             self._show(resource_id, usage, known)
         self._write(counted)
@@ -104,7 +106,7 @@ class Counter:
         kept = policies.granularities(policies.get(self.work, policies.USAGE))
         ledger.write(self.work, self.signer, entries, kept)
 
-    def _events(self, usage: Usage, known: dict[str, int]) -> Iterator[Entry]:
+    def _events(self, resource_id: str, usage: Usage, known: dict[str, int]) -> Iterator[Entry]:
         """Yield how many events there were since the last look, and note their totals."""
         more = {
             metric: total - known.get(metric, 0) if total >= known.get(metric, 0) else total
@@ -113,7 +115,7 @@ class Counter:
         known.update(usage.events)
         if any(more.values()):
             at_ms = self.now.moment.wall_ms
-            yield Entry(resource_id_of(usage.id), usage.project_id, at_ms, 0, more)
+            yield Entry(resource_id, usage.project_id, at_ms, 0, more)
 
     def _show(self, resource_id: str, usage: Usage, known: Timeline) -> None:
         """Have a resource in the API for what is counted, with its metrics."""

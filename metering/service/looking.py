@@ -9,9 +9,11 @@ from sqlalchemy import select, update
 
 from atoll.usage import Usage
 from metering.axis import Anchor
+from metering.model import resources
 from metering.service import anchors
 from metering.service.counting import TALLIES, timeline_of
-from metering.service.work import Ref, Work, chunks, resource_id_of
+from metering.service.identifiers import counted_ids
+from metering.service.work import Ref, Work, chunks
 from metering.timeline import Change, Timeline
 
 News: TypeAlias = tuple[Usage, Change]
@@ -28,8 +30,8 @@ def find_news(work: Work, kind: str, seen: Sequence[Usage]) -> list[News]:
     """
     now = anchors.present(work)
     by_id: dict[str, list[Usage]] = {}
-    for usage in seen:
-        by_id.setdefault(resource_id_of(usage.id), []).append(usage)
+    for usage, resource_id in zip(seen, counted_ids(work, list(seen)), strict=True):
+        by_id.setdefault(resource_id, []).append(usage)
     told: dict[str, Ref] = {}
     for ids in chunks(list(by_id)):
         for row in work.rows(select(TALLIES).where(TALLIES.c.resource_id.in_(ids))):
@@ -43,11 +45,16 @@ def find_news(work: Work, kind: str, seen: Sequence[Usage]) -> list[News]:
             news += zip(usages, _changes(usages, now, known), strict=True)
         elif dict(usages[-1].events) != events:
             news.append((usages[-1], known.changes[-1]))
-    there = select(TALLIES).where(TALLIES.c.kind == kind, TALLIES.c.is_over.is_(False))
+    there = (
+        select(TALLIES, resources.c.original_resource_id)
+        .outerjoin(resources, resources.c.id == TALLIES.c.resource_id)
+        .where(TALLIES.c.kind == kind, TALLIES.c.is_over.is_(False))
+    )
     for row in work.rows(there):
         if row["resource_id"] not in by_id:
             owner = timeline_of(row).changes[-1].project_id
-            gone = Usage(kind=kind, id=row["resource_id"], project_id=owner, amounts={})
+            own_id = row["original_resource_id"] or row["resource_id"]
+            gone = Usage(kind=kind, id=own_id, project_id=owner, amounts={})
             news.append((gone, Change(now.axis_ms, row["seen_ms"], owner, {})))
     return news
 

@@ -172,10 +172,11 @@ def add_measures(work: Work, added: Sequence[tuple[Ref, Sequence[Measure]]]) -> 
     lengths = {id_: policies.granularities(policy) for id_, policy in kept.items()}
     measures = (measure for _, measures in added for measure in measures)
     rollups.add(work.connection, measures, lengths)
+    now_s = work.moment.wall_ms // 1000
     for name in {policy["name"] for policy in kept.values()}:
         ids = [id_ for id_, policy in kept.items() if policy["name"] == name]
         for some in chunks(ids):
-            rollups.trim(work.connection, name, dict(by_name[name]["definition"]), *some)
+            rollups.trim(work.connection, name, dict(by_name[name]["definition"]), now_s, *some)
 
 
 def show(work: Work, rows: Iterable[Ref]) -> list[Ref]:

@@ -7,12 +7,13 @@ from typing import Any, Final
 
 from sqlalchemy import ColumnElement, delete, insert, select, true, update
 
-from atoll.failures import InvalidError
+from atoll.failures import ForbiddenError, InvalidError
 from atoll.listing import Page
 from atoll.sql.paging import Rows, read_page
 from metering import model
 from metering.errors import CountedError, MissingError, NotYoursError, TakenError
 from metering.service import metrics, types
+from metering.service.identifiers import ALIAS_PREFIX, alias_of
 from metering.service.work import Ref, Work, creator_of, is_counted, resource_id_of
 from metering.times import read_time_s, show_time_us
 
@@ -34,11 +35,19 @@ def get(work: Work, type_: str, name: str) -> Ref:
     if type_ != types.GENERIC:
         types.get(work, type_)
     named = resource_id_of(name, creator_of(work.caller))
-    is_it = RESOURCES.c.id.in_((named, resource_id_of(name)))
-    found = work.row(select(RESOURCES).where(is_it, of_type(type_), work.sees(RESOURCES)))
-    if found is None:
-        raise MissingError(KIND, named)
-    return found
+    is_cloud_owned = RESOURCES.c.created_by_user_id == ""
+    ways = (
+        RESOURCES.c.id == alias_of(work.caller.project_id, named),
+        RESOURCES.c.id == named,
+        is_cloud_owned & (RESOURCES.c.id == resource_id_of(name)),
+        is_cloud_owned
+        & RESOURCES.c.id.startswith(ALIAS_PREFIX)
+        & (RESOURCES.c.original_resource_id == name),
+    )
+    for is_it in ways:
+        if found := work.row(select(RESOURCES).where(is_it, of_type(type_), work.sees(RESOURCES))):
+            return found
+    raise MissingError(KIND, named)
 
 
 def of_type(type_: str) -> ColumnElement[bool]:
@@ -67,15 +76,14 @@ def create(work: Work, type_: str, told: Mapping[str, Any]) -> Ref:
 
     Raises:
         InvalidError: an attribute cannot be.
+        ForbiddenError: it would be another project's.
         TakenError: there is one of that id.
     """
     kind = types.get(work, type_)
     name = told.get("id")
     if not isinstance(name, str) or not name or len(name) > 255 or "/" in name:
         raise InvalidError("Invalid input: a resource has an id of 1 to 255 letters, without '/'.")
-    resource_id = resource_id_of(name, creator_of(work.caller))
-    if work.row(select(RESOURCES.c.id).where(RESOURCES.c.id == resource_id)):
-        raise TakenError(KIND, name)
+    resource_id = _new_id(work, name)
     work.check_quota("resources", RESOURCES)
     own, attributes = _split(work, told)
     row = {
@@ -95,6 +103,21 @@ def create(work: Work, type_: str, told: Mapping[str, Any]) -> Ref:
     work.connection.execute(insert(RESOURCES).values(row))
     set_metrics(work, row, told.get("metrics") or {})
     return row
+
+
+def _new_id(work: Work, name: str) -> str:
+    """Return the id of a new resource: an alias, if another project holds the one it asks for.
+
+    Raises:
+        TakenError: the caller sees a resource of that id.
+    """
+    own = resource_id_of(name, creator_of(work.caller))
+    alias = alias_of(work.caller.project_id, own)
+    ids = select(RESOURCES.c.id)
+    if work.row(ids.where(RESOURCES.c.id.in_((own, alias)), work.sees(RESOURCES))):
+        raise TakenError(KIND, name)
+    is_held = own.startswith(ALIAS_PREFIX) or work.row(ids.where(RESOURCES.c.id == own))
+    return alias if is_held else own
 
 
 def change(work: Work, resource: Ref, told: Mapping[str, Any]) -> Ref:
@@ -234,6 +257,8 @@ def _split(work: Work, told: Mapping[str, Any]) -> tuple[Ref, Ref]:
         if name in _TIMES and value is not None:
             value = round(read_time_s(value, work.moment.wall_ms / 1000) * 1_000_000)
         own[name] = value
+    if not work.caller.is_admin and own.get("project_id") not in (None, work.caller.project_id):
+        raise ForbiddenError("Only administrators can assign a resource to another project.")
     rest = {name: value for name, value in told.items() if name not in (*_OWN, "id", "metrics")}
     return own, rest
 

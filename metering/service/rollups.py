@@ -9,6 +9,7 @@ from typing import NamedTuple
 from sqlalchemy import Connection, and_, bindparam, delete, func, insert, select, update
 
 from metering import model
+from metering.budget import Budget
 from metering.rollup import Rollup, join, of_measure
 from metering.service.work import chunks
 
@@ -17,6 +18,8 @@ METRICS_MAX = 500
 """Metrics that are looked at in one transaction for what is too old."""
 WEIGHT_MIN = 1e-9
 """What is left of a period whose measures were all withdrawn weighs less."""
+_DATES_S = (-62_135_596_800, 253_402_300_799)
+"""The years 1 to 9999. Older versions stored periods beyond them, which have no date."""
 _VALUES = tuple(field.name for field in fields(Rollup))
 
 
@@ -95,6 +98,7 @@ def read(
     granularity_s: int,
     start_s: float | None = None,
     stop_s: float | None = None,
+    budget: Budget | None = None,
 ) -> dict[str, list[tuple[int, Rollup]]]:
     """Return the rollups of metrics, each with the second at which its period begins.
 
@@ -104,31 +108,42 @@ def read(
         granularity_s: length of the periods.
         start_s: leaves out periods that end before it.
         stop_s: leaves out periods that begin then or later.
+        budget: is charged before anything is loaded.
     """
     found: dict[str, list[tuple[int, Rollup]]] = {metric_id: [] for metric_id in metric_ids}
     wanted = select(ROLLUPS).where(
-        ROLLUPS.c.granularity_s == granularity_s, ROLLUPS.c.weight > WEIGHT_MIN
+        ROLLUPS.c.granularity_s == granularity_s,
+        ROLLUPS.c.weight > WEIGHT_MIN,
+        ROLLUPS.c.begin_s.between(*_DATES_S),
     )
     if start_s is not None:
         wanted = wanted.where(ROLLUPS.c.begin_s > start_s - granularity_s)
     if stop_s is not None:
         wanted = wanted.where(ROLLUPS.c.begin_s < stop_s)
-    for ids in chunks(list(found)):
-        these = wanted.where(ROLLUPS.c.metric_id.in_(ids)).order_by(ROLLUPS.c.begin_s)
-        for row in connection.execute(these):
+    queries = [wanted.where(ROLLUPS.c.metric_id.in_(ids)) for ids in chunks(list(found))]
+    if budget is not None:
+        for these in queries:
+            first = these.with_only_columns(ROLLUPS.c.begin_s).limit(budget.points_left + 1)
+            budget.read(connection.scalar(select(func.count()).select_from(first.subquery())) or 0)
+    for these in queries:
+        for row in connection.execute(these.order_by(ROLLUPS.c.begin_s)):
             found[row.metric_id].append((row.begin_s, _rollup(row)))
     return found
 
 
-def trim(connection: Connection, policy: str, kept: Mapping[int, int], *metric_ids: str) -> int:
+def trim(
+    connection: Connection, policy: str, kept: Mapping[int, int], now_s: int, *metric_ids: str
+) -> int:
     """Drop periods that are older than an archive policy keeps them; return how many.
 
-    What counts is the age against the newest period of the same metric.
+    What counts is the age against the newest period of the same metric that has begun, so that a
+    measure in the future makes nothing expire.
 
     Args:
         connection: of the transaction.
         policy: name of the policy.
         kept: granularity in seconds → number of periods.
+        now_s: the present.
         metric_ids: look at these metrics only.
     """
     dropped = 0
@@ -141,6 +156,7 @@ def trim(connection: Connection, policy: str, kept: Mapping[int, int], *metric_i
             .where(
                 model.metrics.c.archive_policy_name == policy,
                 ROLLUPS.c.granularity_s == granularity_s,
+                ROLLUPS.c.begin_s <= now_s,
             )
             .group_by(ROLLUPS.c.metric_id)
             .having(newest - func.min(ROLLUPS.c.begin_s) >= span_s)

@@ -25,6 +25,10 @@ from metering.times import read_time_s
 Sides: TypeAlias = Callable[[str, Any], tuple[ColumnElement[Any], Any]]
 DEPTH_MAX: Final = 16
 CONDITIONS_MAX: Final = 200
+COMPARISONS_MAX: Final = 1000
+"""Each value of an `in` counts as one."""
+VALUE_LENGTH_MAX: Final = 1024
+_TOO_DEEP: Final = f"This search is nested more than {DEPTH_MAX} levels deep."
 _TIMES: Final = ("started_at", "ended_at", "revision_start")
 _NAMES: Final = {
     "==": "=", "eq": "=", "≠": "!=", "ne": "!=", "lt": "<", "gt": ">",
@@ -69,11 +73,14 @@ class _Builder:
     def __init__(self, sides: Sides) -> None:
         self._sides = sides
         self._left = CONDITIONS_MAX
+        self._comparisons_left = COMPARISONS_MAX
 
     def build(self, tree: Any, depth: int) -> ColumnElement[bool]:
         self._left -= 1
-        if depth > DEPTH_MAX or self._left < 0:
-            raise InvalidError("This search has too many conditions.")
+        if depth > DEPTH_MAX:
+            raise InvalidError(_TOO_DEEP)
+        if self._left < 0:
+            raise InvalidError(f"This search has more than {CONDITIONS_MAX} conditions.")
         if not isinstance(tree, Mapping) or len(tree) != 1:
             raise InvalidError("A condition is an object with one member, which is its operator.")
         ((sign, operand),) = tree.items()
@@ -98,8 +105,16 @@ class _Builder:
         if operator not in _COMPARISONS:
             there_are = ", ".join((*_COMPARISONS, "in", "and", "or", "not"))
             raise InvalidError(f"Operator {operator[:20]!r} is not there; there are {there_are}.")
-        if isinstance(value, Mapping | list):
+        self._comparisons_left -= 1
+        if self._comparisons_left < 0:
+            raise InvalidError(f"This search has more than {COMPARISONS_MAX} comparisons.")
+        is_ordered = operator in ("<", "<=", ">", ">=")
+        if isinstance(value, Mapping | list) or (
+            is_ordered and (value is None or isinstance(value, bool))
+        ):
             raise InvalidError(f"The value for {name[:64]!r} must be a text or a number.")
+        if len(str(value)) > VALUE_LENGTH_MAX:
+            raise InvalidError(f"A value in a search has at most {VALUE_LENGTH_MAX} characters.")
         return _COMPARISONS[operator](*self._sides(name, value))
 
 
@@ -120,7 +135,7 @@ def _sides(work: Work, name: str, value: Any) -> tuple[ColumnElement[Any], Any]:
     if isinstance(value, bool):
         return column.as_boolean(), value
     if isinstance(value, int | float):
-        return cast(column.as_string(), Float), float(value)
+        return cast(column.as_string(), Float), float(str(value))  # a huge integer becomes infinity
     return cast(column.as_string(), String(255)), value
 
 
@@ -171,7 +186,7 @@ class _Parser:
 
     def _one(self, depth: int) -> Any:
         if depth > DEPTH_MAX:
-            raise InvalidError("This search has too many conditions.")
+            raise InvalidError(_TOO_DEEP)
         if self._take("not"):
             return {"not": self._one(depth + 1)}
         if self._take("("):

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from metering.budget import Budget
 from metering.errors import MissingError
 from metering.rollup import METHODS, Rollup, join, join_all
 from metering.service import policies, rollups
@@ -36,18 +38,22 @@ class Period:
     resample_s: int | None = None
 
 
-def read(work: Work, metric: Ref, method: str, period: Period) -> list[tuple[int, int, float]]:
+def read(
+    work: Work, metric: Ref, method: str, period: Period, budget: Budget | None = None
+) -> list[tuple[int, int, float]]:
     """Return a metric's values: when a period begins, its length, and the value.
 
     Raises:
         MissingError: the policy of the metric does not keep that.
+        InvalidError: they exceed the budget.
     """
+    budget = budget or Budget()
     policy = policies.get(work, metric["archive_policy_name"])
     check_method(metric, policy, method, period.granularity_s)
     found = []
     for length_s in sorted(policies.granularities(policy), reverse=True):
         if period.granularity_s in (None, length_s):
-            series = read_rollups(work, [metric], length_s, period)[metric["id"]]
+            series = read_rollups(work, [metric], length_s, period, budget)[metric["id"]]
             if period.resample_s:
                 series = resample(series, period.resample_s)
             shown_s = period.resample_s or length_s
@@ -56,11 +62,11 @@ def read(work: Work, metric: Ref, method: str, period: Period) -> list[tuple[int
 
 
 def read_rollups(
-    work: Work, metrics: Sequence[Ref], length_s: int, period: Period
+    work: Work, metrics: Sequence[Ref], length_s: int, period: Period, budget: Budget
 ) -> dict[str, Rollups]:
     """Return the rollups of metrics of a granularity, by the metrics' ids."""
     ids = [metric["id"] for metric in metrics]
-    kept = rollups.read(work.connection, ids, length_s, period.start_s, period.stop_s)
+    kept = rollups.read(work.connection, ids, length_s, period.start_s, period.stop_s, budget)
     found = {metric_id: dict(series) for metric_id, series in kept.items()}
     counted = {metric["resource_id"] for metric in metrics if is_counted(metric)}
     for some in chunks(sorted(counted)):
@@ -89,7 +95,7 @@ def resample(series: Mapping[int, Rollup], length_s: int) -> Rollups:
 def values(series: Mapping[int, Rollup], method: str) -> list[Point]:
     """Return the values of an aggregation method, where there are any."""
     found = ((at_s, METHODS[method](rollup)) for at_s, rollup in series.items())
-    return [(at_s, value) for at_s, value in found if value is not None]
+    return [(at_s, value) for at_s, value in found if value is not None and math.isfinite(value)]
 
 
 def check_method(metric: Ref, policy: Ref, method: str, granularity_s: float | None) -> None:

@@ -27,7 +27,7 @@ def test_depth_is_exact_whatever_strings_contain(text):
 
 def test_values_are_counted():
     assert len(parse_json(json.dumps([0] * VALUES_MAX))) == VALUES_MAX
-    with pytest.raises(TooLargeError, match="more than 200000 values"):
+    with pytest.raises(TooLargeError, match="more than 400000 values"):
         parse_json(json.dumps([0] * (VALUES_MAX + 1)))
 
 

@@ -98,7 +98,7 @@ async def test_all_databases_count_alike(database_url: str, tmp_path: Path) -> N
         found = await do(lambda work: series.read(work, metric, "sum", series.Period()))
         assert found == [(3_000_000, 300, 10_000)], "the others are too old"
         kept = {300: 8640}
-        assert await do(lambda work: rollups.trim(work.connection, "low", kept)) == 0
+        assert await do(lambda work: rollups.trim(work.connection, "low", kept, 2**32)) == 0
         assert not await do(lambda work: rollups.drop_old(work.connection, "low", kept, 2**31, ""))
         assert await do(lambda work: series.read(work, metric, "sum", series.Period())) == []
         machine.true_ms += 100 * 24 * HOUR_MS
