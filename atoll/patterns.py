@@ -23,6 +23,7 @@ class Pattern:
 
     Attributes:
         text: as the user wrote it.
+        size_bytes_max: of a text that it can be matched against.
     """
 
     def __init__(self, text: str) -> None:
@@ -42,6 +43,7 @@ class Pattern:
             self._compiled = re2.compile(_encode(text), options)
         except re2.error as error:
             raise InvalidError(_explain(error.args[0].decode(errors="replace"))) from error
+        self.size_bytes_max: int = STEPS_MAX // max(1, self._compiled.programsize)
 
     def search(self, text: str) -> bool:
         """Return whether the pattern matches anywhere in a text.
@@ -61,10 +63,9 @@ class Pattern:
 
     def _checked(self, text: str) -> bytes:
         data = _encode(text)
-        size_bytes_max = STEPS_MAX // max(1, self._compiled.programsize)
-        if len(data) > size_bytes_max:
+        if len(data) > self.size_bytes_max:
             raise InvalidError(
-                f"A pattern of this size can be matched against at most {size_bytes_max} bytes."
+                f"This pattern can be matched against at most {self.size_bytes_max} bytes."
             )
         return data
 

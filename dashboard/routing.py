@@ -12,10 +12,12 @@ from http import HTTPStatus
 from typing import Any, Final, TypeAlias
 from urllib.parse import urlencode
 
+import trio
 from starlette.datastructures import QueryParams
 from starlette.requests import Request
 from starlette.responses import Response
 
+from atoll.failures import TooLargeError
 from atoll.web import Call, HttpError, Limits, Problem, Route
 from atoll.web.app import read_body
 from atoll.web.route import NORMAL
@@ -26,6 +28,8 @@ from dashboard.responses import UNPROCESSABLE, respond
 from dashboard.visit import Dashboard, View, Visit
 
 FORM_BYTES_MAX: Final = 2 * 2**20
+FORM_FIELDS_MAX: Final = 10_000
+_INLINE_BYTES_MAX: Final = 64 * 1024
 TRANSFER: Final = Limits(deadline_s=24 * 3600.0)
 """For work that takes as long as there are bytes or objects."""
 
@@ -110,7 +114,13 @@ async def _act(visit: Visit, actions: Mapping[str, Act]) -> View | Response | st
 
 async def read_form(request: Request) -> QueryParams:
     """Return what was sent with a form. Lines end as they do on the cloud's machines."""
-    sent = QueryParams(await read_body(request, FORM_BYTES_MAX))
+    data = await read_body(request, FORM_BYTES_MAX)
+    if data.count(b"&") >= FORM_FIELDS_MAX:
+        raise TooLargeError(f"The form has more than {FORM_FIELDS_MAX} fields.")
+    if len(data) > _INLINE_BYTES_MAX:  # unquoting can take half a second per MiB
+        sent = await trio.to_thread.run_sync(QueryParams, data)
+    else:
+        sent = QueryParams(data)
     return QueryParams([(name, value.replace("\r\n", "\n")) for name, value in sent.multi_items()])
 
 

@@ -21,6 +21,7 @@ from atoll.http.form import (
     PartData,
     form_boundary,
 )
+from atoll.json_input import check_json
 from atoll.web import HttpError
 
 FIELD_BYTES_MAX: Final = 64 * 1024
@@ -127,6 +128,7 @@ def read_json(kind: type[T], data: bytes) -> T:
     Raises:
         InvalidError: it has another form.
     """
+    check_json(data, "The upload")
     try:
         return TypeAdapter(kind).validate_json(data)
     except ValidationError as error:

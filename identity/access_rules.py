@@ -9,7 +9,9 @@ import re
 from collections.abc import Iterable
 from functools import lru_cache
 
-PATTERNS_KNOWN_MAX = 1024
+from atoll.patterns import Pattern
+
+PATTERNS_KNOWN_MAX = 256
 _WILD = re.compile(r"(\*\*)|(\*|\{[^}]*\})")
 
 
@@ -25,15 +27,20 @@ def permits(
         path: from the service's root, without query.
     """
     return any(
-        kind == service and verb == method and _pattern(pattern).fullmatch(path) is not None
+        kind == service and verb == method and _matches(_pattern(pattern), path)
         for _, kind, verb, pattern in rules
     )
 
 
+def _matches(pattern: Pattern, path: str) -> bool:
+    """Return whether a path matches; one that is too long to check is not permitted."""
+    return len(path.encode(errors="replace")) <= pattern.size_bytes_max and pattern.fullmatch(path)
+
+
 @lru_cache(maxsize=PATTERNS_KNOWN_MAX)
-def _pattern(text: str) -> re.Pattern[str]:
+def _pattern(text: str) -> Pattern:
     parts, end = [], 0
     for match in _WILD.finditer(text):
         parts += [re.escape(text[end : match.start()]), ".*" if match[1] else "[^/]+"]
         end = match.end()
-    return re.compile("".join(parts) + re.escape(text[end:]), re.DOTALL)
+    return Pattern("(?s)" + "".join(parts) + re.escape(text[end:]))

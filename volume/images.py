@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -12,6 +11,7 @@ import trio
 from sqlalchemy import ColumnElement, select
 
 from atoll.failures import ForbiddenError, InvalidError, NotFoundError
+from atoll.json_input import parse_json
 from atoll.sql.transaction import Caller
 from atoll.web import ServiceContext
 from image.asking import Images as ImageService
@@ -69,9 +69,11 @@ class Image:
         if self.size_bytes:
             return ""
         try:
-            disks = json.loads(self.facts["block_device_mapping"])
+            disks = parse_json(
+                self.facts["block_device_mapping"], f"The mapping of image {self.id}"
+            )
             return next(str(one["snapshot_id"]) for one in disks if one.get("boot_index") == 0)
-        except (ValueError, TypeError, KeyError, AttributeError, StopIteration) as error:
+        except (TypeError, KeyError, AttributeError, StopIteration) as error:
             raise InvalidError(f"Image {self.id} has no bytes, and names no snapshot.") from error
 
 

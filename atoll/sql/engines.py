@@ -10,16 +10,20 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
 from pydantic_core import from_json
 from sqlalchemy import URL, Connection, Engine, create_engine, event, make_url
 
+from atoll.patterns import Pattern
+
 # SQLite calls the progress handler after so many steps of its virtual machine, which is about every
 # millisecond.
 _STEPS_PER_LOOK = 50_000
 _PRAGMAS = ("journal_mode=WAL", "synchronous=FULL", "foreign_keys=ON", "case_sensitive_like=ON")
+_compile = lru_cache(maxsize=16)(Pattern)
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +74,7 @@ def sqlite_engines(
             connection.isolation_level = None  # we begin transactions, not the driver
             for line in (*_PRAGMAS, pragma):
                 connection.execute(f"PRAGMA {line}")
+            connection.create_function("regexp", 2, _regexp, deterministic=True)
 
         @event.listens_for(made, "begin")
         def start(connection: Connection) -> None:
@@ -84,6 +89,11 @@ def sqlite_engines(
         reader=engine(connections, "BEGIN", "query_only=ON"),
         writer=engine(1, "BEGIN IMMEDIATE", "journal_size_limit=67108864"),
     )
+
+
+def _regexp(pattern: str, text: str | None) -> bool | None:
+    """Implement SQLite's REGEXP. SQLAlchemy's own uses `re`, which users' patterns can stall."""
+    return None if text is None else _compile(pattern).search(text)
 
 
 def postgresql_engines(url: str, schema: str, *, connections: int, deadline_s: float) -> Engines:

@@ -72,18 +72,16 @@ def _pairs(request: Request, data: bytes) -> list[tuple[str, str]]:
     Raises:
         Refusal: they are no form.
     """
+    parts = (request.scope["query_string"], data)
+    if any(part.count(b"&") >= FIELDS_MAX for part in parts):
+        raise Refusal("MalformedQueryString", f"The request has more than {FIELDS_MAX} parameters.")
     try:
         return [
             pair
-            for part in (request.scope["query_string"], data)
-            for pair in parse_qsl(
-                part.decode("ascii"),
-                keep_blank_values=True,
-                errors="strict",
-                max_num_fields=FIELDS_MAX,
-            )
+            for part in parts
+            for pair in parse_qsl(part.decode("ascii"), keep_blank_values=True, errors="strict")
         ]
-    except ValueError as error:  # no ASCII, no UTF-8, or too many fields
+    except ValueError as error:  # no ASCII, or no UTF-8
         raise Refusal("MalformedQueryString", f"The request is no form: {error}.") from error
 
 
@@ -96,10 +94,13 @@ def tree(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
     root: dict[str, Any] = {}
     for name, value in pairs:
         *outer, last = name.split(".")
+        if len(outer) > DEPTH_MAX:
+            told = f"The parameter {name[:100]} is nested more than {DEPTH_MAX} levels deep."
+            raise Refusal("InvalidParameterCombination", told)
         place: Any = root
-        for part in outer[:DEPTH_MAX]:
+        for part in outer:
             place = place.setdefault(part, {}) if isinstance(place, dict) else None
-        if not isinstance(place, dict) or last in place or len(outer) > DEPTH_MAX:
+        if not isinstance(place, dict) or last in place:
             told = f"The parameter {name[:100]} contradicts another one."
             raise Refusal("InvalidParameterCombination", told)
         place[last] = value

@@ -10,9 +10,10 @@ import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from fnmatch import translate
 from typing import Any, Final, TypeAlias
 
+from atoll.failures import InvalidError
+from atoll.patterns import Pattern
 from compute.ec2.errors import wrong_value
 from compute.ec2.forms import Filter, Listed
 from compute.ec2.ids import Kind, check_form, missing
@@ -20,7 +21,10 @@ from compute.ec2.ids import Kind, check_form, missing
 Shown: TypeAlias = Mapping[str, Any]
 """A resource as EC2 shows it."""
 
+WILDCARD_FILTERS_MAX: Final = 10
 _SEPARATOR: Final = "\n"
+_PART: Final = re.compile(r"\\[*?\\]|.", re.DOTALL)
+_WILDCARDS: Final = {"*": ".*", "?": "."}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,24 +85,34 @@ def narrow(shown: Iterable[Shown], filters: Sequence[Filter], listing: Listing) 
     """Return the resources that fulfil all filters.
 
     Raises:
-        Refusal: there is no such filter.
+        Refusal: there is no such filter, or there are too many wildcards.
     """
-    found = list(shown)
+    found, patterns = list(shown), 0
+    texts: dict[str, dict[int, set[str]]] = {}
     for one in filters:
-        matches = [_pattern(value).fullmatch for value in one.value]
-        if listing.has_tags and one.name.startswith("tag:"):
-            key = one.name.removeprefix("tag:")
-            texts = {id(each): _tag(each, key) for each in found}
-        else:
-            is_key = listing.has_tags and one.name == "tag-key"
-            path = "tagSet.key" if is_key else listing.path(one.name)
-            texts = {id(each): list(_texts(each, path.split("."))) for each in found}
+        exact, pattern = _split(one.value)
+        patterns += pattern is not None
+        if patterns > WILDCARD_FILTERS_MAX:
+            reason = f"At most {WILDCARD_FILTERS_MAX} filters can have wildcards."
+            raise wrong_value(one.name, "Filter.Name", reason)
+        if one.name not in texts:
+            texts[one.name] = _values(found, one.name, listing)
+        own = texts[one.name]
         found = [
             each
             for each in found
-            if any(match(text) for text in texts[id(each)] for match in matches)
+            if not exact.isdisjoint(own[id(each)])
+            or (pattern and any(map(pattern.fullmatch, own[id(each)])))
         ]
     return found
+
+
+def _values(shown: Sequence[Shown], name: str, listing: Listing) -> dict[int, set[str]]:
+    """Return the texts that a filter is compared with, by the `id()` of their resource."""
+    if listing.has_tags and name.startswith("tag:"):
+        return {id(each): set(_tag(each, name.removeprefix("tag:"))) for each in shown}
+    path = "tagSet.key" if listing.has_tags and name == "tag-key" else listing.path(name)
+    return {id(each): set(_texts(each, path.split("."))) for each in shown}
 
 
 def page(shown: Iterable[Shown], asked: Listed, listing: Listing) -> tuple[list[Shown], str | None]:
@@ -152,8 +166,20 @@ def _texts(value: Any, path: Sequence[str]) -> Iterator[str]:
         yield str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def _pattern(text: str) -> re.Pattern[str]:
-    """Return a filter's value as a pattern: `*` and `?` are wildcards unless after a backslash."""
-    parts = re.findall(r"\\.|.", text, re.DOTALL)
-    literal = {"[": "[[]", "\\*": "[*]", "\\?": "[?]", "\\\\": "\\"}
-    return re.compile(translate("".join(literal.get(part, part) for part in parts)))
+def _split(values: Sequence[str]) -> tuple[set[str], Pattern | None]:
+    """Return a filter's plain values, and one pattern for those with an unescaped `*` or `?`.
+
+    Raises:
+        Refusal: the pattern exceeds a limit.
+    """
+    exact, wild = set(), []
+    for value in values:
+        parts = _PART.findall(value)
+        if _WILDCARDS.keys().isdisjoint(parts):
+            exact.add("".join(part[-1] for part in parts))
+        else:
+            wild.append("".join(_WILDCARDS.get(part) or re.escape(part[-1]) for part in parts))
+    try:
+        return exact, Pattern("(?s)" + "|".join(wild)) if wild else None
+    except InvalidError as error:
+        raise wrong_value(values[0], "Filter.Value", str(error)) from error

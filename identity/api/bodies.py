@@ -299,7 +299,7 @@ class NewApplicationCredential(Closed):
     unrestricted: bool | None = None
     system: str | None = None
     roles: list[RoleName] = _left_out()
-    access_rules: list[AccessRule] = _left_out()
+    access_rules: Annotated[list[AccessRule], Field(max_length=100)] = _left_out()
 
 
 class NewKey(Closed):

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from sqlalchemy import ColumnElement, delete, func, insert, select, update
 from sqlalchemy.exc import IntegrityError
 
+from atoll.json_input import parse_json
 from atoll.listing import Page
 from atoll.sql.integrity import is_duplicate
 from atoll.sql.paging import read_page
@@ -208,9 +209,9 @@ def _read_key(text: str) -> dict[str, Any]:
         InvalidError: the content is not an access key.
     """
     try:
-        blob = json.loads(text)
-    except ValueError as error:
-        raise InvalidError("Invalid blob in credential") from error
+        blob = parse_json(text, "it")
+    except InvalidError as error:
+        raise InvalidError(f"Invalid blob in credential: {error}") from error
     is_key = isinstance(blob, dict) and isinstance(blob.get("secret"), str)
     if not is_key or not ACCESS_KEY_FORM.fullmatch(str(blob.get("access"))):
         raise InvalidError("Invalid blob in credential")

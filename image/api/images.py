@@ -7,11 +7,12 @@ from collections.abc import Sequence
 from typing import Any, Final, NoReturn
 
 from pydantic import BaseModel, ConfigDict
-from pydantic_core import from_json, to_json
+from pydantic_core import to_json
 from sqlalchemy import Connection
 from starlette.responses import Response
 
-from atoll.failures import InvalidError, NotFoundError
+from atoll.failures import NotFoundError
+from atoll.json_input import parse_json
 from atoll.sql import Ref
 from atoll.web import Call, Json, Route
 from atoll.web.app import read_body
@@ -105,10 +106,7 @@ async def update_image(images: Images, call: Call[None]) -> Json:
     asker, protections = asker_of(call), protections_of(images, call)
     await own_image(images, call)
     check_media_type(call, *patch.MEDIA_TYPES)
-    try:
-        changes = from_json(await read_body(call.request, PATCH_SIZE_BYTES_MAX))
-    except ValueError as error:
-        raise InvalidError(f"The body is no JSON: {error}.") from error
+    changes = parse_json(await read_body(call.request, PATCH_SIZE_BYTES_MAX))
 
     def work(connection: Connection) -> Ref:
         image = records.get_own(connection, asker, call.path["image_id"])

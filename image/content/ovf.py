@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 from typing import Final, NoReturn
 from xml.etree.ElementTree import Element, TreeBuilder
@@ -11,6 +12,9 @@ from atoll.failures import InvalidError
 from image.content.sample import UnsafeImageError
 
 VALUE_LENGTH_MAX: Final = 255
+DEPTH_MAX: Final = 64
+ELEMENTS_MAX: Final = 50_000
+_QUADRATIC_CODECS: Final = ("punycode", "idna")
 _TEXTS: Final = {
     "ovf_name": "VirtualSystem/Name",
     "ovf_os": "OperatingSystemSection/Description",
@@ -64,6 +68,7 @@ def _power(item: Element) -> int | None:
 
 def _parse(data: bytes) -> Element:
     """Return a document without its namespaces, which differ between versions and makers."""
+    depth = count = 0
 
     def local(name: str) -> str:
         return name.rpartition(":")[2]
@@ -71,15 +76,29 @@ def _parse(data: bytes) -> Element:
     def refuse(*_: object) -> NoReturn:
         raise UnsafeImageError("The OVA's description has a DOCTYPE, which may name other files.")
 
+    def start(name: str, attributes: dict[str, str]) -> None:
+        nonlocal depth, count
+        depth, count = depth + 1, count + 1
+        if depth > DEPTH_MAX:
+            raise InvalidError(f"The OVA's description is more than {DEPTH_MAX} levels deep.")
+        if count > ELEMENTS_MAX:
+            raise InvalidError(f"The OVA's description has more than {ELEMENTS_MAX} elements.")
+        builder.start(local(name), {local(key): value for key, value in attributes.items()})
+
+    def end(name: str) -> None:
+        nonlocal depth
+        depth -= 1
+        builder.end(local(name))
+
     builder, parser = TreeBuilder(), expat.ParserCreate()
     parser.StartDoctypeDeclHandler = refuse
-    parser.StartElementHandler = lambda name, attributes: builder.start(
-        local(name), {local(key): value for key, value in attributes.items()}
-    )
-    parser.EndElementHandler = lambda name: builder.end(local(name))
+    parser.StartElementHandler = start
+    parser.EndElementHandler = end
     parser.CharacterDataHandler = builder.data
     try:
         declared = _ENCODING.match(data := data.lstrip())  # expat has none of East Asia's
+        if declared and codecs.lookup(declared[1].decode()).name in _QUADRATIC_CODECS:
+            raise LookupError(f"{declared[1][:20].decode()} is no character set")
         parser.Parse(data.decode(declared[1].decode()) if declared else data, True)
     except (expat.ExpatError, LookupError, ValueError) as error:
         raise InvalidError(f"The OVA's description is no XML: {error}.") from error

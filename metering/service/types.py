@@ -38,6 +38,10 @@ def prepare(work: Work, kind: str, attributes: Sequence[str]) -> None:
     if found is None:
         new = {"name": kind, "attributes": texts, "is_shared": True}
         work.connection.execute(insert(model.types).values(new))
+    elif not found["is_shared"]:  # a tenant took the name before the cloud counted such things
+        merged = {**found["attributes"], **texts}
+        taken = {"attributes": merged, "is_shared": True, **dict.fromkeys(work.created(), "")}
+        work.connection.execute(update(model.types).where(is_it).values(taken))
     elif not texts.keys() <= found["attributes"].keys():
         merged = {**found["attributes"], **texts}
         work.connection.execute(update(model.types).where(is_it).values(attributes=merged))

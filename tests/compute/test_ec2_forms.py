@@ -179,7 +179,7 @@ def form(query: bytes = b"") -> Request:
         (b"InstanceId=i", "InvalidParameterValue", "InstanceId"),
         (b"InstanceId.1.Name=i", "InvalidParameterValue", "InstanceId.1"),
         (b"InstanceId.1=%ff", "MalformedQueryString", "no form"),
-        (b"&".join([b"a=1"] * 6000), "MalformedQueryString", "no form"),
+        (b"&".join([b"a=1"] * 6000), "MalformedQueryString", "5000 parameters"),
     ],
 )
 def test_wrong_parameters_are_named(data: bytes, code: str, reason: str) -> None:

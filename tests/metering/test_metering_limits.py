@@ -141,6 +141,7 @@ async def test_tokens_are_issued_during_expensive_requests(cloud, admin, small_h
             started_s = time.process_time()
             await cloud.person("admin", cloud.passwords.admin, scope)
             waits_s.append(time.process_time() - started_s)
+            await trio.sleep(0.03)  # logging in without a pause would starve the request
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(log_in)

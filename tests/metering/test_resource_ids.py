@@ -6,7 +6,7 @@ from uuid import UUID
 import pytest
 from ledger_in_memory import Ledger, Machine
 
-from atoll.failures import ForbiddenError, NotFoundError
+from atoll.failures import ConflictError, ForbiddenError, NotFoundError
 from atoll.usage import Usage
 from metering.service import metrics, resources, types
 from metering.service.work import Caller
@@ -86,7 +86,7 @@ def test_an_id_that_another_project_took_can_still_be_used(ledger, name):
     ask(ledger, "ann", resources.create, "generic", {"id": name, "metrics": {"heat": {}}})
     assert metric_names(ledger, "ann", name) == {"heat"}
     assert metric_names(ledger, "eve", taken) == {"fake"}
-    with pytest.raises(resources.TakenError):
+    with pytest.raises(ConflictError):
         ask(ledger, "ann", resources.create, "generic", {"id": name})
 
 
@@ -97,6 +97,15 @@ def test_nobody_plants_a_resource_in_another_project(ledger):
     made = ask(ledger, "eve", resources.create, "instance", {"id": "a", "project_id": "eve"})
     with pytest.raises(ForbiddenError):
         ask(ledger, "eve", resources.change, made, {"project_id": "ann"})
+
+
+def test_the_cloud_takes_back_the_name_of_a_type_that_it_counts(ledger):
+    ask(ledger, "eve", types.create, "volume", {})
+    with ledger.work() as work:
+        types.prepare(work, "volume", ())
+    assert ask(ledger, "ann", types.get, "volume")
+    with pytest.raises(ForbiddenError):
+        ask(ledger, "eve", types.remove, "volume")
 
 
 @pytest.mark.slow

@@ -101,6 +101,7 @@ BANS = (
         (
             "compute/driver/qemu/process.py",
             "compute/driver/qemu/program.py",
+            "net/service/balancers/certificates.py",  # a key may take hours to read
             "storage/device/probe.py",  # which may die of a bad disk
             "storage/volume/images.py",
             "volume/driver/files/program.py",

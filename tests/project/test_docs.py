@@ -99,7 +99,7 @@ def test_third_party_imports_are_declared() -> None:
     known |= {
         module
         for module, packages in packages_distributions().items()
-        if not declared.isdisjoint(package.lower().replace(".", "_") for package in packages)
+        if not declared.isdisjoint(re.sub("[.-]", "_", package.lower()) for package in packages)
     }
     foreign = {
         f"{source.name}:{line} imports {module}"

@@ -32,6 +32,7 @@ _COLUMNS = {
 """Cinder's name of what can be asked for → ours."""
 _DICTIONARIES = ("metadata", "glance_metadata", "extra_specs")
 _TIMES = ("created_at", "updated_at")
+_FILTER_LENGTH_MAX = 3000
 _DIGITS_MAX = 10
 
 
@@ -142,8 +143,11 @@ def number(call: Call[Any], name: str) -> int:
 
 def dictionary(call: Call[Any], name: str) -> dict[str, str]:
     """Return a parameter that clients write as Python or JSON does: {'key': 'value'}."""
+    text = call.request.query_params.get(name) or "{}"
+    if len(text) > _FILTER_LENGTH_MAX:
+        raise InvalidError(f"Invalid filter {name}: it has over {_FILTER_LENGTH_MAX} characters.")
     try:
-        found = ast.literal_eval(call.request.query_params.get(name) or "{}")
+        found = ast.literal_eval(text)
     except (ValueError, SyntaxError, TypeError, MemoryError, RecursionError):
         found = None
     if not isinstance(found, dict):

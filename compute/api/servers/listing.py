@@ -11,6 +11,7 @@ from typing import Any
 from sqlalchemy import ColumnElement, and_, case, or_, select
 
 from atoll.failures import ForbiddenError, InvalidError
+from atoll.patterns import Pattern
 from atoll.times import format_time_ms
 from atoll.web import Call
 from compute.api.calls import Query, caller_of, changes_ms, flag, number, parse_ms
@@ -78,6 +79,7 @@ _STATUSES = {
 _ESCAPED = re.compile(r"\\[\Wdsw]")
 _COSTLY = re.compile(r"[\\{]|\(\?|\)[*+?]|\[\[|\(.*\(|(?:[*+?][^*+?]*){3}", re.DOTALL)
 _PATTERN_LENGTH_MAX = 512
+_TEXT_SIZE_BYTES_MAX = 4 * 255  # of a name or a description
 
 
 async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list[Ref]:
@@ -92,7 +94,7 @@ async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list
     page = replace(call.page, sort=order)
     if query.get("limit") == "0":
         return []
-    patterns = [re.compile(_pattern(query[name])) for name in ("ip", "ip6") if name in query]
+    patterns = [Pattern(_pattern(query[name])) for name in ("ip", "ip6") if name in query]
     if not patterns:
         return await compute.read(caller, servers.list_servers, page, wanted)
     found: list[Ref] = []
@@ -106,7 +108,7 @@ async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list
     return found[: call.page.limit]
 
 
-def _has_address(ports: Sequence[Port], patterns: Sequence[re.Pattern[str]]) -> bool:
+def _has_address(ports: Sequence[Port], patterns: Sequence[Pattern]) -> bool:
     addresses = [address.ip for port in ports for address in port.addresses]
     return any(pattern.search(ip) for pattern in patterns for ip in addresses)
 
@@ -175,6 +177,7 @@ def _has_tags(name: str, wanted: Sequence[str]) -> ColumnElement[bool]:
 def _pattern(text: str) -> str:
     """Return a regular expression. Text that is none, or one that could take long, means itself."""
     if len(text) <= _PATTERN_LENGTH_MAX and not _COSTLY.search(_ESCAPED.sub("x", text)):
-        with suppress(re.error):
-            return re.compile(text).pattern
+        with suppress(InvalidError):
+            if Pattern(text).size_bytes_max >= _TEXT_SIZE_BYTES_MAX:
+                return text
     return re.escape(text[:_PATTERN_LENGTH_MAX])

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pydantic import TypeAdapter, ValidationError
 
 from atoll.failures import InvalidError, NotFoundError
+from atoll.json_input import check_json
 from compute.api.servers.bodies import DiskMapping, NewServer
 from compute.service import servers
 from compute.service.compute import Compute
@@ -61,6 +62,7 @@ def _is_by_reference(image: Image) -> bool:
 def _of_image(image: Image) -> list[DiskMapping]:
     if MAPPING not in image.properties:
         return []
+    check_json(image.properties[MAPPING], f"The mapping of image {image.id}")
     try:
         return TypeAdapter(list[DiskMapping]).validate_json(image.properties[MAPPING])
     except ValidationError as error:

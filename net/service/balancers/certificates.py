@@ -8,7 +8,11 @@ from __future__ import annotations
 
 import json
 import re
+import signal
+import sys
 from urllib.parse import unquote
+
+import trio
 
 from atoll.failures import NotFoundError
 from atoll.object_store import Account
@@ -16,8 +20,11 @@ from net.errors import BalancerInvalid
 from net.service.work import Ref, Work
 
 SIZE_BYTES_MAX = 40_000
+CPU_S_MAX = 3
+"""For reading one bundle."""
 
 _URL = re.compile(r"https?://[^/]+/v1/[^/]+/(.*)")
+_CHILDREN = trio.CapacityLimiter(2)
 _AUTHORITIES = ("ca_tls_container_ref", "client_ca_tls_container_ref")
 _REVOCATIONS = ("crl_container_ref", "client_crl_container_ref")
 
@@ -47,10 +54,33 @@ async def fetch(account: Account, part: Ref) -> dict[str, str]:
     found = {}
     for key, reference in named(part).items():
         try:
-            found[key] = readers.get(key, pem.bundle)(await _read(account, reference))
+            data = await _read(account, reference)
+            found[key] = readers[key](data) if key in readers else await read_bundle(data)
         except (NotFoundError, ValueError) as error:
             raise BalancerInvalid(f"'{reference}' cannot be used: {error}".rstrip(".")) from error
     return found
+
+
+async def read_bundle(data: bytes) -> str:
+    """Return `pem.bundle(data)`, computed in a child process. On cancel: the child is ended.
+
+    A file chooses its own rounds of key derivation and the size of the primes to check, and OpenSSL
+    holds the GIL for both.
+
+    Raises:
+        ValueError: it is invalid, or takes too long to read.
+    """
+    from net.service.balancers import pem  # imports cryptography
+
+    command = [sys.executable, "-P", pem.__file__, str(CPU_S_MAX)]
+    async with _CHILDREN:
+        child = await trio.run_process(command, stdin=data, capture_stdout=True, check=False)
+    if child.returncode == -signal.SIGKILL:
+        raise ValueError(f"reading it takes more than {CPU_S_MAX} s of CPU time")
+    if child.returncode == pem.EXIT_INVALID:
+        raise ValueError(child.stdout.decode())
+    child.check_returncode()
+    return child.stdout.decode()
 
 
 def seal(work: Work, part: Ref) -> bytes | None:

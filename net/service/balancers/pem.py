@@ -1,12 +1,15 @@
 """Reads keys, certificates and revocation lists as people save them, and writes plain PEM.
 
-Each function raises `ValueError` with the reason why a file is not what it is to be.
+Each function raises `ValueError` with the reason why a file is not what it is to be. As a
+program, this module applies `bundle` to its standard input; it imports nothing of Atoll.
 """
 
 from __future__ import annotations
 
 import base64
 import re
+import resource
+import sys
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -14,6 +17,9 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
+
+MEMORY_BYTES_MAX = 256 * 2**20
+EXIT_INVALID = 3
 
 T = TypeVar("T")
 
@@ -75,3 +81,19 @@ def _load(data: bytes, label: str, load: Callable[[bytes], T]) -> list[T]:
     if not found:
         raise ValueError(f"it has no {label.lower()}")
     return found
+
+
+def main(cpu_s: int) -> int:
+    """Write the bundle on standard input as PEM, or the reason why it is invalid."""
+    resource.setrlimit(resource.RLIMIT_CPU, (cpu_s, cpu_s))
+    resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
+    try:
+        sys.stdout.write(bundle(sys.stdin.buffer.read()))
+    except ValueError as error:
+        sys.stdout.write(str(error))
+        return EXIT_INVALID
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(int(sys.argv[1])))
