@@ -7,10 +7,10 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 import trio
-from sqlalchemy import update
 
 from atoll.failures import Failure
 from atoll.log import get_logger
+from atoll.saga import Leases
 from atoll.sql.clock import now_ms
 from orchestration.engine import planning, settling
 from orchestration.engine.making import LostError, Maker
@@ -141,7 +141,7 @@ class Act:
         stack = stacks.get(work, self._stack["id"])
         if stack is None or not is_ours(stack, self._stack, self._holder):
             return None
-        hold(work, stack["id"], self._holder)
+        stack_leases(self._holder).renew(work.connection, table.c.id == stack["id"])
         board = self._board(work, stack)
         before = frozenset(row.id for row in board.rows if _is_open(board, row))
         if stop:
@@ -224,8 +224,6 @@ def is_ours(stack: Ref, begun: Ref, holder: str) -> bool:
     return bool(is_same and stack["holder"] == holder)
 
 
-def hold(work: Work, stack_id: str, holder: str) -> None:
-    """Hold a stack for a while, by the clock of the tables, which all processes have."""
-    until_ms = now_ms(work.connection) + int(HOLD_S * 1000)
-    held = {"holder": holder, "held_until_ms": until_ms}
-    work.connection.execute(update(table).where(table.c.id == stack_id).values(held))
+def stack_leases(holder: str) -> Leases:
+    """Return a process's leases on stacks."""
+    return Leases(table, holder, int(HOLD_S * 1000))

@@ -9,14 +9,14 @@ from __future__ import annotations
 from typing import Final
 
 import trio
-from sqlalchemy import and_, or_, select
+from sqlalchemy import select
 
 from atoll.failures import Failure, InvalidError
 from atoll.log import get_logger
+from atoll.saga import LeaseQueue
 from atoll.sql import DatabaseError
-from atoll.sql.clock import now_ms
 from orchestration.engine import settling
-from orchestration.engine.acting import Act, hold, is_ours
+from orchestration.engine.acting import Act, is_ours, stack_leases
 from orchestration.engine.blueprint import design_for
 from orchestration.engine.making import LostError
 from orchestration.engine.planning import Status
@@ -29,6 +29,7 @@ from orchestration.template.design import Design
 
 LOOK_S: Final = 10.0
 """How soon a stack is found whose process has died, once its lease is over."""
+_IS_IN_PROGRESS: Final = (table.c.status == Status.IN_PROGRESS) & (table.c.deleted_at == "")
 
 log = get_logger()
 
@@ -45,58 +46,51 @@ class Runner:
         """
         self._orchestration = orchestration
         self._holder = holder
-        self._running: dict[str, Act | None] = {}
+        self._leases = stack_leases(holder)
+        self._acts: dict[str, Act] = {}
+        self._queue = LeaseQueue(
+            "stack",
+            poll=self._poll,
+            take=self._take,
+            advance=self._advance,
+            on_idle=orchestration.wake,
+        )
 
     async def run(self) -> None:
         """Work on every stack that has something to do."""
         async with trio.open_nursery() as nursery:
             while True:
                 try:
-                    taken = await self._take()
+                    await self._queue.resume(nursery)
                 except DatabaseError as error:  # perhaps it is busy; the next look is soon
                     log.warning("stacks wait for the database", reason=str(error))
-                    taken = []
-                for stack_id in taken:
-                    self._running[stack_id] = None
-                    nursery.start_soon(self._work_on, stack_id)
                 for stack_id in await self._orchestration.next_stale(LOOK_S):
-                    if act := self._running.get(stack_id):
+                    if act := self._acts.get(stack_id):
                         act.news.set()
 
-    async def _take(self) -> list[str]:
-        """Take the stacks on which nobody works."""
+    async def _poll(self) -> list[str]:
+        def find(work: Work) -> list[str]:
+            is_available = self._leases.is_available(work.connection)
+            return work.column(select(table.c.id).where(_IS_IN_PROGRESS, is_available))
 
-        def take(work: Work) -> list[str]:
-            found = self._waiting(work)
-            for stack_id in found:
-                hold(work, stack_id, self._holder)
-            return found
+        return await self._orchestration.read(find)
 
-        if not await self._orchestration.read(self._waiting):
-            return []
-        return await self._orchestration.write(take)
+    async def _take(self, stack_id: str) -> str | None:
+        def acquire(work: Work) -> bool:
+            return self._leases.acquire(work.connection, _IS_IN_PROGRESS & (table.c.id == stack_id))
 
-    def _waiting(self, work: Work) -> list[str]:
-        time_ms = now_ms(work.connection)
-        is_free = or_(table.c.holder.in_(("", self._holder)), table.c.held_until_ms < time_ms)
-        waits = and_(table.c.status == Status.IN_PROGRESS, table.c.deleted_at == "", is_free)
-        found = work.rows(select(table.c.id).where(waits))
-        return [row["id"] for row in found if row["id"] not in self._running]
+        return stack_id if await self._orchestration.write(acquire) else None
 
-    async def _work_on(self, stack_id: str) -> None:
-        """Do all that a stack has to do."""
+    async def _advance(self, stack_id: str) -> str | None:
+        """Do one action of a stack. After an error, pause: the queue takes it again at once."""
         try:
-            while await self._act(stack_id):
-                pass
+            return stack_id if await self._act(stack_id) else None
         except Failure as failure:
             log.warning("a stack waits", stack=stack_id, reason=str(failure))
-            await trio.sleep(LOOK_S)
         except Exception as error:
             log.error("a stack waits", error, stack=stack_id)
-            await trio.sleep(LOOK_S)
-        finally:
-            del self._running[stack_id]
-            self._orchestration.wake()
+        await trio.sleep(LOOK_S)
+        return None
 
     async def _act(self, stack_id: str) -> bool:
         """Do one action; return whether there may be another."""
@@ -109,11 +103,13 @@ class Runner:
         design = await self._design(stack)
         if design is not None:
             act = Act(self._orchestration, self._holder, stack, design, trio.Event())
-            self._running[stack_id] = act
+            self._acts[stack_id] = act
             try:
                 await act.run()
             except LostError:
                 log.debug("a stack has something else to do", stack=stack_id)
+            finally:
+                del self._acts[stack_id]
         return True
 
     async def _design(self, stack: Ref) -> Design | None:

@@ -51,7 +51,7 @@ MECHANISMS = (
         "atoll.saga.Leases",
         r'held_until_ms"?\]? ?[<>=:]',
         'if row["held_until_ms"] > time_ms:',
-        ("*/migrations/*", "orchestration/*"),
+        ("*/migrations/*",),
     ),
     Mechanism("atoll.saga.run_step", r"\.steps\[.*position", "saga.steps[progress.position]"),
     Mechanism(
