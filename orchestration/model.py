@@ -74,6 +74,9 @@ stacks = Table(
 action that a rollback undoes, and `cause` why. `revision` grows with each action: work for an older
 one ends. One process at a time holds a stack and works on it."""
 
+SUMMARY = tuple(column for column in stacks.columns if not column.name.startswith("sealed_"))
+"""The columns for lists of stacks; each of the others may hold megabytes."""
+
 resources = Table(
     "resource",
     METADATA,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from atoll.web import Call
 from orchestration.api.bodies import StackBody
@@ -34,6 +34,8 @@ _ENVIRONMENT: Final = frozenset(
     )
 )
 
+T = TypeVar("T")
+
 
 def project_of(call: Call[Any]) -> str:
     """Return the project that a request names, if the caller may do this there."""
@@ -51,6 +53,13 @@ async def find_stack(state: Orchestration, call: Call[Any]) -> Ref:
     """Return the stack that a request names, if the caller may do this to it."""
     project_of(call)
     return await state.read(stack_of, call)
+
+
+async def compute(
+    state: Orchestration, call: Call[Any], function: Callable[..., T], *arguments: object
+) -> T:
+    """Return a function's result, computed in the turn of the project that a request names."""
+    return await state.compute(call.path["project_id"], function, *arguments)
 
 
 def given_by(body: StackBody, former: Given | None = None) -> Given:

@@ -17,10 +17,10 @@ from atoll.sql.paging import read_page
 from atoll.web import Call, Json, Limits, Listing, Route
 from orchestration.api import leaving, previews, views
 from orchestration.api.bodies import Actions, NewStack, StackBody, StackChanges
-from orchestration.api.calls import ONE, STACKS, find_stack, given_by, project_of, stack_of
+from orchestration.api.calls import ONE, STACKS, compute, find_stack, given_by, project_of, stack_of
 from orchestration.engine import settling
 from orchestration.engine.asking import Asker
-from orchestration.engine.blueprint import build, check, check_references, design_for
+from orchestration.engine.blueprint import build, check, check_references, design_or_none
 from orchestration.engine.nesting import check_nesting
 from orchestration.engine.planning import Action, Status
 from orchestration.engine.preflight import Forecast, Preflight
@@ -31,6 +31,7 @@ from orchestration.errors import (
     StackExists,
     StackValidationFailed,
 )
+from orchestration.model import SUMMARY
 from orchestration.model import stacks as table
 from orchestration.service import exports, stacks
 from orchestration.service.orchestration import Orchestration
@@ -70,7 +71,7 @@ def is_asked(call: Call[Any], name: str) -> bool:
 async def list_stacks(state: Orchestration, call: Call[None]) -> Json:
     """List stacks."""
     project_id, query = project_of(call), call.request.query_params
-    found = select(table).where(table.c.project_id == project_id)
+    found = select(*SUMMARY).where(table.c.project_id == project_id)
     if not is_asked(call, "show_deleted"):
         found = found.where(table.c.deleted_at == "")
     if not is_asked(call, "show_nested"):
@@ -107,9 +108,9 @@ async def _checked(
     project_id, neighbours = call.path["project_id"], state.neighbours
     imports = await state.read(stacks.exports, project_id)
     facts = Facts(name=name, id=stack_id, project_id=project_id, region=neighbours.region)
-    design = await state.compute(build, given, facts, imports)
-    properties = await state.compute(check, design)
-    await state.compute(check_nesting, design)
+    design = await compute(state, call, build, given, facts, imports)
+    properties = await compute(state, call, check, design)
+    await compute(state, call, check_nesting, design)
     rights = Rights(
         user_id=call.caller.user_id, project_id=project_id, is_withheld=call.caller.is_withheld
     )
@@ -151,7 +152,7 @@ async def create_stack(state: Orchestration, call: Call[NewStack]) -> Json:
     """Create a stack."""
     project_id, identity = project_of(call), state.neighbours.identity
     body, things = await state.read(leaving.adopted, project_id, call.body)
-    given = replace(await state.compute(given_by, body), things=things)
+    given = replace(await compute(state, call, given_by, body), things=things)
     limit = limit_of(await identity.quotas("orchestration", project_id), STACKS_QUOTA)
     await state.read(_check_new, project_id, body.stack_name, limit)
     stack_id = await state.read(Work.new_id)
@@ -191,14 +192,14 @@ def _check_new(work: Work, project_id: str, name: str, limit: int) -> None:
 async def preview_stack(state: Orchestration, call: Call[NewStack]) -> Json:
     """Show what a new stack would have."""
     project_of(call)
-    given = await state.compute(given_by, call.body)
+    given = await compute(state, call, given_by, call.body)
     design, _ = await _checked(state, call, given, call.body.stack_name, "None")
     return {
         "stack": {
             "stack_name": call.body.stack_name,
             "description": design.template.about,
             "parameters": views.parameters_of(design),
-            "resources": await state.compute(previews.planned, design),
+            "resources": await compute(state, call, previews.planned, design),
             "timeout_mins": call.body.timeout_mins,
             "disable_rollback": call.body.disable_rollback is not False,
             "links": [],
@@ -227,22 +228,10 @@ _PARTS: Final = {
 """Parts of a stack that are also found below its name, and by which method."""
 
 
-async def _design(state: Orchestration, stack: Ref) -> Design | None:
-    """Return what a stack is to be; None if that makes no sense."""
-
-    def work(transaction: Work) -> Design | None:
-        try:
-            return design_for(transaction, state.neighbours.region, stack)
-        except StackValidationFailed:  # its status tells the reason
-            return None
-
-    return await state.read(work)
-
-
 async def get_stack(state: Orchestration, call: Call[None]) -> Json:
     """Show a stack."""
     stack = await find_stack(state, call)
-    design = await _design(state, stack)
+    design = await design_or_none(state, stack)
     outputs = views.outputs_of(design, *await state.read(stacks.shown_outputs_of, stack))
     return {"stack": views.details(call, stack, design, outputs)}
 
@@ -262,13 +251,13 @@ async def _new_given(
 ) -> Given:
     """Return what a stack is to be after a change."""
     if not keeps_former:
-        return await state.compute(given_by, call.body)
+        return await compute(state, call, given_by, call.body)
     former = await state.read(stacks.given_of, stack)
     cleared = set(call.body.clear_parameters)
     if former is not None:
         kept = {name: one for name, one in former.parameters.items() if name not in cleared}
         former = replace(former, parameters=kept)
-    return await state.compute(given_by, call.body, former)
+    return await compute(state, call, given_by, call.body, former)
 
 
 def _check_fixed(former: Design | None, design: Design) -> None:
@@ -290,7 +279,7 @@ async def _update(state: Orchestration, call: Call[StackChanges], *, keeps_forme
     _check_changeable(stack)
     given = await _new_given(state, call, stack, keeps_former=keeps_former)
     design, _ = await _checked(state, call, given, stack["name"], stack["id"])
-    _check_fixed(await _design(state, stack), design)
+    _check_fixed(await design_or_none(state, stack), design)
 
     def work(transaction: Work, rights: Rights) -> Ref:
         fresh = stack_of(transaction, call)
@@ -372,7 +361,7 @@ async def get_outputs(state: Orchestration, call: Call[None]) -> Json:
     """List the outputs of a stack."""
     stack = await find_stack(state, call)
     values, errors = await state.read(stacks.shown_outputs_of, stack)
-    found = views.outputs_of(await _design(state, stack), values, errors)
+    found = views.outputs_of(await design_or_none(state, stack), values, errors)
     return {"outputs": [{k: v for k, v in one.items() if k != "output_value"} for one in found]}
 
 
@@ -382,7 +371,7 @@ async def get_output(state: Orchestration, call: Call[None]) -> Json:
     values, errors = await state.read(stacks.shown_outputs_of, stack)
     if name not in values:
         raise NotFound(f"Specified output key {name} not found.")
-    (found,) = views.outputs_of(await _design(state, stack), {name: values[name]}, errors)
+    (found,) = views.outputs_of(await design_or_none(state, stack), {name: values[name]}, errors)
     return {"output": found}
 
 

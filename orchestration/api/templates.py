@@ -9,7 +9,15 @@ from atoll import __version__
 from atoll.web import Call, Json, Listing, Route
 from orchestration.api import views
 from orchestration.api.bodies import Asked
-from orchestration.api.calls import ONE, PROJECT, concealed, find_stack, given_by, project_of
+from orchestration.api.calls import (
+    ONE,
+    PROJECT,
+    compute,
+    concealed,
+    find_stack,
+    given_by,
+    project_of,
+)
 from orchestration.api.stacks import LARGE
 from orchestration.engine.blueprint import build
 from orchestration.engine.nesting import check_nesting
@@ -43,7 +51,7 @@ async def _given(state: Orchestration, call: Call[Any]) -> Given:
 async def get_template(state: Orchestration, call: Call[None]) -> Json:
     """Show the template of a stack."""
     written = (await _given(state, call)).template
-    return await state.compute(_shown_template, written)
+    return await compute(state, call, _shown_template, written)
 
 
 def _shown_template(written: Any) -> Json:
@@ -53,7 +61,7 @@ def _shown_template(written: Any) -> Json:
 
 async def get_environment(state: Orchestration, call: Call[None]) -> Json:
     """Show the parameters that were given for a stack; hidden ones stay hidden."""
-    given = await state.compute(concealed, await _given(state, call))
+    given = await compute(state, call, concealed, await _given(state, call))
     return {
         "parameters": _shown(given.parameters),
         "parameter_defaults": _shown(given.defaults),
@@ -75,13 +83,15 @@ async def get_files(state: Orchestration, call: Call[None]) -> Json:
 async def validate_template(state: Orchestration, call: Call[Asked]) -> Json:
     """See whether a template makes sense, and show its parameters."""
     project_id = project_of(call)
-    given = await state.compute(given_by, call.body)
-    template = await state.compute(parse, given.template)
+    given = await compute(state, call, given_by, call.body)
+    template = await compute(state, call, parse, given.template)
     told = {**given.defaults, **given.parameters}
     declared = template.parameters.items()
     if all(one.has_default or name in told for name, one in declared):
         facts = Facts(name="validation", id="None", project_id=project_id)
-        await state.compute(check_nesting, await state.compute(build, given, facts, {}))
+        await compute(
+            state, call, check_nesting, await compute(state, call, build, given, facts, {})
+        )
     return {
         "Description": template.about or "No description",
         "Parameters": views.template_parameters(template.parameters),

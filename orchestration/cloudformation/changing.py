@@ -34,7 +34,9 @@ async def heat_request(account: Account, asked: Wanted, former: Given | None = N
         raise Refusal("ValidationError", "Give either a template or UsePreviousTemplate.")
     body = {
         "template": await account.template(asked, former),
-        "parameters": await account.state.compute(values, asked.parameters, former),
+        "parameters": await account.state.compute(
+            account.project_id, values, asked.parameters, former
+        ),
         "disable_rollback": asked.disable_rollback,
     }
     if former:  # a stack that was created through Heat keeps its environment

@@ -20,9 +20,9 @@ from orchestration.cloudformation.forms import (
     Priced,
     Summarized,
 )
-from orchestration.engine.blueprint import design_for
+from orchestration.engine.blueprint import design_or_none
 from orchestration.engine.planning import Action, Row
-from orchestration.errors import StackValidationFailed
+from orchestration.model import SUMMARY
 from orchestration.model import events as event_table
 from orchestration.model import stacks as table
 from orchestration.service import resources, stacks
@@ -60,13 +60,10 @@ def _summary(stack: Ref) -> dict[str, Any]:
     return {name: value for name, value in told.items() if value is not None}
 
 
-def _details(work: Work, account: Account, stack: Ref) -> dict[str, Any]:
+async def _details(account: Account, stack: Ref) -> dict[str, Any]:
     parameters = []
     outputs: dict[str, tuple[str, str]] = {}
-    try:
-        design = design_for(work, account.state.neighbours.region, stack)
-    except StackValidationFailed:  # its status tells the reason
-        design = None
+    design = await design_or_none(account.state, stack)
     if design is not None:
         declared = design.template.parameters
         for name, value in design.values.items():
@@ -74,7 +71,8 @@ def _details(work: Work, account: Account, stack: Ref) -> dict[str, Any]:
             parameters.append({"ParameterKey": name, "ParameterValue": shown})
         outputs = {name: (one.about, design.export(name)) for name, one in design.outputs().items()}
     told = []
-    for name, value in stacks.shown_outputs_of(work, stack)[0].items():
+    values, _ = await account.state.read(stacks.shown_outputs_of, stack)
+    for name, value in values.items():
         about, export = outputs.get(name, ("", ""))
         one = {"OutputKey": name, "OutputValue": as_text(value)}
         one |= {"Description": masked(about)} if about else {}
@@ -103,17 +101,19 @@ def _tags(stack: Ref) -> list[dict[str, str]]:
 async def describe_stacks(account: Account, asked: OfAnyStack) -> Answer:
     """Show a stack, or all."""
     if asked.stack_name:
-        found = [await account.find(asked.stack_name)]
-    else:
-        mine = (table.c.project_id == account.project_id) & (table.c.deleted_at == "")
-        found = await account.state.read(Work.rows, select(table).where(mine))
-    shown = [await account.state.read(_details, account, stack) for stack in found]
+        return {"Stacks": [await _details(account, await account.find(asked.stack_name))]}
+    mine = (table.c.project_id == account.project_id) & (table.c.deleted_at == "")
+    shown = []
+    for row in await account.state.read(Work.rows, select(table.c.id).where(mine)):
+        stack = await account.state.read(stacks.get, row["id"])  # one template at a time
+        if stack is not None:
+            shown.append(await _details(account, stack))
     return {"Stacks": shown}
 
 
 async def list_stacks(account: Account, asked: ListStacks) -> Answer:
     """List stacks, also those that were deleted lately."""
-    mine = select(table).where(table.c.project_id == account.project_id)
+    mine = select(*SUMMARY).where(table.c.project_id == account.project_id)
     found = await account.state.read(Work.rows, mine.order_by(table.c.created_at.desc()))
     wanted = asked.stack_status_filter
     shown = [_summary(stack) for stack in found if not wanted or status_of(stack) in wanted]
@@ -228,7 +228,7 @@ async def validate_template(account: Account, asked: Summarized) -> Answer:
     """See whether a template makes sense, and show its parameters."""
     written = await account.template(asked)
     await account.heat("POST", "validate", {"template": written})
-    template = await account.state.compute(parse, written)
+    template = await account.state.compute(account.project_id, parse, written)
     parameters = [_parameter(one) for one in template.parameters.values()]
     return {"Parameters": parameters, "Description": template.about, "Capabilities": []}
 
@@ -238,7 +238,9 @@ async def get_template_summary(account: Account, asked: Summarized) -> Answer:
     former = None
     if asked.stack_name:
         former = await account.given(await account.find(asked.stack_name))
-    template = await account.state.compute(parse, await account.template(asked, former))
+    template = await account.state.compute(
+        account.project_id, parse, await account.template(asked, former)
+    )
     parameters = [
         {**_parameter(one), "ParameterType": one.type} for one in template.parameters.values()
     ]
@@ -254,7 +256,7 @@ async def get_template_summary(account: Account, asked: Summarized) -> Answer:
 
 async def estimate_template_cost(account: Account, asked: Priced) -> Answer:
     """Tell where costs are told: metering has them."""
-    await account.state.compute(parse, await account.template(asked))
+    await account.state.compute(account.project_id, parse, await account.template(asked))
     return {"Url": account.state.url}
 
 
@@ -264,7 +266,7 @@ async def list_exports(account: Account, _asked: Nothing) -> Answer:
 
     def work(transaction: Work) -> list[dict[str, str]]:
         found = []
-        for stack in transaction.rows(select(table).where(mine)):
+        for stack in transaction.rows(select(*SUMMARY, table.c.sealed_outputs).where(mine)):
             values = stacks.shown_outputs_of(transaction, stack)[0] if stack["exports"] else {}
             for name, output in stack["exports"].items():
                 value = as_text(values.get(output))

@@ -8,7 +8,7 @@ from typing import Final
 
 import trio
 
-from atoll.failures import Failure
+from atoll.failures import Failure, InvalidError
 from atoll.log import get_logger
 from atoll.saga import Leases
 from atoll.sql.clock import now_ms
@@ -89,7 +89,7 @@ class Act:
                 working = frozenset(self._working)
                 try:
                     look = await self._orchestration.write(self._look, working, stop)
-                except StackValidationFailed as failure:  # its steps were rolled back
+                except InvalidError as failure:  # its steps were rolled back
                     stop = str(failure)
                     look = await self._orchestration.write(self._look, working, stop)
                 if look is None:
@@ -191,7 +191,8 @@ class Act:
 
         What came later may have changed them, as a floating IP does a server's addresses.
         """
-        asked = await self._orchestration.compute(_asked_by_outputs, board.design)
+        project_id = self._stack["project_id"]
+        asked = await self._orchestration.compute(project_id, _asked_by_outputs, board.design)
         rows = []
         for row in board.rows:
             if row.name in asked and not row.is_former:

@@ -18,6 +18,7 @@ from orchestration.resources.kind import Kind
 from orchestration.resources.kinds import kind_of
 from orchestration.resources.properties import Find, Properties, read_properties, with_ids
 from orchestration.service import stacks
+from orchestration.service.orchestration import Orchestration
 from orchestration.service.work import Ref, Work
 from orchestration.template.design import Design, Facts, Given
 from orchestration.template.values import UNKNOWN
@@ -26,17 +27,30 @@ RESOURCES_MAX: Final = 1000
 """Resources of a stack, Heat's limit."""
 
 
-def design_for(work: Work, region: str, stack: Ref) -> Design:
+async def design_for(state: Orchestration, stack: Ref) -> Design:
     """Return what a stack is to be.
 
     Raises:
         StackValidationFailed: that makes no sense.
     """
-    given = stacks.given_of(work, stack)
+    project_id, region = stack["project_id"], state.neighbours.region
+
+    def read(work: Work) -> tuple[Given | None, Mapping[str, Any]]:
+        return stacks.given_of(work, stack), stacks.exports(work, project_id)
+
+    given, exports = await state.read(read)
     if given is None:
         raise StackValidationFailed("nobody said what the stack is to be")
-    facts = Facts(name=stack["name"], id=stack["id"], project_id=stack["project_id"], region=region)
-    return build(given, facts, stacks.exports(work, stack["project_id"]))
+    facts = Facts(name=stack["name"], id=stack["id"], project_id=project_id, region=region)
+    return await state.compute(project_id, build, given, facts, exports)
+
+
+async def design_or_none(state: Orchestration, stack: Ref) -> Design | None:
+    """Return what a stack is to be; None if that makes no sense, which its status explains."""
+    try:
+        return await design_for(state, stack)
+    except StackValidationFailed:
+        return None
 
 
 def build(given: Given, facts: Facts, exports: Mapping[str, Any]) -> Design:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from atoll.failures import ConflictError
 from atoll.world import Random, wall_s
@@ -19,6 +19,8 @@ from orchestration.template.design import Given
 
 NAME_LENGTH_MAX: Final = 200
 MARK_LENGTH: Final = 12
+
+T = TypeVar("T")
 
 
 @dataclass(kw_only=True)
@@ -71,6 +73,10 @@ class ResourceJob:
     ) -> Any:
         """Return the JSON that a service answers."""
         return await self.asker.ask(service, method, path, body, headers)
+
+    async def compute(self, function: Callable[..., T], *arguments: object) -> T:
+        """Return a function's result, computed off the event loop."""
+        return await self.orchestration.compute(self.project_id, function, *arguments)
 
     async def note(self, **facts: Any) -> None:
         """Remember facts about the resource."""

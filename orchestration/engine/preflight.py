@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from orchestration.engine.asking import Asker
@@ -90,7 +91,7 @@ class Preflight:
         """Take the stacks, and the rights."""
         self._state = orchestration
         self._asker = asker
-        self._run = orchestration.compute
+        self._run = partial(orchestration.compute, asker.rights.project_id)
         self._region = orchestration.neighbours.region
 
     async def forecast(self, design: Design, stack: Ref | None) -> Forecast:

@@ -120,9 +120,8 @@ class Runner:
             if fresh is not None and is_ours(fresh, stack, self._holder):
                 settling.fail(work, fresh, reason)
 
-        region = self._orchestration.neighbours.region
-        try:  # not in a write transaction: all other writers would wait for the evaluation
-            return await self._orchestration.read(design_for, region, stack)
+        try:
+            return await design_for(self._orchestration, stack)
         except InvalidError as failure:
             await self._orchestration.write(fail, str(failure))
             return None

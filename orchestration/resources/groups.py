@@ -147,7 +147,7 @@ class ResourceGroup(StackWithin):
 
     async def given_for(self, job: Job) -> Given:
         """Return the nested stack as it is after the last batch."""
-        return self.stack_of(job, (await self.membership(job))["members"])
+        return await job.compute(self.stack_of, job, (await self.membership(job))["members"])
 
     async def create(self, job: Job) -> str:
         """Begin the nested stack, with the first batch or with all members."""
@@ -156,12 +156,14 @@ class ResourceGroup(StackWithin):
         batches = _chunks(facts["members"], policy) if policy else []
         first = batches[0] if batches else facts["members"]
         await self._plan(job, facts, batches[1:], policy)
-        return await job.children.create(job.full_name, self.stack_of(job, first))
+        return await job.children.create(
+            job.full_name, await job.compute(self.stack_of, job, first)
+        )
 
     async def update(self, job: Job) -> None:
         """Begin the first batch, or the update of all members."""
         facts, policy = await self.membership(job), self.rolling_policy(job)
-        wanted = self.stack_of(job, facts["members"])
+        wanted = await job.compute(self.stack_of, job, facts["members"])
         present = members_of(await job.children.given(job.id))
         batches = rolling_batches(present, members_of(wanted), policy) if policy else []
         # The empty batch at the end removes the members that are temporary or not wanted.
@@ -194,7 +196,7 @@ class ResourceGroup(StackWithin):
 
     async def _begin_batch(self, job: Job, names: list[str]) -> None:
         """Give some members the new definition; without names, have exactly the wanted members."""
-        given = self.stack_of(job, names or job.memory["members"])
+        given = await job.compute(self.stack_of, job, names or job.memory["members"])
         if names and (present := await job.children.given(job.id)):
             members = {**members_of(present), **members_of(given)}
             template = {"heat_template_version": "2021-04-16", "resources": members}

@@ -20,9 +20,9 @@ carries `job.mark`, by which `find` finds it when nobody remembers its id.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 from atoll.failures import Failure, InvalidError
 from atoll.world import Random
@@ -30,6 +30,8 @@ from orchestration.errors import StackValidationFailed
 from orchestration.resources.properties import Properties, Property
 from orchestration.template.design import Given
 from orchestration.template.evaluating import pick
+
+T = TypeVar("T")
 
 
 class RefusedError(Failure):
@@ -188,6 +190,9 @@ class Job(Protocol):
         Raises:
             RefusedError: it refuses or fails.
         """
+
+    async def compute(self, function: Callable[..., T], *arguments: object) -> T:
+        """Return a function's result, computed off the event loop; for work that input can grow."""
 
     async def note(self, **facts: Any) -> None:
         """Remember facts about the resource, before this returns."""

@@ -6,6 +6,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+import trio
+
 from orchestration.errors import StackValidationFailed, at
 from orchestration.template.parameters import read_json, read_list, read_number, read_truth
 from orchestration.template.secrecy import masked, redacting
@@ -160,6 +162,8 @@ async def _with_ids(property_: Property, value: Any, find: Find) -> Any:
     if property_.type == LIST and property_.entries:
         entries = []
         for place, one in enumerate(value):
+            if place % 100 == 99:  # entries that name nothing would never yield
+                await trio.lowlevel.checkpoint()
             with at(place):
                 entries.append(await _with_ids(property_.entries, one, find))
         return entries

@@ -59,8 +59,9 @@ def _check_unused(
     if not names:
         return
     exported = stacks.exports(work, project_id)
-    for stack in work.rows(select(table).where(_is_live(project_id))):
-        if stack["id"] not in exempt and (used := names & _imports(work, region, stack, exported)):
+    for row in work.rows(select(table.c.id).where(_is_live(project_id))):
+        stack = None if row["id"] in exempt else stacks.get(work, row["id"])  # one at a time
+        if stack and (used := names & _imports(work, region, stack, exported)):
             raise ExportInUse(min(used), stack["name"])
 
 

@@ -6,12 +6,14 @@ import hmac
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Concatenate, Final, ParamSpec, TypeVar
+from weakref import WeakValueDictionary
 
 import trio
 from blake3 import blake3
 from sqlalchemy import Connection
 
 from atoll.config import Config
+from atoll.gil import yielding
 from atoll.sealer import Sealer
 from atoll.sql import Database
 from atoll.sql.runner import TransactionRunner
@@ -106,12 +108,14 @@ class Orchestration:
         self._wanted = trio.Event()
         # More threads would only compete with the event loop for the GIL.
         self._threads = world.threads.limited(1)
+        self._turns: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
 
     async def read(
         self, function: Callable[Concatenate[Work, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """Run a function as `SYSTEM`, because the API authorizes access to stacks itself."""
-        return await self._runner.read(SYSTEM, function, *args, **kwargs)
+        with yielding():  # some transactions plan steps, and so evaluate a template
+            return await self._runner.read(SYSTEM, function, *args, **kwargs)
 
     async def write(
         self, function: Callable[Concatenate[Work, P], T], *args: P.args, **kwargs: P.kwargs
@@ -120,14 +124,20 @@ class Orchestration:
 
         On cancel: the changes may have been committed.
         """
-        return await self._runner.write(SYSTEM, function, *args, **kwargs)
+        with yielding():
+            return await self._runner.write(SYSTEM, function, *args, **kwargs)
 
-    async def compute(self, function: Callable[..., T], *arguments: object) -> T:
-        """Parse or evaluate something off the event loop, one request at a time.
+    async def compute(self, project_id: str, function: Callable[..., T], *arguments: object) -> T:
+        """Parse or evaluate something off the event loop.
+
+        Projects take turns, so one with many expensive requests delays mostly itself.
 
         On cancel: work that has begun finishes first.
         """
-        return await self._threads.run(function, *arguments)
+        turn = self._turns.setdefault(project_id, trio.Lock())
+        async with turn:
+            with yielding():
+                return await self._threads.run(function, *arguments)
 
     def wake(self, *stack_ids: str) -> None:
         """Have somebody look soon whether a stack has something to do."""

@@ -10,7 +10,7 @@ from sqlalchemy import ColumnElement, delete, insert, select, update
 
 from orchestration.engine.planning import Action, Status
 from orchestration.errors import ActionInProgress, EntityNotFound, StackExists
-from orchestration.model import change_sets, events, resources, stacks
+from orchestration.model import SUMMARY, change_sets, events, resources, stacks
 from orchestration.service import events as happened
 from orchestration.service import tree
 from orchestration.service.rights import Rights, read_rights
@@ -196,7 +196,7 @@ def stop(work: Work, stack: Ref, reason: str) -> None:
 def children(work: Work, stack_id: str) -> list[Ref]:
     """Return the stacks within a stack."""
     mine = (stacks.c.parent_id == stack_id) & (stacks.c.deleted_at == "")
-    return work.rows(select(stacks).where(mine))
+    return work.rows(select(*SUMMARY).where(mine))
 
 
 def forget(work: Work, condition: ColumnElement[bool]) -> int:
@@ -218,8 +218,9 @@ def exports(work: Work, project_id: str) -> dict[str, Any]:
     """Return what a project's stacks export: name → value."""
     mine = (stacks.c.project_id == project_id) & (stacks.c.deleted_at == "")
     found: dict[str, Any] = {}
-    for stack in work.rows(select(stacks).where(mine, stacks.c.action != Action.DELETE)):
-        values = outputs_of(work, stack)[0] if stack["exports"] else {}
+    live = select(stacks.c.id, stacks.c.exports).where(mine, stacks.c.action != Action.DELETE)
+    for stack in work.rows(live):
+        values = outputs_of(work, _found(work, stack["id"]))[0] if stack["exports"] else {}
         for name, output in stack["exports"].items():
             found[name] = values.get(output)
     return found

@@ -73,16 +73,25 @@ def read(text: str, tags: Mapping[str, str]) -> Any:
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         where = f" at line {mark.line + 1}, column {mark.column + 1}" if mark else ""
-        line = text.split("\n")[mark.line : mark.line + 1] if mark else []
-        reason = error.problem
+        reason = f"{error.problem}{_hint(text, mark) if mark else ''}"
         if mark is not None and text[mark.index : mark.index + 1] == "\t":
             reason = "a tab cannot indent; use spaces"
-        elif "\u00a0" in "".join(line):
-            reason = f"{reason}; the line has a no-break space, which is none to YAML"
         raise StackValidationFailed(f"Error parsing template{where}: {reason}") from error
     except (yaml.YAMLError, UnicodeError) as error:  # such as a character that YAML does not have
         reason = str(error).partition("\n")[0]
         raise StackValidationFailed(f"Error parsing template: {reason}") from error
+
+
+def _hint(text: str, mark: Any) -> str:
+    """Return the likely cause of a syntax error; the parser may notice it one line late."""
+    lines = text.split("\n")[max(mark.line - 1, 0) : mark.line + 1]
+    if any("\u00a0" in line for line in lines):
+        return "; this line or the one before has a no-break space, which YAML takes for a letter"
+    if any(line.startswith("```") for line in lines):
+        return "; remove the Markdown code fence"
+    if any(line.lstrip().startswith(("//", "/*")) for line in lines):
+        return "; a comment starts with #, and JSON has none"
+    return ""
 
 
 def _check_events(text: str) -> None:

@@ -1,14 +1,18 @@
 """A tree of stacks is bounded, and can always be deleted."""
 
 import json
+import sys
+import threading
 from typing import Any
 
 import pytest
 import trio
+import trio.testing
 from heat_cloud import PATIENCE_S, Heat, Tenant
 from sqlalchemy import update
 
 from atoll.failures import ConflictError
+from atoll.gil import SWITCH_INTERVAL_S
 from orchestration.model import stacks as table
 from orchestration.resources.heat import Nothing
 from orchestration.resources.kinds import every_kind
@@ -162,3 +166,20 @@ async def test_adoption_reaches_no_stack_of_another_project(alone: Heat) -> None
     await delete(tenant, stolen)
     await alone.state.write(move, tenant.project_id)
     await tenant.becomes(path, "CREATE_COMPLETE")
+
+
+async def test_projects_take_turns_off_the_event_loop(alone: Heat) -> None:
+    order, released = [], threading.Event()
+
+    def work(project_id):
+        assert released.wait(PATIENCE_S)
+        assert sys.getswitchinterval() <= SWITCH_INTERVAL_S
+        order.append(project_id)
+
+    async with trio.open_nursery() as nursery:
+        for project_id in ("busy", "busy", "busy", "other"):
+            nursery.start_soon(alone.state.compute, project_id, work, project_id)
+        await trio.testing.wait_all_tasks_blocked()
+        await alone.tenant.do("GET", "stacks")
+        released.set()
+    assert order.index("other") < 2

@@ -193,6 +193,9 @@ HEAD = "heat_template_version: 2021-04-16\n"
     [
         ("", "not a mapping"),
         ("a: [", "line 2, column 1"),
+        ("a:\u00a01\nb: 2", "no-break space"),
+        (f"```yaml\n{HEAD}```", "Markdown code fence"),
+        ('{\n// why\n"a": "b"}', "JSON has none"),
         ("- a", "not a mapping"),
         ("a: 1", "Template format version not found"),
         ("heat_template_version: 2099-01-01", "should be one of"),
