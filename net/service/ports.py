@@ -232,6 +232,8 @@ def _check_rights(work: Work, action: str, network: Ref, old: Ref, new: Ref) -> 
         for name in fixed:
             if name in new and (new[name] or None) != (old.get(name) or None):
                 raise InvalidInput(f"{name} of a port for {owner} is set by the cloud")
+    if (new.get("device_owner") or "").startswith("network:") and not work.owns(network):
+        work.reserve(action, old, new, "device_owner")
 
 
 def _checked(work: Work, row: Ref, changes: Ref) -> Ref:

@@ -3,6 +3,7 @@
 import json
 import sys
 from base64 import b64decode, b64encode
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import trio
 
 sys.path.append(str(Path(__file__).parents[1] / "compute"))
 
+from aws import HOST
 from tenants import two_tenants
 
 from net.service.metadata import tell_guest
@@ -95,3 +97,29 @@ async def test_an_image_of_another_project_attaches_no_volume(tmp_path):
         answer = await owner.ask("POST", "compute/v2.1/servers", owner.server(imageRef=image_id))
         assert answer.status == 400
         assert "of another project names a volume" in answer.json["badRequest"]["message"]
+
+
+async def test_a_claimed_attachment_does_not_say_where_a_server_runs(tmp_path):
+    async with two_tenants(tmp_path) as (cloud, _, stranger):
+        server_id = "0d2b1f3a-1111-4222-8333-444455556666"
+        claim = {"volume_uuid": (await stranger.volume())["id"], "instance_uuid": server_id}
+        await stranger.create(
+            "volume/v3/attachments", "attachment", **claim, connector={"host": HOST}
+        )
+        body = {
+            "volume": {"size": 1},
+            "OS-SCH-HNT:scheduler_hints": {"local_to_instance": server_id},
+        }
+        await stranger.do("POST", "volume/v3/volumes", body)
+        (project,) = (await cloud.admin.get("/v3/projects?name=admin"))["projects"]
+        admin = replace(stranger.admin, project_id=project["id"])
+        assert (await admin.ask("POST", "volume/v3/volumes", body)).status == 404
+
+
+async def test_nobody_poses_as_a_network_device_in_a_shared_network(tmp_path):
+    async with two_tenants(tmp_path) as (_, owner, stranger):
+        path = f"network/v2.0/networks/{owner.network['network_id']}"
+        await owner.admin.do("PUT", path, {"network": {"shared": True}})
+        port = {"port": {**owner.network, "device_owner": "network:router_interface_distributed"}}
+        assert (await stranger.ask("POST", "network/v2.0/ports", port)).status == 403
+        await owner.do("POST", "network/v2.0/ports", port)

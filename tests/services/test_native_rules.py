@@ -1,6 +1,7 @@
 """A rule of the operator's holds whichever API a request comes through."""
 
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -51,17 +52,20 @@ async def test_the_policy_file_holds_for_ec2(tmp_path):
             await aws.refused("UnauthorizedOperation", action, **asked, DryRun=True)
 
 
+async def check_refusal(rules, member, permission, method, path, body=None):
+    """Check that a request is refused while a permission is reserved for administrators."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(rules, permission, parse_rule("admin@system"))
+        answer = await member.ask(method, path, body)
+    assert answer.status == 403, (permission, path, body, answer)
+    assert permission.encode() in answer.body
+
+
 @pytest.mark.slow
 async def test_each_native_rule_refuses_the_requests_that_depend_on_it(tmp_path, monkeypatch):
     async with two_tenants(tmp_path) as (cloud, member, _):
         rules = cloud.apps["ec2"]._rules
-
-        async def refused(permission, method, path, body=None):
-            with monkeypatch.context() as patch:
-                patch.setitem(rules, permission, parse_rule("admin@system"))
-                answer = await member.ask(method, path, body)
-            assert answer.status == 403, (permission, path, body, answer)
-            assert permission.encode() in answer.body
+        refused = partial(check_refusal, rules, member)
 
         for route in EC2.routes:
             for permission in route.requires:
