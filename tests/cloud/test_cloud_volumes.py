@@ -13,7 +13,9 @@ from pathlib import Path
 
 import pytest
 import trio
+from blake3 import blake3
 from running_cloud import ATOLL, RunningCloud, wait_for
+from swift_client import SwiftClient, log_in
 from volume_commands import ask, is_refused, options, qemu_io, run, volume
 
 from atoll.world import real_world
@@ -194,6 +196,23 @@ def test_backups_are_rehearsed_and_restored(cloud: RunningCloud) -> None:
     assert volume(cloud, "usage", "disk") == {"disk": {"used_bytes": MIB, "unique_bytes": MIB}}
     assert volume(cloud, "quota", "2G")["provisioned_bytes"] == 2048 * MIB
     assert "quota" in cloud.atoll("volume", "restore", "monday", "third").stderr
+
+
+@pytest.mark.long
+def test_a_partial_restore_says_what_is_missing(cloud: RunningCloud) -> None:
+    cloud.start()
+    volume(cloud, "create", "disk", "--size", "8M")
+    qemu_io(volume(cloud, "attach", "disk")["uri"], "write -P 3 0 4M", "write -P 4 4M 4M")
+    volume(cloud, "backup", "disk", "monday")
+    assert volume(cloud, "restore", "monday", "whole", "--partial")["missing"] == []
+    with SwiftClient(cloud, log_in(cloud)) as client:
+        chunk = blake3(bytes([3]) * 4 * MIB).hexdigest()
+        assert client.delete(f"/volume-backups/chunks/{chunk}").status == 204
+    assert cloud.atoll("volume", "restore", "monday", "rest").returncode == 2
+    done = cloud.atoll("volume", "restore", "monday", "rest", "--partial", "--json")
+    (gap,) = json.loads(done.stdout)["missing"]
+    assert (done.returncode, gap["offset"], gap["size_bytes"]) == (1, 0, 4 * MIB)
+    qemu_io(volume(cloud, "attach", "rest")["uri"], "read -P 0 0 4M", "read -P 4 4M 4M")
 
 
 @pytest.mark.long

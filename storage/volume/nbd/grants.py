@@ -81,12 +81,10 @@ def _quoted(export: str) -> str:
 
 def _restrict(socket: Path, uid: int | None) -> None:
     """Let only this process's user, and one more if given, connect to a socket."""
+    socket.chmod(0o600)  # which also disables the entries of an ACL
     if os.geteuid() == 0:
-        socket.chmod(0o600)
         os.chown(socket, uid or 0, -1)
-    elif uid is None:
-        socket.chmod(0o600)  # which also disables the entries of its ACL
-    else:  # an ordinary user cannot give a file away
+    elif uid is not None:  # an ordinary user cannot give a file away
         entries = [(_OWNER, 6, _NO_ID), (_USER, 6, uid), (_GROUP, 0, _NO_ID)]
         entries += [(_MASK, 6, _NO_ID), (_OTHERS, 0, _NO_ID)]
         acl = struct.pack("<I", _ACL_VERSION) + b"".join(struct.pack("<HHI", *e) for e in entries)
