@@ -129,14 +129,11 @@ class AccessKey(Kind):
     attributes: Mapping[str, str] = {"SecretAccessKey": "The secret."}
 
     async def create(self, job: Job) -> str:
-        """Make a key. One whose secret was lost with an answer is deleted first."""
-        there = await self._keys(job)
-        before = job.memory.get("before")
-        if before is None:
-            await job.note(before=there)
-        else:
-            for lost in set(there) - set(before):
-                await job.store.iam("DeleteAccessKey", UserName=job["UserName"], AccessKeyId=lost)
+        """Create a key.
+
+        Keys carry no mark, so one whose answer a crash lost cannot be told from a key that somebody
+        else created meanwhile. It stays; nobody knows its secret.
+        """
         made = (await job.store.iam("CreateAccessKey", UserName=job["UserName"]))["AccessKey"]
         await job.note(secret=made["SecretAccessKey"], key=made["AccessKeyId"])
         return str(made["AccessKeyId"])
@@ -159,10 +156,6 @@ class AccessKey(Kind):
         """Delete the key."""
         await job.store.iam("DeleteAccessKey", UserName=job["UserName"], AccessKeyId=job.id)
         return True
-
-    async def _keys(self, job: Job) -> list[str]:
-        listed = await job.store.iam("ListAccessKeys", UserName=job["UserName"])
-        return [one["AccessKeyId"] for one in _listed(listed.get("AccessKeyMetadata"))]
 
 
 KINDS: Final = (User, AccessKey)

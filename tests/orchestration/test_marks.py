@@ -1,10 +1,12 @@
 """Tenants can copy the marks by which a stack finds its resources after a crash."""
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from orchestration.resources.cinder import Volume
+from orchestration.resources.iam import AccessKey
 from orchestration.resources.neutron import Net
 
 pytestmark = pytest.mark.slow
@@ -38,3 +40,19 @@ async def test_a_copied_mark_is_not_trusted(heat):
     path = f"/v3/{tenant.project_id}/volumes"
     first, _copy = [(await tenant.at("volume").ask("POST", path, body)).json for _ in range(2)]
     assert await Volume().find(job) == first["volume"]["id"]
+
+
+async def test_a_resumed_creation_deletes_no_access_key():
+    actions = []
+
+    async def iam(action, **_parameters):
+        actions.append(action)
+        keys = {"member": [{"AccessKeyId": "of somebody else"}]}
+        return {
+            "AccessKeyMetadata": keys,
+            "AccessKey": {"AccessKeyId": "a", "SecretAccessKey": "s"},
+        }
+
+    job = Job(store=SimpleNamespace(iam=iam), memory={"before": []}, note=AsyncMock())
+    assert await AccessKey().create(job) == "a"
+    assert "DeleteAccessKey" not in actions

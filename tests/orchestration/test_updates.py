@@ -3,6 +3,8 @@
 import pytest
 from stack_driver import Stack, hot, ref, resource, volumes
 
+from orchestration.service import stacks
+
 pytestmark = pytest.mark.slow
 BROKEN = resource("OS::Heat::RandomString", length=0)
 
@@ -197,3 +199,16 @@ async def test_what_would_be_ignored_is_refused(alone):
     await stack.refuses(hot({"a": queued}), "signal_transport")
     await stack.refuses(hot({}), "converge", converge=True)
     await stack.refuses(hot({}), "event_sinks", environment={"event_sinks": [{"type": "x"}]})
+
+
+async def test_a_stack_of_an_earlier_release_rolls_back_to_ignored_policies(alone):
+    handle = {"Type": "AWS::CloudFormation::WaitConditionHandle"}
+    stack = await Stack.create(alone.tenant, {"Resources": {"a": handle}})
+    id_ = stack.path.rpartition("/")[2]
+    old = {"template": {"Resources": {"a": {**handle, "CreationPolicy": {"ResourceSignal": {}}}}}}
+
+    def store(work):
+        stacks.update_silently(work, id_, {"sealed_settled": work.seal(old, id_)})
+
+    await alone.state.write(store)
+    await stack.update(hot({"broken": BROKEN}), "ROLLBACK_COMPLETE", disable_rollback=False)
