@@ -16,6 +16,7 @@ from orchestration.service.orchestration import Orchestration
 from orchestration.service.rights import Rights
 from orchestration.service.work import Ref, Work
 from orchestration.template.design import Given
+from orchestration.template.secrecy import masked
 
 
 class StacksWithin:
@@ -68,7 +69,8 @@ class StacksWithin:
             stack = self._get(transaction, stack_id)
             if stack is None:
                 raise EntityNotFound("Stack", stack_id)
-            is_same = transaction.open(stack["sealed_wanted"], stack_id) == stacks.stored(given)
+            old, new = transaction.open(stack["sealed_wanted"], stack_id), stacks.stored(given)
+            is_same = old == new and masked(old) == masked(new)  # a value may have become secret
             if not is_same or stack["status"] == Status.FAILED:
                 self._check_staying(transaction)
                 stacks.begin(transaction, stack, Action.UPDATE, self._rights, given)

@@ -15,6 +15,7 @@ from orchestration.service import events
 from orchestration.service.work import Ref, Work
 from orchestration.template.design import Design
 from orchestration.template.secrecy import mark_echoes, masked, redact
+from orchestration.template.values import has_secret
 
 _COLUMNS = (
     "id",
@@ -71,7 +72,8 @@ def apply(work: Work, stack: Ref, design: Design, step: Step) -> None:
                 update_policy=step.policies.update,
             )
         case Step(do=Do.KEEP, row=Row() as row):
-            update_silently(work, row.id, {**wanted, "revision": stack["revision"]})
+            kept = {**wanted, "revision": stack["revision"]}
+            update_silently(work, row.id, kept, **_remarked(row, step))
         case Step(do=Do.RETIRE, row=Row()):
             _retire(work, stack, step)
         case Step(do=Do.RESTORE, row=Row() as row):
@@ -99,6 +101,13 @@ def _retire(work: Work, stack: Ref, step: Step) -> None:
     for row in work.rows(select(resources).where(named, ~resources.c.is_former)):
         is_kept = step.policies.retains_replaced(was_retained=row["is_kept"])
         update_silently(work, row["id"], {"is_former": True, "is_kept": is_kept})
+
+
+def _remarked(row: Row, step: Step) -> dict[str, Any]:
+    """Return the state that hides the values of an unchanged resource which have become secret."""
+    if step.properties != row.state.properties or not has_secret(step.properties):
+        return {}
+    return {"properties": step.properties, "attributes": row.state.attributes}
 
 
 def _begun(action: Action) -> dict[str, Any]:

@@ -4,6 +4,10 @@ from dataclasses import dataclass
 
 from heat_cloud import Tenant
 
+from orchestration.cloudformation.asking import Account
+from orchestration.engine.asking import Asker
+from orchestration.service.rights import Rights
+
 
 def resource(type_, **properties):
     return {"type": type_, "properties": properties}
@@ -19,6 +23,13 @@ def hot(resources):
 
 def aws(resources, **sections):
     return {"Resources": resources, **sections}
+
+
+def account_of(heat):
+    neighbours, project_id = heat.state.neighbours, heat.tenant.project_id
+    rights = Rights(user_id="", project_id=project_id)
+    asker = Asker(neighbours.identity, neighbours.operations, rights, heat.tenant.token)
+    return Account(state=heat.state, asker=asker, project_id=project_id)
 
 
 @dataclass

@@ -3,24 +3,14 @@
 import json
 
 import pytest
-from stack_driver import Stack, aws, volumes
+from stack_driver import Stack, account_of, aws, volumes
 
 from orchestration.cloudformation import change_sets, changing, forms
-from orchestration.cloudformation.asking import Account
 from orchestration.cloudformation.errors import Refusal
-from orchestration.engine.asking import Asker
-from orchestration.service.rights import Rights
 
 pytestmark = pytest.mark.slow
 HANDLE = {"Type": "AWS::CloudFormation::WaitConditionHandle"}
 BROKEN = {"Type": "OS::Heat::RandomString", "Properties": {"length": 0}}
-
-
-def account_of(heat):
-    neighbours, project_id = heat.state.neighbours, heat.tenant.project_id
-    rights = Rights(user_id="", project_id=project_id)
-    asker = Asker(neighbours.identity, neighbours.operations, rights, heat.tenant.token)
-    return Account(state=heat.state, asker=asker, project_id=project_id)
 
 
 async def plan(heat, name, template):

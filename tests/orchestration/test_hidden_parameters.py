@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 from heat_cloud import Heat, Tenant
+from stack_driver import account_of
 
+from orchestration.cloudformation import change_sets, forms, looking
 from orchestration.resources.kind import Job, Kind, RefusedError
 from orchestration.resources.kinds import every_kind
 from orchestration.resources.properties import ANY, WHOLE, Property
@@ -183,3 +185,35 @@ async def test_adoption_restores_masked_values(alone: Heat) -> None:
     await tenant.settles(path)
     assert await tenant.outputs(path) == {"url": f"db://me:{SECRET}@h"}
     await assert_all_hidden(tenant, path)
+
+
+async def test_an_update_hides_copies_that_were_stored_unmarked(alone: Heat) -> None:
+    """So are those of a parameter that was not hidden before, and those of earlier releases."""
+    tenant, plain = alone.tenant, {name: {"type": one["type"]} for name, one in PARAMETERS.items()}
+    resources = {name: TREE["resources"][name] for name in ("file", "group")}
+    template = {**HOT, "parameters": plain, "resources": {**resources, "own": echo(text=URL)}}
+    path = await tenant.create("a", template, **BODY)
+    await tenant.becomes(path, "CREATE_COMPLETE")
+    await tenant.update(path, {**template, "parameters": PARAMETERS}, **BODY)
+    await tenant.becomes(path, "UPDATE_COMPLETE")
+    await assert_all_hidden(tenant, path)
+
+
+async def test_cloudformation_shows_no_secret(alone: Heat) -> None:
+    tenant, account = alone.tenant, account_of(alone)
+    path = await tenant.create("a", TREE, **BODY)
+    await tenant.becomes(path, "CREATE_COMPLETE")
+    named = {"stack_name": "a", "change_set_name": "next"}
+    values = [forms.Parameter(parameter_key=name, parameter_value=f"{PIN}1") for name in GIVEN]
+    asked = forms.CreateChangeSet(**named, use_previous_template=True, parameters=values)
+    await change_sets.create_change_set(account, asked)
+    planned = await change_sets.describe_change_set(account, forms.OfChangeSet(**named))
+    assert planned["Changes"]
+    assert_hidden(planned)
+    for stack in (await looking.describe_stacks(account, forms.OfAnyStack()))["Stacks"]:
+        assert_hidden({**stack, "Outputs": None} if stack["StackName"] == "a" else stack)
+        of_stack = forms.OfStack(stack_name=stack["StackId"])
+        assert_hidden(await looking.get_template(account, of_stack))
+        assert_hidden(await looking.describe_stack_events(account, of_stack))
+    of_resource = forms.OfResource(stack_name="a", logical_resource_id="file")
+    assert_hidden(await looking.describe_stack_resource(account, of_resource))

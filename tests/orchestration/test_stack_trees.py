@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import trio
 import trio.testing
-from heat_cloud import PATIENCE_S, Heat, Tenant
+from heat_cloud import PATIENCE_S, Heat, Tenant, heat_cloud
 from sqlalchemy import update
 
 from atoll.failures import ConflictError
@@ -183,3 +183,12 @@ async def test_projects_take_turns_off_the_event_loop(alone: Heat) -> None:
         await alone.tenant.do("GET", "stacks")
         released.set()
     assert order.index("other") < 2
+
+
+async def test_every_database_can_measure_a_tree(tmp_path, database_url: str) -> None:
+    async with heat_cloud(
+        tmp_path, has_hosts=False, settings={"database.url": database_url}
+    ) as heat:
+        path = await heat.tenant.create("a", template(it=nested(1)))
+        await heat.tenant.becomes(path, "CREATE_COMPLETE")
+        await delete(heat.tenant, path)
