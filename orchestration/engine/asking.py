@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import quote
 
 import trio
 
+from atoll.client.internal import InternalClient, ServiceError
 from atoll.web.operations import Operations, Reply
 from identity.service.access_keys import Key
 from identity.service.identity import Identity
@@ -67,53 +67,28 @@ class Asker:
         headers: Mapping[str, str] | None = None,
     ) -> Any:
         """Return the JSON that a service answers; see `orchestration.resources.kind.Job`."""
-        if service not in self._operations:
-            raise RefusedError(503, f"The service {service} does not run in this cloud.")
-        reply = await self._send(service, method, path, body, headers)
-        if reply.status == 401:  # a token ends with what it was made from
-            self._until_s = 0.0
-            reply = await self._send(service, method, path, body, headers)
-        if reply.status >= 400:
-            raise RefusedError(reply.status, _message(reply))
-        return reply.json
+        path = quote(path, safe=_SAFE)
+
+        async def send() -> Reply:
+            client = InternalClient(self._operations, self.token(), not self.rights.is_withheld)
+            return await client.request(service, method, path, body=body, headers=headers)
+
+        try:
+            try:
+                return (await send()).json
+            except ServiceError as error:
+                if error.status != 401:
+                    raise
+            self._until_s = 0.0  # a token ends with what it was made from
+            return (await send()).json
+        except ServiceError as error:
+            message = " ".join(str(error).split()) or f"It answered {error.status}."
+            raise RefusedError(error.status, message) from error
 
     async def find_id(self, kind: str, named: str) -> str:
         """Return the id of a thing, given its id or name; see `references.find_id`."""
         return await find_id(self.ask, self.rights.project_id, kind, named)
 
-    async def _send(
-        self, service: str, method: str, path: str, body: object, headers: Mapping[str, str] | None
-    ) -> Reply:
-        return await self._operations.ask(
-            service,
-            method,
-            quote(path, safe=_SAFE),
-            token=self.token(),
-            body=body,
-            headers=headers,
-            knows_administrators=not self.rights.is_withheld,
-        )
-
 
 _SAFE: Final = "/?&=%:@!$'()*+,;~#[]"
 """Paths come encoded; what is left to encode are characters that no path can have."""
-_SPACES: Final = re.compile(r"\s+")
-
-
-def _message(reply: Reply) -> str:
-    """Return what an error says, in whichever form the service has."""
-    try:
-        text = _told(reply.json)
-    except ValueError:
-        text = ""
-    text = text or reply.body.decode("utf-8", "replace")[:500]
-    return _SPACES.sub(" ", text) or f"It answered {reply.status}."
-
-
-def _told(value: Any) -> str:
-    """Return the first message within a value; empty if there is none."""
-    if not isinstance(value, Mapping):
-        return ""
-    if isinstance(value.get("message"), str):
-        return str(value["message"])
-    return next(filter(None, map(_told, value.values())), "")

@@ -57,12 +57,7 @@ MECHANISMS = (
     Mechanism(
         "atoll.client.session", r'/auth/tokens"', 'f"{url}/v3/auth/tokens"', ("identity/api/*",)
     ),
-    Mechanism(
-        "atoll.client.internal",
-        r"operations\.ask\(",
-        "await compute.operations.ask(",
-        ("orchestration/engine/*",),
-    ),
+    Mechanism("atoll.client.internal", r"operations\.ask\(", "await compute.operations.ask("),
 )
 
 
