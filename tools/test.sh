@@ -2,8 +2,9 @@
 # Runs all tests but the long ones, on every core; `make test` calls it. Arguments go to pytest.
 cd "$(dirname "$0")/.." || exit
 
+workers=$(($(nproc) + 1)) # tests of real clouds spend much of their time waiting
 .venv/bin/pytest -q -m "not long" --require-installed --costs 20 \
-    -n auto --dist loadfile --no-loadscope-reorder --longest-first "$@"
+    -n $workers --dist loadfile --no-loadscope-reorder --longest-first "$@"
 status=$?
 if [ $status = 1 ]; then # tests failed; any other status means that not all of them ran
     echo "once more, alone: what failed beside others"

@@ -1,0 +1,117 @@
+"""Writes df910c93/half_done.tar.xz: a cloud that was killed amid a saga, an import and a stack.
+
+It needs build/df910c93 (tools/long/released.sh) and Debian's faketime. The folder is dated back, so
+that its leases are over on any machine:
+
+    export FAKETIME_DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1
+    faketime -f -730d .venv/bin/pytest tests/released/write_half_done.py
+"""
+
+import json
+import os
+import sqlite3
+import tarfile
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from real_cloud import FLAGS
+from real_user import GLANCE, NOVA, until
+from running_cloud import RunningCloud
+
+from tests.released import inventory, stored
+
+HERE = Path(__file__).parent
+BUILD = HERE.parents[1] / "build" / "df910c93"
+# Under faketime 0.9.10, Python's own sleep fails with EINVAL.
+SLEEP = "import select, time; time.sleep = lambda seconds: select.select([], [], [], seconds)"
+exec(SLEEP)  # noqa: S102
+REGISTRY = '''
+"""Simulated hosts; once the file "stall" exists, no guest starts and no import is stored."""
+import json
+import trio
+import simulated_hosts
+from simulated_hosts import *
+
+ROLES = {**ROLES, "control": "stalling:main"}
+
+async def main(context):
+    from compute import beginning
+    from compute.driver.simulated import SimulatedDriver
+    from image.importing import _Import
+    from volume.driver import simulated
+
+    disks = simulated.SimulatedDriver()
+    hosts = [disks.on_another_host() for _ in HOSTS]
+    simulated.SimulatedDriver.on_another_host = lambda self: hosts.pop()
+
+    def stalling(name, function):
+        async def call(*arguments, **options):
+            if (context.data.parent / "stall").exists():
+                sizes = json.dumps(await disks.find())
+                (context.data / "simulated-disks.json").write_text(sizes)
+                with (context.data.parent / "stalled").open("a") as stalled:
+                    print(name, file=stalled)
+                await trio.sleep_forever()
+            return await function(*arguments, **options)
+        return call
+
+    beginning.first_image = lambda: context.data / "no.qcow2"
+    SimulatedDriver.start = stalling("guest", SimulatedDriver.start)
+    _Import._keep = stalling("import", _Import._keep)
+    await simulated_hosts.main(context)
+'''
+
+
+def start_work(owner, server):
+    """Start a server's saga, an import, and a stack that waits for a server."""
+    properties = {"image": server["imageRef"], "flavor": server["flavorRef"]}
+    resources = {
+        "net": {"type": "OS::Neutron::Net"},
+        "server": {
+            "type": "OS::Nova::Server",
+            "properties": {**properties, "networks": [{"network": "private"}]},
+            "depends_on": "net",
+        },
+        "last": {"type": "OS::Heat::RandomString", "depends_on": "server"},
+    }
+    image_id = owner.new_image("imported", "stage")
+    owner.ask("POST", f"{GLANCE}/images/{image_id}/import", {"method": {"name": "glance-direct"}})
+    template = {"heat_template_version": "2018-08-31", "resources": resources}
+    return {
+        "image": image_id,
+        "server": owner.post(f"{NOVA}/servers", "server", **server),
+        "stack": owner.new_stack("half", template),
+    }
+
+
+@pytest.mark.sandbox
+def test_write(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(SLEEP)
+    (tmp_path / "stalling.py").write_text(REGISTRY)
+    paths = (tmp_path, BUILD / "tests" / "compute", BUILD / "tests" / "chassis")
+    monkeypatch.setenv("PYTHONPATH", os.pathsep.join(map(str, paths)))
+    data, stalled = tmp_path / "half_done", tmp_path / "stalled"
+    cloud = RunningCloud(data)
+    cloud.program = [str(BUILD / ".venv" / "bin" / "atoll")]
+    try:
+        store = ("--devices", "3", "--policy", "2", "--policy", "cold=ec:2+1")
+        cloud.start(*FLAGS, *store, "--registry", "stalling")
+        owner = inventory.Owner(cloud)
+        private = owner.named("/network/v2.0/networks", "private")["id"]
+        server = {"name": "kept", "flavorRef": "1", "imageRef": owner.new_image("small")}
+        server["networks"] = [{"uuid": private}]
+        facts = {"store": stored.store(cloud), "services": inventory.fill(owner, **server)}
+        stalled.touch()
+        (tmp_path / "stall").touch()
+        facts["half_done"] = start_work(owner, server | {"name": "half"})
+        until(lambda: sorted(stalled.read_text().split()) == ["guest", "guest", "import"], 60)
+    finally:
+        cloud.end()  # with SIGKILL
+    # A stack may take a week at most, and this one has to finish whenever it is opened.
+    with closing(sqlite3.connect(data / "sql" / "orchestration.sqlite")) as database, database:
+        database.execute("UPDATE stack SET deadline_ms = ? WHERE name = 'half'", [2**43])
+    (data / "id_ed25519").unlink()  # written at each start; scanners take it for a leak
+    (data / "facts.json").write_text(json.dumps(facts))
+    with tarfile.open(HERE / "df910c93" / "half_done.tar.xz", "w:xz") as archive:
+        archive.add(data, data.name)
