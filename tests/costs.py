@@ -65,7 +65,7 @@ class _Costs:
         """Charge a test neither for the collection nor for a sandbox that ran before it."""
         self._counted_s = _cpu_s()
 
-    @pytest.hookimpl(wrapper=True)
+    @pytest.hookimpl(wrapper=True, trylast=True)  # innermost: before a sandbox sends the report
     def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
         """Add to a report what its phase took of the processor; it may go to another process."""
         report = yield
