@@ -8,14 +8,15 @@ refused, because ignoring one would return entries that the client did not ask f
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from urllib.parse import urlencode
 
 from atoll.failures import InvalidError
 
 OPERATORS = ("contains", "icontains", "startswith", "endswith")
 COMPARISONS = ("gte", "gt", "lte", "lt", "neq", "in")
+TAG_FILTERS = ("tags", "tags-any", "not-tags", "not-tags-any")
 VALUES_MAX = 1000
 _RESERVED = frozenset(("limit", "marker", "sort_key", "sort_dir", "sort", "page_reverse"))
 
@@ -33,6 +34,28 @@ class Filter:
     name: str
     operator: str
     values: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class TagFilter:
+    """Requires all or any of some tags, or the opposite. `kind` is one of `TAG_FILTERS`."""
+
+    kind: str
+    tags: tuple[str, ...]
+
+    @property
+    def count_min(self) -> int:
+        """How many of the tags a resource needs."""
+        return 1 if self.kind.endswith("-any") else len(set(self.tags))
+
+    @property
+    def is_negated(self) -> bool:
+        """Whether the filter selects the resources that have fewer."""
+        return self.kind.startswith("not-")
+
+    def matches(self, tags: Collection[str]) -> bool:
+        """Return whether the filter selects a resource with these tags."""
+        return (len(set(self.tags).intersection(tags)) >= self.count_min) != self.is_negated
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,12 +96,23 @@ class Listing:
         also: other allowed parameters of the query, which the handler reads.
         sort: names of the columns to sort by; the first one is the default.
         limit_max: the maximum number of entries of a page, and the default limit.
+        aliases: another accepted name → the filter or sort key that it stands for.
+        columns: filter or sort key → its column, where the names differ.
+        descending: whether the order descends if the client gives no direction.
+        strict_sort: whether `sort` excludes `sort_key` and `sort_dir`, and there must be either
+            one `sort_dir` for all keys or one for each. Otherwise the remaining keys ascend.
+        zero_is_empty: whether `limit=0` requests no entries, instead of the default limit.
     """
 
     filters: tuple[str, ...] = ()
     also: tuple[str, ...] = ()
     sort: tuple[str, ...] = ("id",)
     limit_max: int = 1000
+    aliases: Mapping[str, str] = field(default_factory=dict, hash=False)
+    columns: Mapping[str, str] = field(default_factory=dict, hash=False)
+    descending: bool = False
+    strict_sort: bool = False
+    zero_is_empty: bool = False
 
     def read(self, query: Iterable[tuple[str, str]]) -> Page:
         """Return the page that a query asks for.
@@ -92,14 +126,14 @@ class Listing:
             if name in _RESERVED:
                 plain.setdefault(name, []).append(value)
             elif name not in self.also:
-                column, operator = self._filter(name)
+                key, operator = self._filter(name)
                 if not operator:
                     operator, value = _comparison(value)
-                filters.setdefault((column, operator), []).append(value)
+                filters.setdefault((key, operator), []).append(value)
         return Page(
             filters=tuple(
-                Filter(column, operator, _values(operator, values))
-                for (column, operator), values in filters.items()
+                Filter(self.columns.get(key, key), operator, _values(operator, values))
+                for (key, operator), values in filters.items()
             ),
             sort=self._sort(plain),
             limit=self._limit(plain.get("limit", [""])[-1]),
@@ -107,36 +141,51 @@ class Listing:
         )
 
     def _filter(self, name: str) -> tuple[str, str]:
-        """Return the column and the operator that a parameter names."""
-        column, _, operator = name.partition("__")
-        if column not in self.filters or (operator and operator not in OPERATORS):
+        """Return the filter and the operator that a parameter names."""
+        key, _, operator = name.partition("__")
+        key = self.aliases.get(key, key)
+        if key not in self.filters or (operator and operator not in OPERATORS):
             known = ", ".join((*self.filters, *self.also)) or "none"
             raise InvalidError(f"Invalid filter {name[:50]!r}: there are {known}.")
-        return column, operator
+        return key, operator
 
     def _limit(self, text: str) -> int:
         if not text:
             return self.limit_max
         if not (text.isascii() and text.isdigit()):
             raise InvalidError(f"Invalid limit {text[:20]!r}: it must be a number from 0 on.")
-        return min(int(text[:10]), self.limit_max) or self.limit_max
+        limit = min(int(text[:10]), self.limit_max)
+        return limit if limit or self.zero_is_empty else self.limit_max
 
     def _sort(self, plain: dict[str, list[str]]) -> tuple[tuple[str, bool], ...]:
-        if "sort" in plain:
-            parts = [part.partition(":") for part in plain["sort"][-1].split(",")]
-            keys, directions = [part[0] for part in parts], [part[2] or "asc" for part in parts]
-        else:
-            directions = plain.get("sort_dir", [])
-            keys = plain.get("sort_key") or [self.sort[0]][: len(directions)]
-            directions += ["asc"] * (len(keys) - len(directions))
+        names, directions = self._sort_parameters(plain)
+        keys = [self.aliases.get(name, name) for name in names]
         for key in keys:
             if key not in self.sort:
                 raise InvalidError(f"Invalid sort key {key[:50]!r}: use {', '.join(self.sort)}.")
         for direction in directions:
             if direction not in ("asc", "desc"):
                 raise InvalidError(f"Invalid sort direction {direction[:20]!r}: use asc or desc.")
-        found = [(key, way == "desc") for key, way in zip(keys, directions, strict=False)]
-        return tuple(found or [(self.sort[0], False)])
+        return tuple(
+            (self.columns.get(key, key), direction == "desc")
+            for key, direction in zip(keys, directions, strict=False)
+        )
+
+    def _sort_parameters(self, plain: dict[str, list[str]]) -> tuple[list[str], list[str]]:
+        """Return the requested sort keys, and a direction for each."""
+        default = "desc" if self.descending else "asc"
+        keys, directions = plain.get("sort_key", [self.sort[0]]), plain.get("sort_dir", [])
+        if "sort" in plain:
+            if self.strict_sort and ("sort_key" in plain or directions):
+                raise InvalidError("Use either sort, or sort_key and sort_dir.")
+            parts = [part.partition(":") for part in plain["sort"][-1].replace(" ", "").split(",")]
+            return [part[0] for part in parts], [part[2] or default for part in parts]
+        if not directions:
+            return keys, [default] * len(keys)
+        if self.strict_sort and len(directions) not in (1, len(keys)):
+            raise InvalidError("Give one sort_dir, or one for each sort_key.")
+        rest = directions[0] if self.strict_sort else "asc"
+        return keys, directions + [rest] * (len(keys) - len(directions))
 
 
 def next_query(query: Iterable[tuple[str, str]], marker: str) -> str:

@@ -15,13 +15,14 @@ from sqlalchemy import (
     Table,
     and_,
     case,
+    func,
     literal,
     or_,
     select,
 )
 
 from atoll.failures import InvalidError
-from atoll.listing import Filter, Page
+from atoll.listing import Filter, Page, TagFilter
 
 _TRUE, _FALSE = ("true", "1", "yes", "on", "t"), ("false", "0", "no", "off", "f", "")
 
@@ -68,6 +69,21 @@ def narrowed(connection: Connection, query: Select[Any], table: Table, page: Pag
     if page.marker:
         query = query.where(_after(connection, table, order, page.marker))
     return query.order_by(*(key.desc() if descends else key.asc() for key, descends in order))
+
+
+def tag_condition(
+    tag_filter: TagFilter, tag: ColumnElement[str], is_of_row: ColumnElement[bool]
+) -> ColumnElement[bool]:
+    """Return the condition of a tag filter.
+
+    Args:
+        tag_filter: from the query.
+        tag: the tag's column in a table with one row for each resource and tag.
+        is_of_row: joins that table to the listed one.
+    """
+    count = select(func.count()).where(is_of_row, tag.in_(set(tag_filter.tags)))
+    has_enough = count.scalar_subquery() >= tag_filter.count_min
+    return ~has_enough if tag_filter.is_negated else has_enough
 
 
 def by_name(page: Page, table: Table) -> Page:

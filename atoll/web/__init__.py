@@ -24,7 +24,9 @@ from atoll.sql import Ref
 from atoll.web.call import Call, Json
 from atoll.web.context import ServiceContext
 from atoll.web.errors import HttpError, Problem
-from atoll.web.microversion import Microversion, Microversions
+from atoll.web.links import next_links
+from atoll.web.microversion import Microversion, Microversions, Versions, version_document
+from atoll.web.query import Query, QueryStyle
 from atoll.web.resource import (
     OF_PROJECT,
     Owner,
@@ -54,12 +56,17 @@ __all__ = [
     "Owner",
     "Page",
     "Problem",
+    "Query",
+    "QueryStyle",
     "Ref",
     "Resource",
     "Route",
     "Service",
     "ServiceContext",
+    "Versions",
     "attributes",
     "enclosed",
     "new_attributes",
+    "next_links",
+    "version_document",
 ]

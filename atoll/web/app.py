@@ -34,7 +34,8 @@ from atoll.sql import DatabaseError
 from atoll.sql.outbox import Companion
 from atoll.web.call import Call, origin
 from atoll.web.errors import HttpError, Problem, UnknownActionError, problem_of
-from atoll.web.microversion import NONE, Microversion
+from atoll.web.microversion import NONE, Microversion, check_fields
+from atoll.web.query import Query
 from atoll.web.rate import RateLimiter
 from atoll.web.route import Route, RouteTable
 from atoll.web.service import Service
@@ -191,18 +192,22 @@ class ServiceApp(Generic[S]):
         trace.route = route
         rule = self._rules[route.permission]
         await self._admit(request, route, rule, trace)
+        query = Query(request.scope["query_string"], self._service.query_style)
         call: Call[Any] = Call(
             request=request,
             caller=trace.caller,
             path=path,
+            query=query,
             body=await self._read_body(request, route, data),
             rule=rule,
             rules=self._rules,
             request_id=id_,
             random=self._world.random,
             version=version,
-            page=route.listing.read(request.query_params.multi_items()) if route.listing else FIRST,
+            page=route.listing.read(query.multi_items()) if route.listing else FIRST,
         )
+        if versions:
+            check_fields(call.body, version)
         try:
             with trio.fail_after(route.limits.deadline_s), self._accompanied(request, trace, id_):
                 result = await route.handler(self.state, call)

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeAlias, TypeVar
+from typing import Any, Generic, TypeAlias, TypeVar
 
 from starlette.requests import Request
 
 from atoll.failures import ForbiddenError
-from atoll.listing import FIRST, Page, next_query
+from atoll.listing import FIRST, Page
 from atoll.policy import Caller, Rule, permits, require
 from atoll.web.microversion import Microversion
+from atoll.web.query import Query
 from atoll.world import Random
 
 B = TypeVar("B")
@@ -25,9 +26,10 @@ class Call(Generic[B]):
     """One request to one operation.
 
     Attributes:
-        request: Starlette's view of it: headers, query, client.
+        request: Starlette's view of it: headers, client.
         caller: who sent the request. A handler that logs a user in sets it, for the audit log.
         path: the values in the path by name.
+        query: the query parameters.
         body: the request's JSON as the route's model.
         page: which part of a listing is requested.
         version: the negotiated microversion.
@@ -41,6 +43,7 @@ class Call(Generic[B]):
     request: Request
     caller: Caller
     path: Mapping[str, str]
+    query: Query
     body: B
     rule: Rule
     rules: Mapping[str, Rule]
@@ -86,16 +89,44 @@ class Call(Generic[B]):
             raise ForbiddenError("This needs a token for a project.")
         return self.caller.project_id
 
+    def project_in_path(self, name: str = "project_id") -> str:
+        """Return the project that the path names, by default the caller's.
+
+        Raises:
+            ForbiddenError: the caller lacks the permission in that project.
+        """
+        project_id = self.path.get(name, self.caller.project_id)
+        self.allow(project=project_id)
+        return project_id
+
+    def at_least(self, minor: int) -> bool:
+        """Return whether the request's microversion is this one or later: 37 stands for 2.37."""
+        return self.version.minor >= minor
+
+    def since(self, minor: int, /, **members: object) -> dict[str, Any]:
+        """Return members of a response from a microversion on, and none before it."""
+        return members if self.at_least(minor) else {}
+
+    def until(self, minor: int, /, **members: object) -> dict[str, Any]:
+        """Return members of a response up to a microversion, and none after it."""
+        return {} if self.at_least(minor + 1) else members
+
     def next_url(self, marker: str) -> str | None:
         """Return the URL of the listing's next page, or None if there is none.
 
         Args:
             marker: id of this page's last entry; empty on the last page.
         """
-        if not marker:
-            return None
-        path = self.request.scope["path"].removeprefix(self.request.scope.get("root_path", ""))
-        return self.url(f"{path}?{next_query(self.request.query_params.multi_items(), marker)}")
+        return self.page_url(marker=marker) if marker else None
+
+    def page_url(self, **params: str | None) -> str:
+        """Return the request's URL with some query parameters replaced. None removes one."""
+        return f"{self.own_url()}?{self.query.replacing(**params)}"
+
+    def own_url(self) -> str:
+        """Return the request's URL without its query."""
+        scope = self.request.scope
+        return self.url(scope["path"].removeprefix(scope.get("root_path", "")))
 
     def url(self, path: str) -> str:
         """Return the URL of another path of this service, at the host that the caller used.

@@ -10,6 +10,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from pydantic import BaseModel
+
+from atoll.failures import InvalidError
 from atoll.web.errors import HttpError
 
 _VERSION = re.compile(r"(\d{1,4})\.(\d{1,4})")
@@ -82,3 +85,58 @@ class Microversions:
             if kind == self.kind:
                 return version.strip()
         return headers.get(self.old_header, "").strip() if self.old_header else ""
+
+
+@dataclass(frozen=True, slots=True)
+class Versions:
+    """Marks a field of a request body that only some microversions have, by their minor numbers.
+
+    For example, `description: Annotated[str, Versions(55)] = ""`.
+    """
+
+    since: int = 0
+    until: int = 9999
+
+
+def check_fields(body: object, version: Microversion) -> None:
+    """Raise InvalidError if a body sets a field, at any depth, that the microversion lacks."""
+    if isinstance(body, list):
+        for item in body:
+            check_fields(item, version)
+    elif isinstance(body, BaseModel):
+        fields = type(body).model_fields
+        for name in body.model_fields_set & fields.keys():
+            for mark in fields[name].metadata:
+                if isinstance(mark, Versions) and not mark.since <= version.minor <= mark.until:
+                    first, last = (f"{version.major}.{n}" for n in (mark.since, mark.until))
+                    edge = f"from {first} on" if version.minor < mark.since else f"until {last}"
+                    raise InvalidError(
+                        f"Additional properties are not allowed ('{name}' was unexpected): "
+                        f"it is known {edge}."
+                    )
+            check_fields(getattr(body, name), version)
+
+
+def version_document(
+    id_: str,
+    url: str,
+    status: str = "CURRENT",
+    *,
+    microversions: Microversions | None = None,
+    updated: str = "",
+    media_type: str = "",
+) -> dict[str, object]:
+    """Return the description of one API version, from which clients discover its URL.
+
+    https://specs.openstack.org/openstack/api-sig/guidelines/discoverability.html
+    """
+    document: dict[str, object] = {"id": id_, "status": status}
+    if microversions:
+        document["version"] = str(microversions.highest)
+        document["min_version"] = str(microversions.lowest)
+    if updated:
+        document["updated"] = updated
+    document["links"] = [{"rel": "self", "href": url}]
+    if media_type:
+        document["media-types"] = [{"base": "application/json", "type": media_type}]
+    return document

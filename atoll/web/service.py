@@ -19,6 +19,7 @@ from atoll.web.context import ServiceContext
 from atoll.web.dialect import JSON, Dialect
 from atoll.web.errors import ErrorBody, Problem
 from atoll.web.microversion import Microversions
+from atoll.web.query import DEFAULT_STYLE, QueryStyle
 from atoll.web.route import Route
 
 S = TypeVar("S")
@@ -56,6 +57,7 @@ class Service(Generic[S]):
         permissions: permission → rule (see `atoll.policy`).
         error_body: describes its errors in the format that its clients expect.
         dialect: how requests and responses are written.
+        query_style: how booleans, numbers and tag filters in a query are read.
         error_page: shows its errors in a browser instead, if it serves pages.
         schema: its tables.
         microversions: the supported ones, if it has microversions.
@@ -78,6 +80,7 @@ class Service(Generic[S]):
     permissions: Mapping[str, str]
     error_body: ErrorBody
     dialect: Dialect = JSON
+    query_style: QueryStyle = DEFAULT_STYLE
     error_page: ErrorPage[S] | None = None
     schema: Schema | None = None
     microversions: Microversions | None = None
