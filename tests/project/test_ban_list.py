@@ -52,7 +52,12 @@ BANS = (
     Ban(
         "os.open",
         f"{WORLD}.disk",
-        (*MAKERS, "net/agent/tuntap.py", "compute/driver/qemu/folder.py"),
+        (
+            *MAKERS,
+            "net/agent/tuntap.py",
+            "compute/driver/qemu/folder.py",
+            "storage/volume/hosting/memory.py",
+        ),
     ),
     *(Ban(f"os.{name}", f"{WORLD}.disk") for name in ("replace", "remove", "sync", "mkdir")),
     Ban("os.write", f"{WORLD}.disk", (*MAKERS, "atoll/log.py", "atoll/supervisor/detach.py")),
