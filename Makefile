@@ -67,11 +67,11 @@ lint: .venv/installed-test
 	$(BIN)/mypy
 
 docs: .venv/installed-test .venv-clients/installed
-	$(BIN)/python -m atoll.config > docs/config.md
-	$(BIN)/python -m atoll.metrics > docs/metrics.md
-	$(BIN)/python -m atoll.web docs/api
-	$(BIN)/python tests/clients/client_table.py
-	$(BIN)/python tests/dashboard/pictures.py docs/pictures
+	$(BIN)/python -m atoll.config > docs/reference/config.md
+	$(BIN)/python -m atoll.metrics > docs/reference/metrics.md
+	$(BIN)/python -m atoll.web docs/reference/api
+	$(BIN)/python -m tests.clients.client_table
+	$(BIN)/python -m tests.dashboard.pictures docs/pictures
 
 bench: .venv/installed-test .venv/compiled .venv-clients/installed build/tiny.qcow2
 	$(BIN)/python -m benchmarks $(ARGS)

@@ -74,7 +74,6 @@ class AccessLog:
         """Log one request. This takes a few microseconds and never fails.
 
         Args:
-            method: of the request.
             target: path and query as the client sent them; secrets in the query are hidden.
             status: of the response; 499 if the client disconnected before it.
             received_bytes: size of the request's body.
@@ -128,7 +127,6 @@ class AccessLog:
 
         Args:
             scope: of the request; ``scope["atoll"]`` may contain its id and the user.
-            status: of the response.
             sent_bytes: size of the response's body.
             received_bytes: size of the request's body.
             duration_s: from the request's first byte to the response's last.

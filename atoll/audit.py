@@ -102,7 +102,6 @@ class Audit:
 
         Args:
             caller: who makes the change.
-            status: of the answer.
             beside: what went with the change, if the change was accompanied.
             facts: service, operation, target, address and request_id.
         """

@@ -14,9 +14,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NoReturn
 
-from atoll.edited import decode_text
 from atoll.errors import RefusedError, explain
 from atoll.log import get_logger
+from atoll.text_files import decode_text
 from atoll.world import Clock
 
 LOOK_INTERVAL_S: Final = 1.0

@@ -72,7 +72,7 @@ data_option = click.option(
     "assignments",
     multiple=True,
     metavar="SECTION.SETTING=VALUE",
-    help="Change any setting of docs/config.md.",
+    help="Change any setting of docs/reference/config.md.",
 )
 @click.option("--detach", "detached", is_flag=True, help="Return when the cloud is up.")
 @click.option("--registry", default="atoll.registry", hidden=True)

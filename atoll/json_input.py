@@ -1,6 +1,6 @@
 """Parses JSON that a user sent, within limits that are checked before a parser sees it.
 
-The limits are in docs/limits.md.
+The limits are in docs/reference/limits.md.
 """
 
 from __future__ import annotations

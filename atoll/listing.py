@@ -26,7 +26,6 @@ class Filter:
     """One condition.
 
     Attributes:
-        name: of the column.
         operator: "eq", or one of `OPERATORS` or `COMPARISONS`.
         values: of which at least one must match.
     """

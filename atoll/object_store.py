@@ -58,7 +58,6 @@ class Held:
 
     Attributes:
         objects: how many, without older versions.
-        size_bytes: of them.
     """
 
     objects: int

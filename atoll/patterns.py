@@ -1,7 +1,7 @@
 """Regular expressions that a user wrote. They run on RE2, whose time is linear in the text.
 
 Python's `re` backtracks and holds the GIL, so one match could stop the whole process, even from a
-thread. Never give it a user's pattern. The limits are in docs/limits.md.
+thread. Never give it a user's pattern. The limits are in docs/reference/limits.md.
 """
 
 from __future__ import annotations

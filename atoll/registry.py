@@ -16,7 +16,7 @@ ROLES: Mapping[str, str] = MappingProxyType(
         "compute": "compute.agent.process:main",
         "control": "atoll.control.process:main",
         "disk": "storage.writer.process:main",
-        "follower": "identity.follower:main",
+        "follower": "identity.roster.follower:main",
         "keeper": "storage.processes.keeper:main",
         "nbd": "storage.volume.process:main",
         "net": "net.agent.process:main",
@@ -39,13 +39,13 @@ BOOTSTRAP: Sequence[str] = (
 )
 """Called in this order by `atoll up`: ``def prepare(config, data, world) -> Bootstrap``."""
 
-BEFORE_DOWN: Sequence[str] = ("compute.leftovers:shut_down_first",)
+BEFORE_DOWN: Sequence[str] = ("compute.teardown:shut_down_first",)
 """Context managers, given ``data`` and ``world``, within which `atoll down` stops the cloud."""
 
 LEFTOVERS: Sequence[str] = (
-    "compute.leftovers:remove",
-    "net.leftovers:remove",
-    "volume.leftovers:remove",
+    "compute.teardown:remove",
+    "net.teardown:remove",
+    "volume.teardown:remove",
 )
 """Called in this order by `atoll down`, once the cloud has stopped.
 
@@ -55,19 +55,19 @@ folder.
 
 SERVICES: Mapping[str, tuple[int, str]] = MappingProxyType(
     {
-        "identity": (5000, "identity.api.service:SERVICE"),
+        "identity": (5000, "identity.declaration:SERVICE"),
         "image": (9292, "image.api:SERVICE"),
-        "network": (9696, "net.api.service:SERVICE"),
-        "load-balancer": (9876, "net.api.octavia.service:SERVICE"),
-        "volume": (8776, "volume.api.service:SERVICE"),
-        "compute": (8774, "compute.api.declaration:SERVICE"),
-        "console": (6080, "compute.console.service:SERVICE"),
-        "ec2": (8788, "compute.ec2.service:SERVICE"),
-        "metering": (8041, "metering.api.service:SERVICE"),
-        "orchestration": (8004, "orchestration.api.service:SERVICE"),
-        "cloudformation": (8000, "orchestration.cloudformation.service:SERVICE"),
+        "network": (9696, "net.declaration:SERVICE"),
+        "load-balancer": (9876, "net.api.octavia.declaration:SERVICE"),
+        "volume": (8776, "volume.declaration:SERVICE"),
+        "compute": (8774, "compute.declaration:SERVICE"),
+        "console": (6080, "compute.console.declaration:SERVICE"),
+        "ec2": (8788, "compute.ec2.declaration:SERVICE"),
+        "metering": (8041, "metering.declaration:SERVICE"),
+        "orchestration": (8004, "orchestration.declaration:SERVICE"),
+        "cloudformation": (8000, "orchestration.cloudformation.declaration:SERVICE"),
         "admin": (9081, "dashboard.admin.api:SERVICE"),
-        "dashboard": (9080, "dashboard.service:SERVICE"),
+        "dashboard": (9080, "dashboard.declaration:SERVICE"),
     }
 )
 """Service → (the port that OpenStack gives it, its `atoll.web.Service`).
@@ -94,16 +94,16 @@ AGENTS: Mapping[str, Sequence[str]] = MappingProxyType(
         "volume": ("volume.reports", "volume.bytes"),
     }
 )
-"""Role of agents → addresses of the services that it may call on the bus (docs/service.md)."""
+"""Role of an agent → bus addresses that it may call (docs/dev/adding-a-service.md)."""
 
 JOBS: Mapping[str, str] = MappingProxyType(
     {
-        "image.fetch_text": "image.jobs.work:fetch_text",
-        "image.relay": "image.jobs.work:relay",
-        "image.remove": "image.jobs.work:remove",
-        "image.send": "image.jobs.work:send",
-        "image.take": "image.jobs.work:take",
-        "image.take_part": "image.jobs.work:take_part",
+        "image.fetch_text": "image.jobs.handlers:fetch_text",
+        "image.relay": "image.jobs.handlers:relay",
+        "image.remove": "image.jobs.handlers:remove",
+        "image.send": "image.jobs.handlers:send",
+        "image.take": "image.jobs.handlers:take",
+        "image.take_part": "image.jobs.handlers:take_part",
     }
 )
 """Job of the store's workers → ``async def job(site, order[, peer])``; see `atoll.jobs`."""
@@ -121,7 +121,7 @@ VARIABLES: Sequence[str] = (
 ``def variables(config, data, world) -> Mapping[str, str]``.
 """
 
-USERS: Sequence[str] = ("identity.offline:RosterUsers",)
+USERS: Sequence[str] = ("identity.roster.offline:RosterUsers",)
 """Sources of users whom the store accepts besides its own.
 
 ``def open(data, secret, config, world)`` returns a `storage.auth.authenticator.Authenticator` that
@@ -228,7 +228,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
 """Command of the CLI → (click command, its line in `atoll --help`)."""
 
 METRIC_TABLES: Sequence[str] = ("atoll.metrics.table:METRICS", "storage.metrics:METRICS")
-"""Tables of `atoll.metrics.Metric`, all shown in docs/metrics.md."""
+"""Tables of `atoll.metrics.Metric`, all shown in docs/reference/metrics.md."""
 
 
 class Registry(Protocol):

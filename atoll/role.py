@@ -20,7 +20,7 @@ import trio
 
 from atoll import log as logging
 from atoll.config import Config, LogSettings, MetricsSettings, ProcessSettings, ServerSettings
-from atoll.control.home import settle
+from atoll.control.location import settle
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError, explain
 from atoll.freed_memory import keep_freed_memory
@@ -51,7 +51,6 @@ class Order:
 
     Attributes:
         role: a key of the registry's ROLES.
-        name: of the instance.
         index: its number among the instances of its role.
         data: the data folder.
         registry: the module that names the roles.

@@ -94,7 +94,6 @@ class RoleContext:
         config: the settings, the same in every process of the cloud.
         data: the data folder.
         world: clock, random numbers, disk and network.
-        name: of this instance.
         index: its number among the instances of its role, from 0.
         registry: the module that lists what the layers contribute.
         last_exit_code: the exit code of this instance's previous process, negative for a signal; 0

@@ -87,7 +87,9 @@ def _options() -> argparse.Namespace:
         help=f"one of {', '.join(SUITES)}; may be repeated",
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the rows there as well")
-    parser.add_argument("--page", type=Path, metavar="FILE", help="write docs/benchmarks.md")
+    parser.add_argument(
+        "--page", type=Path, metavar="FILE", help="write docs/reference/benchmarks.md"
+    )
     options = parser.parse_args()
     for file in (options.json, options.page):
         if file and not file.absolute().parent.is_dir():

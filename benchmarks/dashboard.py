@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -22,7 +21,6 @@ import trio
 from benchmarks.load import Process
 from benchmarks.report import Row, compare, ratio_row, value_row
 
-_TESTS = ("dashboard", "chassis", "compute", "cloud", "identity", "storage")
 THINGS = 1000
 LOADS = 50
 IDLE_SHARE = 0.03
@@ -33,8 +31,7 @@ _PAINT = """new Promise((tell) => new PerformanceObserver((seen) => {
 
 def run(quick: bool) -> list[Row]:
     """Measure all of it."""
-    sys.path += [str(Path(__file__).parents[1] / "tests" / one) for one in _TESTS]
-    from walking import chromium
+    from tests.dashboard.walking import chromium
 
     with tempfile.TemporaryDirectory(prefix="atoll-bench-") as folder, chromium() as browser:
         rows = list(_objects(browser, Path(folder), 256 if quick else 2048))
@@ -55,7 +52,7 @@ def _list(walk: Any, path: str, name: str, cpu_s: Callable[[], float]) -> Iterat
 
 
 def _objects(browser: Any, folder: Path, large_mib: int) -> Iterator[Row]:
-    from walking import Walk, real_store
+    from tests.dashboard.walking import Walk, real_store
 
     small, large, numbers = folder / "small", folder / "large", count()
     small.mkdir()
@@ -113,7 +110,7 @@ def _objects(browser: Any, folder: Path, large_mib: int) -> Iterator[Row]:
 
 
 def _servers(browser: Any, folder: Path, number: int) -> Iterator[Row]:
-    from walking import Walk, cloud_apart
+    from tests.dashboard.walking import Walk, cloud_apart
 
     with cloud_apart(folder) as there:
         there.run(_have_servers, there.cloud, number)

@@ -25,20 +25,14 @@ from threading import Event
 
 from benchmarks.load import KIB, NotInstalledError
 from benchmarks.report import Row, value_row
-from compute.names import first_image
-
-sys.path += [
-    str(Path(__file__).parents[1] / "tests" / name)
-    for name in ("chassis", "cloud", "compute", "sandbox")
-]
-
-from postgresql import PROGRAMS, PostgreSQL, postgresql
-from rabbitmq import IS_INSTALLED, RabbitMQ, rabbitmq
-from real_cloud import FLAGS, end, process_of
-from real_user import COUNT, NEUTRON, NOVA, RECOUNT, User, until
-from running_cloud import RunningCloud
-from sandbox import ENTER
-from two_hosts import TwoHosts, two_hosts
+from compute.defaults.names import first_image
+from tests.chassis.postgresql import PROGRAMS, PostgreSQL, postgresql
+from tests.chassis.rabbitmq import IS_INSTALLED, RabbitMQ, rabbitmq
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import FLAGS, end, process_of
+from tests.compute.real_user import COUNT, NEUTRON, NOVA, RECOUNT, User, until
+from tests.compute.two_hosts import TwoHosts, two_hosts
+from tests.sandbox.sandbox import ENTER
 
 MANY = 10
 LOOK_S = 0.02

@@ -22,9 +22,9 @@ from benchmarks.cloud import MemoryPeak
 from benchmarks.identity_sites import USERS, Site, atoll, keystone
 from benchmarks.report import Row, compare, ratio_row, value_row
 from identity.bootstrap import secret_of
-from identity.folder import IdentityFolder
-from identity.offline import RosterUsers
 from identity.roster.file import RosterFile
+from identity.roster.folder import IdentityFolder
+from identity.roster.offline import RosterUsers
 from identity.roster.tokens import Tokens
 
 CONNECTIONS = 4

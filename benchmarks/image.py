@@ -29,7 +29,6 @@ class User:
 
     Args:
         cloud: a running one.
-        port: of its services.
         noise: a file of 16 MiB, which is sent again and again.
     """
 

@@ -119,7 +119,6 @@ class Server(Process):
             method: GET, or PUT.
             prefix: path that a number is put behind.
             connections: that are open at once.
-            duration_s: of the load.
             names: through how many numbers GETs go in turn; PUTs never repeat one.
             size_bytes: of what is PUT.
 
@@ -139,7 +138,6 @@ class Server(Process):
             method: of HTTP.
             path: of each.
             connections: that are open at once.
-            duration_s: of the load.
             body: JSON, in which "@" becomes a new number each time.
 
         Raises:
@@ -155,7 +153,6 @@ class Server(Process):
         Args:
             file: of heads, as `replay.lua` wants them.
             connections: that are open at once.
-            duration_s: of the load.
             size_bytes: of each body.
 
         Raises:
@@ -291,7 +288,6 @@ def nginx(folder: Path, *, is_logging: bool = True) -> Iterator[Server]:
     """Run one nginx process over the files in a folder.
 
     Args:
-        folder: of the files.
         is_logging: whether it writes an access log, as a cloud does.
 
     Raises:

@@ -19,14 +19,15 @@ from atoll.sql import DatabaseSettings
 from atoll.sql.engines import Engines
 from atoll.sql.migration import upgrade
 from atoll.sql.opening import open_engines
+from atoll.sql.transaction import Caller
 from atoll.world import Moment, real_world
 from benchmarks.report import Row, value_row
 from metering import model
-from metering.readings import Signer
 from metering.service import anchors, metrics, policies
-from metering.service.counting import HOUR_MS, Counter
+from metering.service.counters import HOUR_MS, Counter
 from metering.service.rollups import Measure
-from metering.service.work import Caller, Work, metric_id_of
+from metering.service.transaction import Transaction, metric_id_of
+from metering.usage.readings import Signer
 
 MEASURES = 100_000
 METRICS = ("instance", "vcpus", "memory", "disk.root.size")
@@ -66,9 +67,9 @@ def _row(name: str, count: int, work: Callable[[], None]) -> Row:
 
 
 @contextmanager
-def _work(engines: Engines, after_ms: int) -> Iterator[Work]:
+def _work(engines: Engines, after_ms: int) -> Iterator[Transaction]:
     with engines.writer.begin() as connection:
-        yield Work(
+        yield Transaction(
             connection=connection,
             random=RANDOM,
             moment=Moment(BEGIN_MS + after_ms, after_ms, "boot"),
@@ -76,7 +77,7 @@ def _work(engines: Engines, after_ms: int) -> Iterator[Work]:
         )
 
 
-def _have_servers(work: Work, numbers: Iterable[int]) -> None:
+def _have_servers(work: Transaction, numbers: Iterable[int]) -> None:
     """Have servers that began to run when the hour did."""
     made = {"created_by_user_id": "", "created_by_project_id": ""}
     ids = [str(UUID(int=number + 1)) for number in numbers]

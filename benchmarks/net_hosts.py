@@ -28,11 +28,11 @@ from benchmarks import net_packets
 from benchmarks.cloud import Cloud
 from benchmarks.load import HOST, KIB, NotInstalledError, RefusedRequestError
 from benchmarks.report import Row, value_row
-from net.agent.inside import inside, make_namespace
 from net.agent.kernel.programs import batch
+from net.agent.netns import inside, make_namespace
 from net.agent.tuntap import open_tap
+from net.protocol.taps import Tap, take_tap, taps_socket
 from net.settings import NetSettings
-from net.taps import Tap, take_tap, taps_socket
 
 SANDBOX = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount", "--mount-proc")
 PREPARE = 'mount -t tmpfs run /run && mkdir /run/netns && ip link set lo up && "$@"; exit $?'

@@ -12,17 +12,17 @@ from ipaddress import IPv4Address, IPv4Network
 from uuid import UUID
 
 from benchmarks.report import Row, compare, ratio_row, row, value_row
-from net import naming
 from net.agent.host import Host
-from net.agent.inside import inside, make_namespace
 from net.agent.kernel.nftables import run
 from net.agent.kernel.programs import batch
-from net.agent.kernel.reading import SETTINGS
+from net.agent.kernel.state import SETTINGS
+from net.agent.netns import inside, make_namespace
 from net.agent.removal import remove_networks
 from net.agent.shape import End, Link
 from net.plugins.interface import Site
 from net.plugins.linuxbridge import LinuxBridge
-from net.wanted import Document, Group, Network, Port, Rule, Segment, Subnet
+from net.protocol import host_names
+from net.protocol.networks import Document, Group, Network, Port, Rule, Segment, Subnet
 
 RANGE = IPv4Network("10.0.0.0/22")
 PORTS = 500
@@ -39,15 +39,15 @@ GUESTS = tuple(
     Port(
         id=_id(n),
         role="guest",
-        mac=naming.own_mac(str(n)),
+        mac=host_names.own_mac(str(n)),
         addresses=(RANGE[n],),
         groups=(GROUP.id,),
     )
     for n in range(10, 10 + PORTS)
 )
 ONE, TWO = GUESTS[:2]
-_OWNERS = ", ".join(f'"{naming.tap(p.id)}" . {p.mac} . {p.addresses[0]}' for p in (ONE, TWO))
-_TAPS = ", ".join(f'"{naming.tap(port.id)}"' for port in (ONE, TWO))
+_OWNERS = ", ".join(f'"{host_names.tap(p.id)}" . {p.mac} . {p.addresses[0]}' for p in (ONE, TWO))
+_TAPS = ", ".join(f'"{host_names.tap(port.id)}"' for port in (ONE, TWO))
 PLAIN_RULES = f"""
 table inet plain {{
     chain tracking {{ type filter hook prerouting priority filter;
@@ -79,7 +79,7 @@ class Cabled(LinuxBridge):
         """Return the default plug-in's interfaces, but for these two."""
         links = super().links(site, id_, network)
         for port in (ONE, TWO):
-            if (name := naming.tap(port.id)) in links:
+            if (name := host_names.tap(port.id)) in links:
                 links[name] = replace(links[name], kind="veth", far=End(_guest(id_, port), "eth0"))
         return links
 
@@ -130,7 +130,7 @@ def _connect(
         _settle(name, host, id_, replace(network, ports=own))
         if rules is not None:
             there, tracking = (
-                naming.namespace(host.cloud, id_),
+                host_names.namespace(host.cloud, id_),
                 SETTINGS / "bridge/bridge-nf-call-iptables",
             )
             inside(there, partial(run, f"flush ruleset\n{rules}"))

@@ -29,7 +29,7 @@ from net.service import cascade, groups, networks, ports, routers, subnets
 from net.service.hosts import agents, delivery
 from net.service.quotas import DEFAULTS
 from net.service.reachability.question import trace
-from net.service.work import Work
+from net.service.transaction import Transaction
 
 PORTS, PORTS_OF_PROJECT = 100_000, 100
 HOSTS = tuple(f"host{number}" for number in range(4))
@@ -132,7 +132,7 @@ class Simulation:
                 module.show(work, kind.list(work))
             trace(work, {"source": one, "destination": other, "protocol": "tcp", "port": 22})
 
-    def _routed(self, work: Work, cidr: str) -> str:
+    def _routed(self, work: Transaction, cidr: str) -> str:
         network_id: str = networks.create(work, _OWN)["id"]
         subnet = subnets.create(work, {**_OWN, "network_id": network_id, "cidr": cidr})
         routers.add_interface(work, self._router, {"subnet_id": subnet["id"]})
@@ -151,17 +151,17 @@ class Simulation:
                 )
 
     @contextmanager
-    def _change(self, *, is_admin: bool = False) -> Iterator[Work]:
+    def _change(self, *, is_admin: bool = False) -> Iterator[Transaction]:
         with self._work(is_admin=is_admin) as work:
             yield work
         self._follow()
 
     @contextmanager
-    def _work(self, *, is_admin: bool = True) -> Iterator[Work]:
+    def _work(self, *, is_admin: bool = True) -> Iterator[Transaction]:
         random = self._world.random
         with self._engines.writer.begin() as connection:
             connection.connection.set_progress_handler(self._count, 100)
-            work = Work(
+            work = Transaction(
                 connection=connection,
                 random=random,
                 now_ms=0,

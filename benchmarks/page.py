@@ -1,4 +1,4 @@
-"""The page that says how fast Atoll is: docs/benchmarks.md, as one run measured it."""
+"""The page that says how fast Atoll is: docs/reference/benchmarks.md, as one run measured it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from benchmarks.report import HEADINGS, Row, cells
 INTRODUCTION = """\
 # Benchmarks
 
-`make bench` measures and prints what stands here; `make bench ARGS="--page docs/benchmarks.md"`
+`make bench` measures and prints these figures;
+`make bench ARGS="--page docs/reference/benchmarks.md"`
 writes it. A number alone says more about the machine than about Atoll, so each stands beside a
 reference that took turns with it in the same run, and the *ratio* (the median over all turns, not
 the ratio of the medians) is what to look at. One worker process and one device serve, unless a row
@@ -26,7 +27,6 @@ def page(date: str, machine: Sequence[str], results: Mapping[str, Sequence[Row]]
     """Return the page.
 
     Args:
-        date: of the run.
         machine: lines that describe it, and the run.
         results: rows by suite.
     """

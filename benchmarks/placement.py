@@ -20,15 +20,16 @@ from atoll.sql import DatabaseSettings
 from atoll.sql.engines import Engines
 from atoll.sql.migration import upgrade
 from atoll.sql.opening import open_engines
+from atoll.sql.transaction import Caller
 from atoll.world import real_world
 from benchmarks.report import Row, value_row
 from compute import model
-from compute.driver.simulated import SimulatedDriver
-from compute.networks import Asked
+from compute.clients.networks import Asked
 from compute.service import flavors
-from compute.service.sagas import building
+from compute.service.sagas import create
 from compute.service.servers import NewDisk, NewServer
-from compute.service.work import Caller, Work
+from compute.service.transaction import Transaction
+from tests.compute.simulated_driver import SimulatedDriver
 
 HOSTS, CLIENTS, CONTESTED = 10_000, 32, 20
 NOW_MS = 1_800_000_000_000
@@ -57,10 +58,10 @@ def run(quick: bool) -> list[Row]:
 
 
 @contextmanager
-def _work(engines: Engines) -> Iterator[Work]:
+def _work(engines: Engines) -> Iterator[Transaction]:
     caller = Caller(project_id=RANDOM.randbytes(8).hex(), is_admin=True, quotas={"instances": 100})
     with engines.writer.begin() as connection:
-        yield Work(connection=connection, random=RANDOM, now_ms=NOW_MS, caller=caller)
+        yield Transaction(connection=connection, random=RANDOM, now_ms=NOW_MS, caller=caller)
 
 
 def _have_hosts(engines: Engines) -> None:
@@ -86,7 +87,7 @@ def _create(engines: Engines, count: int, zone: str = "") -> float:
     began_s = time.perf_counter()
     with _work(engines) as work:
         attributes = {"name": "web", "flavor": flavors.copy_of(work, "2"), "hints": {"zone": zone}}
-        building.create(
+        create.create(
             work,
             NewServer(attributes=attributes, count=count, disks=[NewDisk()], interfaces=[Asked()]),
         )

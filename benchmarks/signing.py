@@ -26,7 +26,6 @@ class Signer:
 
     Attributes:
         access_key: whose they are.
-        secret: of that key.
         port: of the server on the loopback.
     """
 
@@ -48,7 +47,6 @@ class Signer:
         Args:
             method: of HTTP.
             path: with its query string.
-            size_bytes: of the body.
             sha256: of the body in hexadecimal, or one of AWS's words in its place.
             headers: to sign as well.
         """

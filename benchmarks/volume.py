@@ -27,8 +27,8 @@ from benchmarks.load import NotInstalledError
 from benchmarks.report import Row, compare, ratio_row
 from storage.node.running import find_node
 from storage.volume.client import VolumeClient
+from storage.volume.maintenance import CLEAN_S
 from storage.volume.segments.ordering import QUIET_S
-from storage.volume.upkeep import CLEAN_S
 
 SIZE_BYTES = 256 * 2**20
 SECONDS = 0.5

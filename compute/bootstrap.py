@@ -11,12 +11,18 @@ from atoll.control.agents import runs_agent
 from atoll.registry import SERVICES
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
-from compute.lack import lack_of_guests
-from compute.names import FIRST_FLAVOR, FIRST_IMAGE, FIRST_KEY_PAIR, first_image, ssh_config
-from net.lack import lack_of_networks
-from net.names import FIRST_PORT
+from compute.defaults.names import (
+    FIRST_FLAVOR,
+    FIRST_IMAGE,
+    FIRST_KEY_PAIR,
+    first_image,
+    ssh_config,
+)
+from compute.preflight import lack_of_guests
+from net.defaults.names import FIRST_PORT
+from net.preflight import lack_of_networks
 from storage.data_folder import StorageFolder
-from volume.driver.files.lack import lack_of_programs
+from volume.preflight import lack_of_programs
 
 SERVICE = "compute"
 AGENT = RoleInstance("compute", "compute", is_missed=False)
@@ -39,7 +45,7 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
 
 
 def _first_steps(data: Path) -> tuple[str, ...]:
-    """Return the lines that make a server and log in to it; `compute.beginning` has all ready."""
+    """Return the commands that create a first server and log in to it."""
     made_of = f"--image {FIRST_IMAGE} --flavor {FIRST_FLAVOR} --key-name {FIRST_KEY_PAIR}"
     return (
         f"Servers  . {shlex.quote(str(StorageFolder(data).credentials))}",

@@ -1,6 +1,6 @@
 """The tables of servers. Columns are called by our own words; `compute.api` has Nova's.
 
-What agents are to make is computed from these tables when they ask (`compute.service.documents`).
+`compute.service.desired_state` computes the agents' desired state from these tables.
 """
 
 from __future__ import annotations
@@ -303,7 +303,7 @@ sagas = Table(
     text("holder"),
     number("held_until_ms"),
 )
-"""Actions of several steps that are not over; see `compute.service.sagas.running`."""
+"""Actions of several steps that are not over; see `compute.service.sagas.base`."""
 
 user_quotas = Table(
     "user_quota",

@@ -61,7 +61,6 @@ async def ask(
     Args:
         operations: of the services that run here.
         question: what is asked.
-        request: of the browser.
         token: of its user; empty before they have one.
         project_id: that the token is for.
 

@@ -10,8 +10,8 @@ from atoll.registry import SERVICES
 from atoll.roles import Bootstrap
 from atoll.world import World
 from atoll.world.own_address import reachable
-from identity.folder import IdentityFolder
-from identity.names import DEMO
+from identity.defaults import DEMO
+from identity.roster.folder import IdentityFolder
 
 SERVICE = "dashboard"
 

@@ -18,8 +18,8 @@ from starlette.responses import Response
 from atoll.errors import RefusedError
 from atoll.web import HttpError
 from dashboard.menu import Place
+from dashboard.page_context import PageContext, optional
 from dashboard.routing import Act, Show, render, route, serve
-from dashboard.visit import Visit, optional
 
 GROUP: Final = "atoll.dashboard"
 
@@ -89,14 +89,14 @@ class Extensions:
         """Return the buttons of a page."""
         return [one for one in self._all if isinstance(one, Action) and one.on == path]
 
-    async def panels_on(self, path: str, visit: Visit) -> list[Markup]:
+    async def panels_on(self, path: str, visit: PageContext) -> list[Markup]:
         """Return the HTML of a page's panels, without those that a service refuses."""
         panels = (one for one in self._all if isinstance(one, Panel) and one.on == path)
         views = [await optional(one.show(visit)) for one in panels]
         return [Markup(render(visit, one)) for one in views if one]  # noqa: S704 - templates escape
 
 
-async def show_site_page(visit: Visit) -> Response:
+async def show_site_page(visit: PageContext) -> Response:
     """Show a page that another package has added, or do what its form asks for."""
     found = visit.dashboard.extensions.pages.get(visit.path["name"])
     if found is None:

@@ -12,8 +12,8 @@ from starlette.responses import Response
 
 from atoll.web import HttpError
 from atoll.web.streaming import Stream
+from dashboard.page_context import PageContext
 from dashboard.responses import HEADERS
-from dashboard.visit import Visit
 
 INTERVAL_S: Final = 2.0
 AGAIN_MS: Final = 3000
@@ -30,7 +30,7 @@ def parts_of(html: str) -> Mapping[str, str]:
     return dict(_PART.findall(html))
 
 
-def follow(visit: Visit, look: Look) -> Response:
+def follow(visit: PageContext, look: Look) -> Response:
     """Return parts of a page whenever they change, until the browser or the cloud ends it."""
     headers = {**HEADERS, "x-accel-buffering": "no"}  # nginx would keep them back
     events = _changes(visit.dashboard.stopping, look)

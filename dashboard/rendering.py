@@ -23,8 +23,8 @@ from jinja2.runtime import Context
 from markupsafe import Markup
 
 from atoll.world import Clock, wall_s
-from dashboard import commands, telling
-from dashboard.addresses import address
+from dashboard import commands, formatting
+from dashboard.urls import address
 
 _FOLDER: Final = Path(__file__).parent
 STATIC: Final = _FOLDER / "static"
@@ -68,25 +68,25 @@ class Templates:
         )
         self._environment.globals |= {
             "address": address,
-            "called": telling.called,
+            "called": formatting.called,
             "command": commands.command,
-            "count": telling.count,
+            "count": formatting.count,
             "digest": lambda html: crc32(html.encode(errors="replace")),
-            "duration": telling.duration,
+            "duration": formatting.duration,
             "has_site_logo": "logo.svg" in of_site,
-            "names": telling.names,
+            "names": formatting.names,
             "template": commands.template,
-            "words": telling.words,
+            "words": formatting.words,
             "has_site_style": SITE_STYLE in self.files,
             "icon": _icon,
-            "memory": telling.memory,
-            "money": telling.money,
+            "memory": formatting.memory,
+            "money": formatting.money,
             "time": partial(_time, clock),
-            "plain": telling.plain,
-            "server_state": telling.server_state,
-            "size": telling.size,
-            "stack_state": telling.stack_state,
-            "thing_state": telling.thing_state,
+            "plain": formatting.plain,
+            "server_state": formatting.server_state,
+            "size": formatting.size,
+            "stack_state": formatting.stack_state,
+            "thing_state": formatting.thing_state,
             "version": digest.hexdigest()[:8],
         }
 
@@ -103,8 +103,8 @@ def _read(folder: Path) -> dict[str, bytes]:
 
 def _time(clock: Clock, text: str) -> Markup:
     """Return a time of an API; the script tells it in the reader's own zone."""
-    then = telling.parse_time(text).isoformat()
-    told = telling.moment(text, wall_s(clock))
+    then = formatting.parse_time(text).isoformat()
+    told = formatting.moment(text, wall_s(clock))
     return Markup('<time datetime="{}">{}</time>').format(then, told)
 
 

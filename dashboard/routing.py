@@ -22,10 +22,10 @@ from atoll.web import Call, HttpError, Limits, Problem, Route
 from atoll.web.app import read_body
 from atoll.web.route import NORMAL
 from dashboard import live
-from dashboard.addresses import address, path_of, redirect
-from dashboard.origin import check_origin
+from dashboard.csrf import check_origin
+from dashboard.page_context import Dashboard, PageContext, View
 from dashboard.responses import UNPROCESSABLE, respond
-from dashboard.visit import Dashboard, View, Visit
+from dashboard.urls import address, path_of, redirect
 
 FORM_BYTES_MAX: Final = 2 * 2**20
 FORM_FIELDS_MAX: Final = 10_000
@@ -33,8 +33,8 @@ _INLINE_BYTES_MAX: Final = 64 * 1024
 TRANSFER: Final = Limits(deadline_s=24 * 3600.0)
 """For work that takes as long as there are bytes or objects."""
 
-Show: TypeAlias = Callable[[Visit], Awaitable[View]]
-Act: TypeAlias = Callable[[Visit], Awaitable[View | Response | str]]
+Show: TypeAlias = Callable[[PageContext], Awaitable[View]]
+Act: TypeAlias = Callable[[PageContext], Awaitable[View | Response | str]]
 """Does what a form asks for. A text leads back to the same page, as its message."""
 
 
@@ -43,10 +43,10 @@ def page(
 ) -> tuple[Route[Any, Any], ...]:
     """Return the routes of a page and its forms; a form with files is for the action `upload`."""
 
-    async def get(visit: Visit) -> Response:
+    async def get(visit: PageContext) -> Response:
         return await serve(visit, path, show, actions)
 
-    async def post(visit: Visit) -> Response:
+    async def post(visit: PageContext) -> Response:
         """Do what a form of that page asks for."""
         return await serve(visit, path, show, actions)
 
@@ -55,7 +55,10 @@ def page(
 
 
 def route(
-    method: str, path: str, handler: Callable[[Visit], Awaitable[Response]], limits: Limits = NORMAL
+    method: str,
+    path: str,
+    handler: Callable[[PageContext], Awaitable[Response]],
+    limits: Limits = NORMAL,
 ) -> Route[Any, Any]:
     """Return a route for those who are signed in; others are asked to sign in."""
 
@@ -67,7 +70,7 @@ def route(
             return _ask_to_sign_in(call.request)
         call.request.scope["atoll"]["user"] = session.user  # for the access log
         try:
-            return await handler(Visit(dashboard, call, session))
+            return await handler(PageContext(dashboard, call, session))
         except HttpError as error:
             if error.status == HTTPStatus.UNAUTHORIZED:  # the token was revoked
                 return _ask_to_sign_in(call.request)
@@ -77,7 +80,7 @@ def route(
     return Route(method, path, answer, "dashboard:look", is_change=False, limits=limits)
 
 
-async def serve(visit: Visit, path: str, show: Show, actions: Mapping[str, Act]) -> Response:
+async def serve(visit: PageContext, path: str, show: Show, actions: Mapping[str, Act]) -> Response:
     """Answer a request to a page: for itself, for its live parts, or with one of its forms."""
     request, extensions = visit.request, visit.dashboard.extensions
     buttons = extensions.actions_on(path)
@@ -98,7 +101,7 @@ async def serve(visit: Visit, path: str, show: Show, actions: Mapping[str, Act])
     return respond(request, render(visit, found), status)
 
 
-async def _act(visit: Visit, actions: Mapping[str, Act]) -> View | Response | str:
+async def _act(visit: PageContext, actions: Mapping[str, Act]) -> View | Response | str:
     if visit.request.headers.get("content-type", "").startswith("multipart/"):
         visit.typed = QueryParams(do="upload")
     else:
@@ -124,14 +127,14 @@ async def read_form(request: Request) -> QueryParams:
     return QueryParams([(name, value.replace("\r\n", "\n")) for name, value in sent.multi_items()])
 
 
-def render(visit: Visit, view: View) -> str:
+def render(visit: PageContext, view: View) -> str:
     """Return the HTML of a view."""
     frame = visit.dashboard.frame(visit.request, visit.session)
     facts = {**frame, "typed": visit.typed, "complaints": visit.complaints, **view.facts}
     return visit.dashboard.templates.render(view.template, facts)
 
 
-async def _live_parts(visit: Visit, show: Show) -> Mapping[str, str]:
+async def _live_parts(visit: PageContext, show: Show) -> Mapping[str, str]:
     return live.parts_of(render(visit, await show(visit)))
 
 

@@ -38,14 +38,12 @@ class Session:
     Attributes:
         token: for the project; each question to a service carries it.
         expires_s: when the token ends, in seconds since 1970.
-        user_id: of the user.
         user: their name.
         project_id: of the project that they work in.
         project: its name.
         roles: that they have there.
         regions: name → address of its dashboard, for the regions that the catalogue has one of.
         browser_key: proves the browser in another network; empty if it runs no script.
-        version: of this format.
     """
 
     token: str
@@ -69,7 +67,6 @@ class Sessions:
     """Reads and writes the cookie.
 
     Args:
-        secret: of the cluster.
         world: clock and random numbers.
     """
 

@@ -15,5 +15,5 @@ class DashboardSettings:
     site_folder: Path | None = setting(
         None,
         "Folder with what this site has of its own: `site.css`, `logo.svg` and `templates/` "
-        "(docs/dashboard.md).",
+        "(docs/reference/dashboard.md).",
     )

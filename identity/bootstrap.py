@@ -16,9 +16,9 @@ from atoll.errors import ConfigError
 from atoll.registry import SERVICES
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
-from identity.address import auth_url
-from identity.folder import IdentityFolder
-from identity.names import ADMIN, DEFAULT_DOMAIN_ID, DEMO, NAME, Passwords
+from identity.defaults import ADMIN, DEFAULT_DOMAIN_ID, DEMO, NAME, Passwords
+from identity.roster.address import auth_url
+from identity.roster.folder import IdentityFolder
 from identity.settings import IdentitySettings
 from storage.data_folder import StorageFolder
 from storage.processes.bootstrap import write_if_changed

@@ -16,7 +16,7 @@ from atoll.commands import data_option
 from atoll.errors import OperatorError
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` answers at once
-    from identity.service.work import Work
+    from identity.service.transaction import Transaction
 
 
 @click.group("identity")
@@ -136,7 +136,7 @@ def _run(data: Path, function: Callable[..., Any], *args: object) -> Any:
     from atoll.sql import DatabaseError, DatabaseSettings, open_database
     from atoll.world import real_world
     from identity.bootstrap import secret_of
-    from identity.driver.opening import Directories
+    from identity.driver.loader import Directories
     from identity.model import SCHEMA
     from identity.service.operators import check_started
     from identity.service.transactions import Transactions
@@ -148,9 +148,9 @@ def _run(data: Path, function: Callable[..., Any], *args: object) -> Any:
     world = real_world()
     secret = secret_of(folder.root, world)
 
-    def work_on(work: Work) -> Any:
-        check_started(work, folder.root)
-        return function(work, *args)
+    def work_on(tx: Transaction) -> Any:
+        check_started(tx, folder.root)
+        return function(tx, *args)
 
     people = Directories(folder.root, world.clock)
 

@@ -15,10 +15,10 @@ from atoll.client.session import CloudError, read_credentials
 from atoll.errors import OperatorError
 from atoll.failures import InvalidError
 from atoll.world import real_world
-from image.catalog import read_catalog
 from image.client.glance import Glance
 from image.client.replication import replicate
-from image.client.uploading import upload_file
+from image.client.upload import upload_file
+from image.service.catalog import read_catalog
 
 EXIT_SOME_FAILED = 1
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -111,9 +111,9 @@ def _logged_in(credentials: Path | None = None) -> Glance:
 def _do_each(works: Iterable[tuple[str, Callable[[], Awaitable[str]]]]) -> None:
     """Print what comes of each. One that fails does not keep the others from being done."""
     has_failed = False
-    for name, work in works:
+    for name, tx in works:
         try:
-            click.echo(f"{name}: {trio.run(work)}")
+            click.echo(f"{name}: {trio.run(tx)}")
         except CloudError as error:
             click.echo(f"{name}: failed: {error}", err=True)
             has_failed = True

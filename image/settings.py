@@ -65,7 +65,7 @@ class ImageSettings:
     """Images (Glance v2)."""
 
     stores: Mapping[str, StoreSettings] = setting(
-        {}, "Stores by name, besides `store`, the cloud's own; see docs/images.md."
+        {}, "Stores by name, besides `store`, the cloud's own; see docs/reference/images.md."
     )
     default_store: str = setting(OWN_STORE, "Where an image goes if its upload names no store.")
     hash_algorithm: str = setting("sha512", "Of `os_hash_value`.", choices=("sha256", "sha512"))

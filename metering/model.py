@@ -145,7 +145,7 @@ rollups = Table(
     number("first_ms"),
     number("last_ms"),
 )
-"""Measures of a period; see `metering.rollup`."""
+"""Measures of a period; see `metering.measures.rollup`."""
 
 tallies = Table(
     "tally",
@@ -158,8 +158,9 @@ tallies = Table(
     json_value("events", {}),
     Column("is_over", Boolean, nullable=False, default=False, index=True),
 )
-"""What was told of each thing, until when it is counted (`metering.timeline`), and when it was last
-seen in its service. `events` has the last total of each metric that only grows."""
+"""Each resource's reported usage, the time until which it is counted (`metering.usage.timeline`),
+and when it was last seen in its service. `events` has the last total of each cumulative metric.
+"""
 
 readings = Table(
     "reading",
@@ -171,7 +172,7 @@ readings = Table(
     number("duration_ms"),
     json_value("amounts", {}),
 )
-"""What was counted (`metering.readings`). Rows are added and dropped, and never changed."""
+"""What was counted (`metering.usage.readings`). Rows are added and dropped, and never changed."""
 
 batches = Table(
     "batch",
@@ -205,7 +206,7 @@ anchors = Table(
     number("steady_ms"),
     number("axis_ms"),
 )
-"""Where each boot stands on the axis of time (`metering.axis`)."""
+"""Where each boot stands on the axis of time (`metering.service.monotonic_time`)."""
 
 alarms = Table(
     "alarm",

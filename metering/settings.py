@@ -21,7 +21,7 @@ class MeteringSettings:
 
     collect: tuple[str, ...] = setting(
         ("instance", "volume", "image", "floating_ip", "network_meter", "swift_account"),
-        "Types of things that are counted. Plug-ins add more (docs/metering.md).",
+        "Types of things that are counted. Plug-ins add more (docs/reference/metering.md).",
     )
     interval_s: int = setting(
         300,

@@ -28,7 +28,6 @@ class Meter:
     """A metric that the cloud counts.
 
     Attributes:
-        unit: of the amounts.
         paid_unit: of what is shown and paid for.
         divisor: how many units make a paid one.
         has_duration: whether amounts last, and so are paid for by the hour. Events do not.
@@ -59,51 +58,53 @@ class Source:
 
 async def look_at_servers(context: ServiceContext) -> Sequence[Usage]:
     """Return what servers use."""
-    from compute.service import metered
-    from compute.service.compute import Compute
-    from compute.service.work import ITSELF
+    from atoll.sql.transaction import SYSTEM
+    from compute.facade import Compute
+    from compute.service import usage as metered
 
     since_ms = wall_ms(context.world.clock) - GONE_MS
-    return await context.service(Compute).read(ITSELF, metered.list_usage, since_ms)
+    return await context.service(Compute).read(SYSTEM, metered.list_usage, since_ms)
 
 
 async def look_at_volumes(context: ServiceContext) -> Sequence[Usage]:
     """Return what volumes use."""
+    from atoll.sql.transaction import SYSTEM
+    from volume.facade import Volumes
     from volume.service import metered
-    from volume.service.work import ITSELF
-    from volume.volumes import Volumes
 
-    return await context.service(Volumes).read(ITSELF, metered.list_usage)
+    return await context.service(Volumes).read(SYSTEM, metered.list_usage)
 
 
 async def look_at_images(context: ServiceContext) -> Sequence[Usage]:
     """Return what images use."""
     from image import service
-    from image.asking import Images
+    from image.facade import Images
 
     return await context.service(Images).database.read(service.list_usage)
 
 
 async def look_at_addresses(context: ServiceContext) -> Sequence[Usage]:
     """Return what floating IPs use."""
-    from net.service import floating
-    from net.service.net import ITSELF, Net
+    from atoll.sql.transaction import SYSTEM
+    from net.facade import Net
+    from net.service import floating_ips
 
-    return await context.service(Net).read(ITSELF, floating.list_usage)
+    return await context.service(Net).read(SYSTEM, floating_ips.list_usage)
 
 
 async def look_at_labels(context: ServiceContext) -> Sequence[Usage]:
     """Return what the metering labels of routers have counted."""
+    from atoll.sql.transaction import SYSTEM
+    from net.facade import Net
     from net.service.extensions import metering
-    from net.service.net import ITSELF, Net
 
-    return await context.service(Net).read(ITSELF, metering.list_usage)
+    return await context.service(Net).read(SYSTEM, metering.list_usage)
 
 
 async def look_at_accounts(context: ServiceContext) -> Sequence[Usage]:
     """Return what projects keep in the store."""
+    from identity.facade import Identity
     from identity.service import projects
-    from identity.service.identity import Identity
 
     found = []
     served = await context.store.served()

@@ -1,7 +1,7 @@
 """Systematic Reed-Solomon codes: k data fragments, m parity fragments, any k of them suffice.
 
 Fragments 0 to k-1 are the data itself, and k to k+m-1 are the parity. The coefficients are part of
-the format on disk and must never change; docs/native.md derives them.
+the format on disk and must never change; docs/design/native.md derives them.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The core of volumes: entries of a log, places of blocks, and the map that leads to them.
 
-It does no I/O. docs/volume-log.md has the formats. Like native/ffi.py, this file calls C, so it
-checks everything that memory safety needs.
+It does no I/O. docs/design/volume-log.md has the formats. Like native/ffi.py, this file calls C, so
+it checks everything that memory safety needs.
 """
 
 from __future__ import annotations
@@ -84,7 +84,6 @@ def write_blocks(
     """Return the entries of blocks that follow each other in a segment, and their places.
 
     Args:
-        key: of the segment.
         at: where the first block goes.
         index: of the first entry.
         kind: DATA or PAGE.
@@ -404,7 +403,6 @@ class Front:
 
         Args:
             page_map: of the volume; writes change it.
-            size_bytes: of the volume.
             files: that blocks are read from.
             tail: where writes go; none may be served without it.
             budget_us: for how long.

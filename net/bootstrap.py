@@ -9,7 +9,7 @@ from atoll.config import Config
 from atoll.control.agents import runs_agent
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
-from net.lack import has_agent, lack_of_networks
+from net.preflight import has_agent, lack_of_networks
 
 SERVICE = "network"
 

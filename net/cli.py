@@ -70,7 +70,7 @@ def install(data: Path, folder: Path) -> None:
     Restarting the unit interrupts no traffic.
     """
     from atoll.units import command, quoted, write_unit
-    from net.naming import short
+    from net.protocol.host_names import short
 
     root = data.absolute()
     words = (str(Path(sys.argv[0]).absolute()), "net", "run", "--data", str(root))
@@ -116,7 +116,7 @@ def _rows(data: Path, subject: str) -> list[dict[str, Any]]:
 
     from atoll.errors import OperatorError
     from atoll.failures import UnavailableError
-    from net.taps import inspect, taps_socket
+    from net.protocol.taps import inspect, taps_socket
 
     try:
         return trio.run(inspect, taps_socket(_cloud(data)), subject)

@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeAlias
 
-from atoll.edited import check_text, decode_text
 from atoll.errors import OperatorError
+from atoll.text_files import check_text, decode_text
 from atoll.world import FileTooLargeError, World
 from atoll.world import read_file as read_small_file
 from ring.builder import Builder

@@ -1,4 +1,4 @@
-"""The limits of a ring; docs/ring.md explains them."""
+"""The limits of a ring; docs/design/ring.md explains them."""
 
 from __future__ import annotations
 

@@ -14,9 +14,9 @@ from atoll.errors import OperatorError
 from atoll.world import World, wall_s
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
+    from storage.ledger.copy_count import Stock
     from storage.ledger.fsck import Findings
     from storage.ledger.opened import Opened
-    from storage.ledger.stock import Stock
 
 EXIT_SHORT = 1
 EXIT_LOST = 3
@@ -73,10 +73,10 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
     import trio
 
     from atoll.world import real_world
-    from storage.ledger.elsewhere import Elsewhere
     from storage.ledger.fsck import Fsck
     from storage.ledger.ledger import count_unreadable
     from storage.ledger.opened import open_below, reach_others
+    from storage.ledger.remote_devices import Elsewhere
     from storage.node.running import keep_quiet
 
     world = real_world()

@@ -1,6 +1,5 @@
 """What all tests share: the log as it was, and the databases that every service is tested on."""
 
-import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
@@ -8,16 +7,8 @@ import numpy  # noqa: F401 - once it is loaded, rings are built without starting
 import pytest
 
 import atoll.log
-
-sys.path.append(str(Path(__file__).parent / "chassis"))  # for postgresql
-sys.path.append(str(Path(__file__).parent / "cloud"))  # for told_secrets
-sys.path.append(str(Path(__file__).parent / "identity"))  # for identity_cloud
-sys.path.append(str(Path(__file__).parent / "storage"))  # for memory_store
-sys.path.append(str(Path(__file__).parent / "sandbox"))  # for sandbox
-
-from sandbox import note_report, run_in_sandbox
-from told_secrets import told_secrets
-
+from tests.cloud.told_secrets import told_secrets
+from tests.sandbox.sandbox import note_report, run_in_sandbox
 from tests.tiers import needs
 
 
@@ -51,7 +42,7 @@ def _log_stays_as_it_was(monkeypatch: pytest.MonkeyPatch) -> None:
 @needs("server")
 def postgresql_server() -> Iterator[object]:
     """One PostgreSQL for all tests of the session, started when the first one asks."""
-    from postgresql import postgresql
+    from tests.chassis.postgresql import postgresql
 
     with postgresql() as server:
         yield server
@@ -61,7 +52,7 @@ def postgresql_server() -> Iterator[object]:
 @needs("server")
 def mariadb_server() -> Iterator[object]:
     """The same of MariaDB."""
-    from mariadb import mariadb
+    from tests.chassis.mariadb import mariadb
 
     with mariadb() as server:
         yield server

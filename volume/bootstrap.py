@@ -8,7 +8,7 @@ from atoll.config import Config
 from atoll.control.agents import runs_agent
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
-from volume.driver.files.lack import lack_of_programs
+from volume.preflight import lack_of_programs
 
 SERVICE = "volume"
 

@@ -244,7 +244,7 @@ orders = Table(
     number("retry_ms"),
     number("deadline_ms"),
 )
-"""What back ends have not reported as done yet; see `volume.service.orders`."""
+"""What back ends have not reported as done yet; see `volume.service.tasks`."""
 
 hosts = Table(
     "host",
@@ -261,7 +261,7 @@ hosts = Table(
     flag("is_default"),
     flag("is_frozen"),
 )
-"""The back ends that were heard of; see `volume.scheduler.Backend`."""
+"""The back ends that were heard of; see `volume.service.scheduler.Backend`."""
 
 messages = Table(
     "message",

@@ -13,7 +13,6 @@ class Grant:
     """The rights of one agent.
 
     Attributes:
-        role: of the agent.
         host: where it runs.
         services: addresses that its role may call; it may also listen to their notifications.
     """

@@ -30,7 +30,6 @@ class Letter:
     """A message in a queue, or with a receiver.
 
     Attributes:
-        id: of the message.
         subject: the address that it was sent to, or the topic.
         text: its encoded body.
         expires: when it need not be delivered any more, on trio's clock.

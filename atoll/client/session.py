@@ -13,9 +13,9 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from atoll.client.errors import error_message
-from atoll.edited import decode_text
 from atoll.errors import OperatorError
 from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError
+from atoll.text_files import decode_text
 from atoll.world import World
 
 TIMEOUT_S: Final = 90.0

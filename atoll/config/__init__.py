@@ -2,7 +2,7 @@
 
 Use: ``config[ServerSettings].listen``. A section belongs to the layer that uses it, and is listed
 in `atoll.registry.CONFIG_SECTIONS`. It is read when it is first used. A new setting is one line in
-its dataclass, made with `setting`, and appears in docs/config.md by ``make docs``.
+its dataclass, made with `setting`, and appears in docs/reference/config.md by ``make docs``.
 """
 
 from atoll.config.reading import Config, load_config

@@ -1,4 +1,4 @@
-"""Prints docs/config.md."""
+"""Prints docs/reference/config.md."""
 
 import sys
 

@@ -156,7 +156,7 @@ def load_config(
     if path is None:
         config = Config(sections=sections)
     else:
-        from atoll.edited import parse_toml  # imported only if there is a file to read
+        from atoll.text_files import parse_toml  # imported only if there is a file to read
 
         try:
             tables = parse_toml(path.read_bytes())

@@ -1,4 +1,4 @@
-"""Writes docs/config.md from the sections, so that the page always matches the code."""
+"""Writes docs/reference/config.md from the sections, so that the page always matches the code."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _KIND_NAMES = {str: "string", int: "integer", float: "number", bool: "boolean", 
 
 
 def reference(sections: Mapping[str, str] = CONFIG_SECTIONS) -> str:
-    """Return docs/config.md."""
+    """Return docs/reference/config.md."""
     parts = [_HEAD]
     for name, section in Config(sections=sections).kinds().items():
         parts.append(f"\n## [{name}]\n\n{_about(section)}\n\n{_table(section)}")

@@ -75,7 +75,7 @@ def setting(
 
     Args:
         default: the value if the file does not set it; None if the type allows it.
-        doc: what it does, in one or two sentences, for docs/config.md.
+        doc: what it does, in one or two sentences, for docs/reference/config.md.
         low: least value.
         high: greatest value.
         choices: the only allowed values.

@@ -149,7 +149,7 @@ class LogSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MetricsSettings:
-    """Prometheus metrics (docs/metrics.md)."""
+    """Prometheus metrics (docs/reference/metrics.md)."""
 
     enabled: bool = setting(True, "Whether metrics are collected.")
     publish_interval_s: float = setting(

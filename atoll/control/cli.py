@@ -12,7 +12,7 @@ import click
 from atoll.commands import data_option
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` answers at once
-    from atoll.control.copies.restoring import Site
+    from atoll.control.backups.restore import Site
 
 TIME = "%Y-%m-%dT%H:%M:%SZ"
 
@@ -26,7 +26,7 @@ def control_group() -> None:
 @data_option
 def copies(data: Path) -> None:
     """List the copies in the store, newest first."""
-    from atoll.control.copies.shelf import time_of
+    from atoll.control.backups.repository import time_of
 
     async def show(site: Site) -> None:
         for name in sorted(await site.shelf().names(), key=time_of, reverse=True):
@@ -49,7 +49,7 @@ def restore(data: Path, at: datetime | None) -> None:
     Services on other nodes stop, and those nodes follow this one. Tables that are here already are
     kept as DIR/sql.before.
     """
-    from atoll.control.copies.restoring import restore
+    from atoll.control.backups.restore import restore
 
     before = None if at is None else at.replace(tzinfo=UTC)
     _run(data, lambda site: restore(site, before, click.echo))
@@ -94,7 +94,7 @@ def _run(data: Path, work: Callable[[Site], Awaitable[None]]) -> None:
 
     from atoll import log
     from atoll.config import LogSettings, load_config
-    from atoll.control.copies.restoring import Site
+    from atoll.control.backups.restore import Site
     from atoll.data_folder import DataFolder
     from atoll.errors import OperatorError
     from atoll.failures import Failure

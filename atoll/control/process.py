@@ -16,8 +16,8 @@ from atoll.control.addresses import (
     url_of_services,
 )
 from atoll.control.agents import serve_agents
+from atoll.control.backups.duty import copy_tables
 from atoll.control.chassis import open_chassis
-from atoll.control.copies.copying import copy_tables
 from atoll.control.gateway import Gateway
 from atoll.control.observer import Observer
 from atoll.control.opening import open_services

@@ -63,7 +63,8 @@ class ControlSettings:
         check=_networks_complaint,
     )
     policy_file: Path | None = setting(
-        None, "TOML file with rules that replace those of permissions (docs/service.md)."
+        None,
+        "TOML file with rules that replace those of permissions (docs/dev/adding-a-service.md).",
     )
     cors_origins: tuple[str, ...] = setting(
         (), "Origins whose pages may call the services from a browser; `*` is any."

@@ -31,7 +31,6 @@ class PartBegins:
     """A part begins.
 
     Attributes:
-        name: of the field.
         filename: the client's name for the file; None if the part is not a file.
         content_type: of the part; empty if not given.
         content_encoding: of the part; empty if not given.

@@ -51,8 +51,6 @@ class ResponseFramer:
     connection.
 
     Args:
-        method: of the request.
-        http_version: of the request.
         date: provides the Date header.
         says_keep_alive: whether the client explicitly asked to keep the connection. The response
             then explicitly confirms it, as some clients expect. HTTP/1.0 clients always get the

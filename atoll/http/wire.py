@@ -161,7 +161,6 @@ class Wire:
         On cancel: an unknown part of them was sent, and the connection cannot be used any more.
 
         Args:
-            parts: of a response.
             last: whether they end the response; they may then be sent a little later, in a burst.
 
         Raises:

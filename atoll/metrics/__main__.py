@@ -1,4 +1,4 @@
-"""Prints docs/metrics.md."""
+"""Prints docs/reference/metrics.md."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""Writes docs/metrics.md from the tables, so that the page always matches the code."""
+"""Writes docs/reference/metrics.md from the tables, so that the page always matches the code."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def all_metrics() -> list[Metric]:
 
 
 def reference() -> str:
-    """Return docs/metrics.md."""
+    """Return docs/reference/metrics.md."""
     lines = [
         f"| `{metric.name}` | {metric.kind} | {', '.join(metric.labels) or 'none'} "
         f"| {metric.help} |"

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from atoll.edited import parse_toml
 from atoll.errors import ConfigError
 from atoll.failures import ForbiddenError
 from atoll.invariant import invariant
 from atoll.policy.caller import Caller
 from atoll.policy.rule import Rule, parse_rule, permits
+from atoll.text_files import parse_toml
 
 
 def read_rules(declared: Mapping[str, str], path: Path | None = None) -> dict[str, Rule]:

@@ -17,7 +17,7 @@ tests every saga.
 
 Sagas run on `LeaseQueue`, which resumes any kind of stored work after a crash. A service whose work
 must commit with its own rows, or takes longer than a minute, keeps it in a table of its own and
-builds on `LeaseQueue`, `Leases` and `run_step`; see `compute.service.sagas.running`.
+builds on `LeaseQueue`, `Leases` and `run_step`; see `compute.service.sagas.base`.
 """
 
 from atoll.saga.declaration import Facts, Progress, Saga, Step

@@ -45,7 +45,6 @@ class Database:
     Attributes:
         is_shared: whether processes on other machines may write to it, too.
         on_notify: called whenever the outbox has new notifications.
-        clock: of the process.
     """
 
     def __init__(self, engines: Engines, world: World, *, connections: int, deadline_s: float):

@@ -19,7 +19,7 @@ from atoll.role import Order
 from atoll.roles import RoleInstance
 from atoll.supervisor.channel import Channel, Message, pair
 from atoll.supervisor.forks import ForkedProcess, fork
-from atoll.supervisor.held import hang_up, waits
+from atoll.supervisor.hung import hang_up, waits
 from atoll.supervisor.policy import ALIVE, Life, Phase, Signs
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.ticking import rest

@@ -115,7 +115,6 @@ async def forking(
     """Accept orders while the context is open; yield the path of the socket. Early orders wait.
 
     Args:
-        path: of the socket.
         registry: the module that names the roles.
         disk: removes a socket left from an earlier run.
         large_pages: whether the interpreter's code is moved to large pages, which all forked

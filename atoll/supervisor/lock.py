@@ -29,12 +29,7 @@ log = get_logger()
 
 
 class HeldError(Exception):
-    """Another process holds the lock.
-
-    Attributes:
-        path: of the lock.
-        pid: of its holder.
-    """
+    """Another process holds the lock."""
 
     def __init__(self, path: Path, pid: int) -> None:
         self.path = path
@@ -120,7 +115,6 @@ def stop_holder(path: Path, patience_s: float) -> bool:
     """Ask the process that holds a lock to stop, and wait until it has ended.
 
     Args:
-        path: of the lock.
         patience_s: how long to wait.
 
     Returns:

@@ -13,7 +13,7 @@ import trio
 
 from atoll import metrics
 from atoll.config import Config, ProcessSettings, ServerSettings
-from atoll.control.home import settle
+from atoll.control.location import settle
 from atoll.control.settings import ControlSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
@@ -30,11 +30,7 @@ Announce = Callable[[Sequence[str]], None]
 
 
 class AlreadyRunningError(OperatorError):
-    """Another supervisor holds the data folder.
-
-    Attributes:
-        pid: of that supervisor.
-    """
+    """Another supervisor holds the data folder."""
 
     def __init__(self, data: Path, pid: int) -> None:
         self.pid = pid

@@ -21,7 +21,7 @@ and the audit log are handled before and after the handler (`atoll.web.app`).
 from atoll.catalog import CatalogEntry
 from atoll.listing import Listing, Page
 from atoll.sql import Ref
-from atoll.web.call import Call, Json
+from atoll.web.call import Call, Json, ResponseBody
 from atoll.web.context import ServiceContext
 from atoll.web.errors import HttpError, Problem
 from atoll.web.links import next_links
@@ -60,6 +60,7 @@ __all__ = [
     "QueryStyle",
     "Ref",
     "Resource",
+    "ResponseBody",
     "Route",
     "Service",
     "ServiceContext",

@@ -1,4 +1,4 @@
-"""Writes the generated pages of docs/api; `make docs` calls it."""
+"""Writes the generated pages of docs/reference/api; `make docs` calls it."""
 
 import sys
 from pathlib import Path

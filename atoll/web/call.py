@@ -17,8 +17,10 @@ from atoll.world import Random
 
 B = TypeVar("B")
 
-Json: TypeAlias = Mapping[str, object] | None
+ResponseBody: TypeAlias = Mapping[str, object] | None
 """A handler's result: values that pydantic can write as JSON. None is a response without a body."""
+Json: TypeAlias = ResponseBody
+"""The released name of `ResponseBody`."""
 
 
 @dataclass(slots=True)

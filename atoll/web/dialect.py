@@ -21,7 +21,6 @@ class Dialect(Protocol):
     """The format of requests and responses.
 
     Attributes:
-        media_type: of a request's body.
         is_signed: whether callers sign requests. The signature covers the body, so the body is read
             before the caller is known.
     """

@@ -1,4 +1,4 @@
-"""Generates the reference of a service's operations, docs/api/<service>.md, from its routes."""
+"""Generates docs/reference/api/<service>.md from a service's routes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from atoll.web.service import Service
 
 
 def pages(services: Mapping[str, tuple[int, str]]) -> dict[str, str]:
-    """Return the generated files of docs/api: name → content.
+    """Return the generated files of docs/reference/api: name → content.
 
     Args:
         services: name → (port, declaration), as the registry has them.

@@ -33,7 +33,7 @@ from pydantic import BaseModel, ConfigDict, create_model
 from atoll.failures import InvalidError
 from atoll.listing import Filter, Listing, Page
 from atoll.sql import Ref
-from atoll.web.call import Call, Json
+from atoll.web.call import Call, ResponseBody
 from atoll.web.route import Route
 
 Work: TypeAlias = Callable[..., Any]
@@ -148,13 +148,13 @@ class Resource:
         self,
         method: str,
         path: str,
-        work: Callable[[Tables, Call[Any]], Awaitable[Json]],
+        work: Callable[[Tables, Call[Any]], Awaitable[ResponseBody]],
         verb: str,
         **more: Any,
     ) -> Route[Any, Any]:
         """Return an operation whose handler has a name and a description, for the reference."""
 
-        async def handler(tables: Tables, call: Call[Any]) -> Json:
+        async def handler(tables: Tables, call: Call[Any]) -> ResponseBody:
             return await work(tables, call)
 
         name = self.plural if verb == "list" else self.name
@@ -168,11 +168,11 @@ class Resource:
         """Return an id that nothing has, as OpenStack's services write them."""
         return str(UUID(bytes=call.random.randbytes(16), version=4))
 
-    def show(self, _call: Call[Any], ref: Ref) -> Json:
+    def show(self, _call: Call[Any], ref: Ref) -> ResponseBody:
         """Return the answer that is one resource."""
         return {self.name: ref}
 
-    def show_all(self, call: Call[Any], refs: Sequence[Ref]) -> Json:
+    def show_all(self, call: Call[Any], refs: Sequence[Ref]) -> ResponseBody:
         """Return the answer that is a page of resources, and the way to the next one."""
         is_full = bool(refs) and len(refs) >= call.page.limit
         url = call.next_url(refs[-1]["id"]) if is_full else None
@@ -185,18 +185,18 @@ class Resource:
         self.owner.judge(call, found)
         return found
 
-    async def _list(self, find: Work, tables: Tables, call: Call[Any]) -> Json:
+    async def _list(self, find: Work, tables: Tables, call: Call[Any]) -> ResponseBody:
         return self.show_all(call, await tables.read(find, self.owner.visible(call)))
 
-    async def _create(self, create: Work, tables: Tables, call: Call[Any]) -> Json:
+    async def _create(self, create: Work, tables: Tables, call: Call[Any]) -> ResponseBody:
         ref = self.owner.named(call, {"id": self.new_id(call), **new_attributes(call)})
         self.owner.judge(call, ref)
         return self.show(call, await tables.write(create, ref))
 
-    async def _get(self, tables: Tables, call: Call[Any]) -> Json:
+    async def _get(self, tables: Tables, call: Call[Any]) -> ResponseBody:
         return self.show(call, await tables.read(self.admitted, call))
 
-    async def _update(self, change: Work, tables: Tables, call: Call[Any]) -> Json:
+    async def _update(self, change: Work, tables: Tables, call: Call[Any]) -> ResponseBody:
         def work(transaction: Any) -> Ref:
             resource_id, changes = self.admitted(transaction, call)["id"], attributes(call)
             if changes.pop("id", resource_id) != resource_id:
@@ -206,7 +206,7 @@ class Resource:
 
         return self.show(call, await tables.write(work))
 
-    async def _delete(self, delete: Work, tables: Tables, call: Call[Any]) -> Json:
+    async def _delete(self, delete: Work, tables: Tables, call: Call[Any]) -> ResponseBody:
         def work(transaction: Any) -> None:
             delete(transaction, self.admitted(transaction, call)["id"])
 

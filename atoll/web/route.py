@@ -12,7 +12,7 @@ from starlette.responses import Response
 
 from atoll.invariant import invariant
 from atoll.listing import Listing
-from atoll.web.call import Call, Json
+from atoll.web.call import Call, ResponseBody
 from atoll.web.microversion import Microversion
 
 S = TypeVar("S")
@@ -65,7 +65,7 @@ class Route(Generic[S, B]):
 
     method: str
     path: str
-    handler: Callable[[S, Call[B]], Awaitable[Json | Response]]
+    handler: Callable[[S, Call[B]], Awaitable[ResponseBody | Response]]
     permission: str
     requires: tuple[str, ...] = field(default=(), kw_only=True)
     body: type[B] | None = field(default=None, kw_only=True)

@@ -19,7 +19,6 @@ class SharedRegion:
 
     Args:
         path: of the file, which is created if missing.
-        size_bytes: of the region.
 
     Raises:
         OSError: the file cannot be created or opened.

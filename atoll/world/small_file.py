@@ -8,11 +8,7 @@ from atoll.world.interface import Disk
 
 
 class FileTooLargeError(Exception):
-    """A file is larger than its expected content can be. Whoever wrote it is at fault.
-
-    Attributes:
-        path: of the file.
-    """
+    """A file is larger than its expected content can be. Whoever wrote it is at fault."""
 
     def __init__(self, path: Path, size_bytes_max: int) -> None:
         self.path = path
@@ -24,7 +20,6 @@ def read_file(disk: Disk, path: Path, size_bytes_max: int) -> bytes:
 
     Args:
         disk: the disk with the file.
-        path: of the file.
         size_bytes_max: a larger file is not read into memory.
 
     Raises:

@@ -18,15 +18,15 @@ from atoll.agent.loop import SyncLoop
 from atoll.bus import Bus
 from atoll.failures import Failure
 from atoll.log import get_logger
-from compute.agent.answers import Answers
-from compute.agent.door import Door
-from compute.agent.following import Following, Wish
-from compute.agent.moving import Moves
+from compute.agent.listener import Door
+from compute.agent.live_migration import Moves
 from compute.agent.plan import CutPower, Forget, PressPower, Step, Suspend, Unplug, plan
+from compute.agent.rpc import Answers
 from compute.agent.steps import Steps, TakeTap
+from compute.agent.sync import Following, Wish
 from compute.driver.interface import Driver, DriverError, Found, Phase
-from compute.report import Report
-from compute.wanted import CHANGED
+from compute.protocol.desired_state import CHANGED
+from compute.protocol.reports import Report
 
 REPEAT_S = 1.0
 """After which a guest is asked again for what it has not done yet."""
@@ -95,7 +95,6 @@ class Agent:
 
         Args:
             cloud: that the host belongs to.
-            name: of the host.
             driver: runs its guests.
             take_tap: has the taps of their ports.
             following: knows what is wanted.

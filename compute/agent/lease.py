@@ -12,7 +12,7 @@ from atoll.agent import liveness
 from atoll.log import get_logger
 from atoll.supervisor.lock import holder
 from atoll.world import World, wall_s
-from compute.agent.place import guests_folder, watchdog_lock
+from compute.agent.paths import guests_folder, watchdog_lock
 from compute.driver.qemu.process import launch
 
 CHECK_INTERVAL_S = 5.0

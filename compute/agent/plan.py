@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from compute.driver.interface import Found, Phase
-from compute.wanted import Disk, Guest, Power
+from compute.protocol.desired_state import Disk, Guest, Power
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,15 +15,15 @@ from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from compute.agent import shutdown
 from compute.agent.agent import Agent
-from compute.agent.door import Door
-from compute.agent.following import Following
 from compute.agent.lease import Lease
-from compute.agent.place import driver_of_guests, guests_folder, note_driver, shutdown_socket
-from compute.driver.choosing import find_driver
+from compute.agent.listener import Door
+from compute.agent.paths import driver_of_guests, guests_folder, note_driver, shutdown_socket
+from compute.agent.sync import Following
 from compute.driver.interface import Driver
+from compute.driver.loader import find_driver
+from compute.driver.streams import serve_streams
 from compute.settings import ComputeSettings
-from compute.streams import serve_streams
-from net.taps import take_tap, taps_socket
+from net.protocol.taps import take_tap, taps_socket
 
 TAP_DEADLINE_S = 30.0
 

@@ -14,8 +14,8 @@ from atoll.bus import Bus
 from atoll.log import get_logger
 from compute.agent import plan
 from compute.driver.interface import Driver, DriverError, Granting, Tap
-from compute.streams import Buffered
-from compute.wanted import DRIVES, Guest
+from compute.driver.streams import Buffered
+from compute.protocol.desired_state import DRIVES, Guest
 
 STARTS_AT_ONCE = 4
 

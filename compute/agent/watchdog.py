@@ -23,9 +23,9 @@ from atoll.log import configure, get_logger
 from atoll.supervisor.lock import HeldError, Lock
 from atoll.world import World, real_world
 from compute.agent.lease import Lease
-from compute.agent.place import guests_folder, watchdog_lock
+from compute.agent.paths import guests_folder, watchdog_lock
 from compute.driver.qemu.folder import GuestFolder
-from compute.wanted import FENCE_S
+from compute.protocol.desired_state import FENCE_S
 from storage.volume.nbd.client import ExportError, open_export
 
 ROUND_S = FENCE_S / 2

@@ -12,22 +12,23 @@ from starlette.responses import Response
 
 from atoll.booleans import parse_boolean
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.policy import permits
+from atoll.sql.transaction import Caller
 from atoll.sql.typed_table import RowT
 from atoll.times import TimeFormat, format_time_ms, parse_datetime
-from atoll.web import Call, Json, Listing, Microversion, Page, Route, enclosed
+from atoll.web import Call, Listing, Microversion, Page, ResponseBody, Route, enclosed
 from atoll.web.dialect import JSON
 from compute.api.bodies import check_version
+from compute.facade import Compute
 from compute.service import servers
-from compute.service.compute import Compute
-from compute.service.work import Caller, Ref
 
 VERSION = "/v2.1"
 SERVER = "servers/{server_id}"
 _PAGING = ("limit", "marker", "sort_key", "sort_dir")
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
-Handler: TypeAlias = Callable[[Compute, Call[Any]], Awaitable[Json | Response]]
+Handler: TypeAlias = Callable[[Compute, Call[Any]], Awaitable[ResponseBody | Response]]
 NOTHING = dict[str, Any] | str | None
 """What clients send with an action that takes no arguments."""
 
@@ -93,7 +94,7 @@ def action(
     )
 
 
-def answer(body: Json, status: int, **headers: str) -> Response:
+def answer(body: ResponseBody, status: int, **headers: str) -> Response:
     """Return an answer. Nova has empty ones with any status."""
     response = Response(status_code=status) if body is None else JSON.write(body, status)
     response.headers.update(headers)
@@ -106,19 +107,19 @@ def asked(call: Call[Any]) -> Any:
     return inner
 
 
-def item_of(call: Call[Any], told: Ref) -> Ref:
+def item_of(call: Call[Any], told: Json) -> Json:
     """Return the one item of a body, which the path names too."""
     if list(told) != [call.path["key"]]:
         raise InvalidError("Request body and URI mismatch")
     return told
 
 
-def since(call: Call[Any], minor: int, /, **members: object) -> Ref:
+def since(call: Call[Any], minor: int, /, **members: object) -> Json:
     """Return members of an answer from a microversion on, and none before."""
     return members if call.version.minor >= minor else {}
 
 
-def until(call: Call[Any], minor: int, /, **members: object) -> Ref:
+def until(call: Call[Any], minor: int, /, **members: object) -> Json:
     """Return members of an answer up to a microversion, and none after."""
     return members if call.version.minor <= minor else {}
 
@@ -139,7 +140,7 @@ async def with_quotas(compute: Compute, caller: Caller) -> Caller:
     return replace(caller, quotas=await compute.quotas(caller.project_id))
 
 
-async def server_of(compute: Compute, call: Call[Any]) -> Ref:
+async def server_of(compute: Compute, call: Call[Any]) -> Json:
     """Return the server that a path names."""
     return await compute.read(caller_of(call), servers.find, call.path["server_id"])
 
@@ -150,12 +151,12 @@ async def with_owners_quotas(compute: Compute, call: Call[Any]) -> Caller:
     return replace(caller_of(call), quotas=await compute.quotas(server["project_id"]))
 
 
-def links(call: Call[Any], path: str) -> list[Ref]:
+def links(call: Call[Any], path: str) -> list[Json]:
     """Return the addresses of something: of this version of the API, and for good."""
     return links_below(call.url(""), path)
 
 
-def links_below(root: str, path: str) -> list[Ref]:
+def links_below(root: str, path: str) -> list[Json]:
     """Return `links` for one of many things, given the URL of the service."""
     return [
         {"rel": "self", "href": f"{root}{VERSION}/{path}"},
@@ -165,7 +166,7 @@ def links_below(root: str, path: str) -> list[Ref]:
 
 def next_links(
     call: Call[Any], name: str, rows: Sequence[Mapping[str, object]], key: str = "id"
-) -> Ref:
+) -> Json:
     """Return the way to the next page of a listing, if this one is full."""
     if len(rows) < call.page.limit:
         return {}

@@ -11,7 +11,9 @@ from pydantic import AfterValidator, Field, RootModel
 from sqlalchemy import ColumnElement
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, enclosed
+from atoll.json_types import Json
+from atoll.sql.transaction import Caller
+from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import EMPTY_IS_NULL, Amount, Body, Count, Key, Name, Text, Versions
 from compute.api.calls import (
     Query,
@@ -26,10 +28,9 @@ from compute.api.calls import (
     route,
     since,
 )
+from compute.facade import Compute
 from compute.service import flavors
-from compute.service.compute import Compute
 from compute.service.flavors import FLAVORS
-from compute.service.work import Caller, Ref
 
 _SORT = {
     **{name: name for name in ("id", "name", "vcpus", "created_at", "description", "rxtx_factor")},
@@ -85,12 +86,12 @@ class ProjectAccess(Body):
     tenant: Annotated[str, Field(min_length=1, max_length=64)]
 
 
-def _summary(call: Call[Any], row: Ref) -> Ref:
+def _summary(call: Call[Any], row: Json) -> Json:
     shown = {"id": row["id"], "name": row["name"], "links": links(call, f"flavors/{row['id']}")}
     return shown | since(call, 55, description=row["description"] or None)
 
 
-def show(call: Call[Any], row: Ref) -> Ref:
+def show(call: Call[Any], row: Json) -> Json:
     """Return a flavor as Nova shows it."""
     return {
         **_summary(call, row),
@@ -107,20 +108,20 @@ def show(call: Call[Any], row: Ref) -> Ref:
     }
 
 
-async def list_flavors(compute: Compute, call: Call[None]) -> Json:
+async def list_flavors(compute: Compute, call: Call[None]) -> ResponseBody:
     """List flavors."""
     rows = await _find(compute, call)
     shown = [_summary(call, row) for row in rows]
     return {"flavors": shown, **next_links(call, "flavors", rows)}
 
 
-async def list_details(compute: Compute, call: Call[None]) -> Json:
+async def list_details(compute: Compute, call: Call[None]) -> ResponseBody:
     """List flavors in full."""
     rows = await _find(compute, call)
     return {"flavors": [show(call, row) for row in rows], **next_links(call, "flavors", rows)}
 
 
-async def _find(compute: Compute, call: Call[None]) -> list[Ref]:
+async def _find(compute: Compute, call: Call[None]) -> list[Json]:
     caller = caller_of(call)
     page = replace(call.page, sort=tuple((_SORT[name], way) for name, way in call.page.sort))
     return await compute.read(caller, flavors.list_flavors, page, *_conditions(call, caller))
@@ -135,13 +136,13 @@ def _conditions(call: Call[None], caller: Caller) -> Iterator[ColumnElement[bool
     yield FLAVORS.c.disk_gib >= number(call, "minDisk")
 
 
-async def get_flavor(compute: Compute, call: Call[None]) -> Json:
+async def get_flavor(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show a flavor."""
     row = await compute.read(caller_of(call), flavors.get, call.path["flavor_id"])
     return {"flavor": show(call, row)}
 
 
-async def create_flavor(compute: Compute, call: Call[Any]) -> Json:
+async def create_flavor(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Create a flavor."""
     told: NewFlavor = call.body.flavor
     row = {
@@ -159,31 +160,31 @@ async def create_flavor(compute: Compute, call: Call[Any]) -> Json:
     return {"flavor": show(call, await compute.write(caller_of(call), flavors.create, row))}
 
 
-async def update_flavor(compute: Compute, call: Call[Any]) -> Json:
+async def update_flavor(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Change the description of a flavor."""
     what = call.path["flavor_id"], asked(call).description or ""
     return {"flavor": show(call, await compute.write(caller_of(call), flavors.describe, *what))}
 
 
-async def delete_flavor(compute: Compute, call: Call[None]) -> Json:
+async def delete_flavor(compute: Compute, call: Call[None]) -> ResponseBody:
     """Delete a flavor."""
     await compute.write(caller_of(call), flavors.remove, call.path["flavor_id"])
     return None
 
 
-async def list_specs(compute: Compute, call: Call[None]) -> Json:
+async def list_specs(compute: Compute, call: Call[None]) -> ResponseBody:
     """List the extra specs of a flavor."""
     row = await compute.read(caller_of(call), flavors.get, call.path["flavor_id"])
     return {"extra_specs": row["extra_specs"]}
 
 
-async def get_spec(compute: Compute, call: Call[None]) -> Json:
+async def get_spec(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show an extra spec of a flavor."""
     row = await compute.read(caller_of(call), flavors.get, call.path["flavor_id"])
     return {call.path["key"]: flavors.spec(row, call.path["key"])}
 
 
-async def set_specs(compute: Compute, call: Call[Any]) -> Json:
+async def set_specs(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Add extra specs to a flavor, or set the one that the path names."""
     specs = item_of(call, asked(call)) if "key" in call.path else asked(call)
     for key in specs.keys() & since(call, 86, **_SPECS):
@@ -195,33 +196,33 @@ async def set_specs(compute: Compute, call: Call[Any]) -> Json:
     return specs if "key" in call.path else {"extra_specs": specs}
 
 
-async def delete_spec(compute: Compute, call: Call[None]) -> Json:
+async def delete_spec(compute: Compute, call: Call[None]) -> ResponseBody:
     """Delete an extra spec of a flavor."""
     names = call.path["flavor_id"], call.path["key"]
     await compute.write(caller_of(call), flavors.remove_spec, *names)
     return None
 
 
-async def list_access(compute: Compute, call: Call[None]) -> Json:
+async def list_access(compute: Compute, call: Call[None]) -> ResponseBody:
     """List the projects that see a flavor which is not public."""
     return await _show_access(compute, call)
 
 
-async def add_access(compute: Compute, call: Call[Any]) -> Json:
+async def add_access(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Let a project see a flavor."""
     tenant = call.body.addTenantAccess.tenant
     await compute.write(caller_of(call), flavors.admit, call.path["flavor_id"], tenant)
     return await _show_access(compute, call)
 
 
-async def remove_access(compute: Compute, call: Call[Any]) -> Json:
+async def remove_access(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Let a project see a flavor no longer."""
     tenant = call.body.removeTenantAccess.tenant
     await compute.write(caller_of(call), flavors.shut_out, call.path["flavor_id"], tenant)
     return await _show_access(compute, call)
 
 
-async def _show_access(compute: Compute, call: Call[Any]) -> Json:
+async def _show_access(compute: Compute, call: Call[Any]) -> ResponseBody:
     flavor_id = call.path["flavor_id"]
     found = await compute.read(caller_of(call), flavors.projects, flavor_id)
     return {"flavor_access": [{"flavor_id": flavor_id, "tenant_id": one} for one in found]}

@@ -7,8 +7,9 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.listing import ALL
-from atoll.web import Call, Json, enclosed
+from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import Body, Count, Name, Versions
 from compute.api.calls import (
     Query,
@@ -21,9 +22,9 @@ from compute.api.calls import (
     until,
     with_quotas,
 )
+from compute.facade import Compute
 from compute.service import groups
-from compute.service.compute import Compute
-from compute.service.work import Ref, Work
+from compute.service.transaction import Transaction
 
 Policy = Literal["affinity", "anti-affinity", "soft-affinity", "soft-anti-affinity"]
 
@@ -43,32 +44,32 @@ class NewGroup(Body):
     rules: Annotated[Rules, Versions(64)] = Field(default_factory=Rules)
 
 
-def _show(work: Work, call: Call[Any], row: Ref) -> Ref:
+def _show(tx: Transaction, call: Call[Any], row: Json) -> Json:
     rules = {"max_server_per_host": row["per_host_max"]} if row["per_host_max"] else {}
     return {
         "id": row["id"],
         "name": row["name"],
-        "members": groups.members(work, row["id"]),
+        "members": groups.members(tx, row["id"]),
         **since(call, 13, project_id=row["project_id"], user_id=row["user_id"]),
         **until(call, 63, policies=[row["policy"]], metadata={}),
         **since(call, 64, policy=row["policy"], rules=rules),
     }
 
 
-async def list_groups(compute: Compute, call: Call[None]) -> Json:
+async def list_groups(compute: Compute, call: Call[None]) -> ResponseBody:
     """List server groups."""
     caller = caller_of(call)
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         rows = groups.list_groups(
             transaction, ALL, of_all=caller.is_admin and flag(call, "all_projects")
         )
         return [_show(transaction, call, row) for row in page_of(call, rows)]
 
-    return {"server_groups": await compute.read(caller, work)}
+    return {"server_groups": await compute.read(caller, run)}
 
 
-async def create_group(compute: Compute, call: Call[Any]) -> Json:
+async def create_group(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Create a server group."""
     told = asked(call)
     (policy,), per_host_max = told.policies or (told.policy,), told.rules.max_server_per_host
@@ -77,19 +78,19 @@ async def create_group(compute: Compute, call: Call[Any]) -> Json:
     if per_host_max and policy != "anti-affinity":
         raise InvalidError("Only anti-affinity policy supports rules.")
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         return _show(transaction, call, groups.create(transaction, told.name, policy, per_host_max))
 
-    return {"server_group": await compute.write(await with_quotas(compute, caller_of(call)), work)}
+    return {"server_group": await compute.write(await with_quotas(compute, caller_of(call)), run)}
 
 
-async def get_group(compute: Compute, call: Call[None]) -> Json:
+async def get_group(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show a server group."""
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         return _show(transaction, call, groups.get(transaction, call.path["server_group_id"]))
 
-    return {"server_group": await compute.read(caller_of(call), work)}
+    return {"server_group": await compute.read(caller_of(call), run)}
 
 
 async def delete_group(compute: Compute, call: Call[None]) -> None:

@@ -10,8 +10,9 @@ from pydantic import Field
 from starlette.responses import Response
 
 from atoll.failures import ForbiddenError, InvalidError
+from atoll.json_types import Json
 from atoll.listing import ALL
-from atoll.web import Call, Json, enclosed
+from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import Body, Name, Versions
 from compute.api.calls import (
     Query,
@@ -26,11 +27,10 @@ from compute.api.calls import (
     since,
     with_quotas,
 )
+from compute.facade import Compute
 from compute.model import KeyPairRow
 from compute.service import key_pairs
 from compute.service.certificates import Authority
-from compute.service.compute import Compute
-from compute.service.work import Ref
 
 
 class NewKeyPair(Body):
@@ -51,12 +51,12 @@ def _owner(call: Call[Any], named: str = "") -> str:
     return user_id
 
 
-def _show(call: Call[Any], row: KeyPairRow, **more: str) -> Ref:
+def _show(call: Call[Any], row: KeyPairRow, **more: str) -> Json:
     shown = {"name": row["name"], "public_key": row["public_key"]}
     return shown | {"fingerprint": row["fingerprint"], **more} | since(call, 2, type=row["kind"])
 
 
-async def list_key_pairs(compute: Compute, call: Call[None]) -> Json:
+async def list_key_pairs(compute: Compute, call: Call[None]) -> ResponseBody:
     """List key pairs."""
     every = await compute.read(caller_of(call), key_pairs.list_keys, _owner(call), ALL)
     rows = page_of(call, sorted(every, key=lambda row: str(row["name"])), "name")
@@ -80,7 +80,7 @@ async def create_key_pair(compute: Compute, call: Call[Any]) -> Response:
     return answer({"keypair": shown}, 201 if call.version.minor >= 2 else 200)
 
 
-async def get_key_pair(compute: Compute, call: Call[None]) -> Json:
+async def get_key_pair(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show a key pair."""
     row = await compute.read(
         caller_of(call), key_pairs.get, _owner(call), call.path["keypair_name"]
@@ -107,14 +107,14 @@ async def delete_key_pair(compute: Compute, call: Call[None]) -> Response:
     return answer(None, 204 if call.version.minor >= 2 else 202)
 
 
-async def get_authority(compute: Compute, call: Call[None]) -> Json:
+async def get_authority(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the certificate of the authority that signs key pairs of the type x509."""
     call.allow()
     data = Authority(compute.cloud, compute.authority_key).certificate()
     return {"certificate": {"data": data, "private_key": None}}
 
 
-async def get_bundle_certificate(compute: Compute, call: Call[None]) -> Json:
+async def get_bundle_certificate(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the certificate for which bundles of images are encrypted."""
     call.allow()
     key = (await compute.bundle_key.get()).public_key()

@@ -9,14 +9,14 @@ from pydantic import Field, create_model
 
 from atoll.failures import InvalidError
 from atoll.quotas import below_usage, quota_details
-from atoll.web import Call, Json, enclosed
+from atoll.sql.transaction import SYSTEM
+from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import Body
 from compute.api.calls import Query, asked, route, until
 from compute.errors import MissingError
+from compute.facade import Compute
 from compute.service import quotas
-from compute.service.compute import Compute
 from compute.service.quotas import QUOTAS
-from compute.service.work import ITSELF
 from identity.service import limits
 
 _OF_NETWORKS = {
@@ -78,12 +78,12 @@ async def _limits(
         theirs = await compute.neighbours.identity.quotas("network", project_id)
         found |= {name: theirs.get(other, -1) for name, other in _OF_NETWORKS.items()}
     if user_id:
-        found |= await compute.read(ITSELF, quotas.of_user, project_id, user_id)
+        found |= await compute.read(SYSTEM, quotas.of_user, project_id, user_id)
     return {name: found[name] for name in names}
 
 
 async def _used(compute: Compute, call: Call[Any], project_id: str) -> Mapping[str, int]:
-    found = await compute.read(ITSELF, quotas.used, project_id, _user(call))
+    found = await compute.read(SYSTEM, quotas.used, project_id, _user(call))
     if "floating_ips" in _names(call):
         found |= await compute.neighbours.networks.used(project_id)
     return found
@@ -94,7 +94,7 @@ def _project(call: Call[Any]) -> str:
     return call.path["project_id"]
 
 
-async def get_limits(compute: Compute, call: Call[None]) -> Json:
+async def get_limits(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show what the project may have, and has."""
     project_id = call.request.query_params.get("tenant_id", call.caller.project_id)
     call.allow(project=project_id)
@@ -107,7 +107,7 @@ async def get_limits(compute: Compute, call: Call[None]) -> Json:
     return {"limits": {"rate": [], "absolute": absolute}}
 
 
-async def get_quotas(compute: Compute, call: Call[None]) -> Json:
+async def get_quotas(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the quotas of a project, or of a user in it."""
     project_id = _project(call)
     return {
@@ -115,12 +115,12 @@ async def get_quotas(compute: Compute, call: Call[None]) -> Json:
     }
 
 
-async def get_default_quotas(compute: Compute, call: Call[None]) -> Json:
+async def get_default_quotas(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the quotas of projects that have none of their own."""
     return {"quota_set": {"id": _project(call), **await _limits(compute, call, "")}}
 
 
-async def get_quota_details(compute: Compute, call: Call[None]) -> Json:
+async def get_quota_details(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the quotas of a project, and what of them is used."""
     project_id = _project(call)
     limit, has = (
@@ -143,7 +143,7 @@ def _by_service(wanted: Mapping[str, int]) -> dict[str, dict[str, int]]:
     return {"compute": ours, **({"network": theirs} if theirs else {})}
 
 
-async def set_quotas(compute: Compute, call: Call[Any]) -> Json:
+async def set_quotas(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Set quotas of a project, or of a user in it; below what is used only with `force`."""
     project_id, user_id, wanted = _project(call), _user(call), _wanted(call)
     has = await _used(compute, call, project_id)
@@ -157,7 +157,7 @@ async def set_quotas(compute: Compute, call: Call[Any]) -> Json:
         if user_id and name not in quotas.COUNTED:
             raise InvalidError(f"The quota {name} is set for a whole project, not for a user.")
     if user_id:
-        await compute.write(ITSELF, quotas.set_of_user, project_id, user_id, wanted)
+        await compute.write(SYSTEM, quotas.set_of_user, project_id, user_id, wanted)
     else:
         for kind, some in _by_service(wanted).items():
             await compute.neighbours.identity.write(limits.set_of_project, kind, project_id, some)
@@ -166,12 +166,12 @@ async def set_quotas(compute: Compute, call: Call[Any]) -> Json:
 
 async def reset_quotas(compute: Compute, call: Call[None]) -> None:
     """Give a project the default quotas, or a user those of the project."""
-    await compute.write(ITSELF, quotas.reset_users, _project(call), _user(call))
+    await compute.write(SYSTEM, quotas.reset_users, _project(call), _user(call))
     if not _user(call):
         await compute.neighbours.identity.write(limits.reset_project, "compute", _project(call))
 
 
-async def get_quota_class(compute: Compute, call: Call[Any]) -> Json:
+async def get_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Show the default quotas; there is no other class than `default`."""
     call.allow()
     if call.path["class_id"] != "default":
@@ -179,7 +179,7 @@ async def get_quota_class(compute: Compute, call: Call[Any]) -> Json:
     return {"quota_class_set": {"id": "default", **await _limits(compute, call, "")}}
 
 
-async def set_quota_class(compute: Compute, call: Call[Any]) -> Json:
+async def set_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Set the default quotas."""
     await get_quota_class(compute, call)
     for kind, some in _by_service(_wanted(call)).items():

@@ -13,43 +13,43 @@ from atoll.bus import Body, Message
 from atoll.cluster import read_cluster
 from atoll.errors import RefusedError
 from atoll.failures import InvalidError
+from atoll.sql.transaction import SYSTEM
 from atoll.web import CatalogEntry, Duty, Service, ServiceContext
 from atoll.web.errors import FAULT_NAMES, fault_body
 from compute.api import flavors, fleet, groups, key_pairs, limits, proxies, servers, usage, versions
 from compute.api.calls import VERSION
 from compute.api.permissions import PERMISSIONS
-from compute.metadata.answering import AGENTS
+from compute.facade import Compute, Neighbours
+from compute.metadata.handler import AGENTS
 from compute.model import SCHEMA
-from compute.report import parse
+from compute.protocol.reports import parse
 from compute.service import duties
-from compute.service.compute import Compute, Neighbours
 from compute.service.flavors import prepare
-from compute.service.purging import purge
+from compute.service.purge import purge
 from compute.service.quotas import QUOTAS
 from compute.service.sagas import (
-    building,
-    evacuating,
+    attach,
+    create,
+    delete,
+    evacuate,
     live_migration,
-    plugging,
-    rebuilding,
-    removing,
-    rescuing,
-    resizing,
-    shelving,
+    rebuild,
+    rescue,
+    resize,
+    shelve,
     snapshots,
 )
-from compute.service.sagas.running import RESUME_INTERVAL_S, Runner
-from compute.service.work import ITSELF
-from volume.wanted import EXTENDED
+from compute.service.sagas.base import RESUME_INTERVAL_S, Runner
+from volume.protocol import EXTENDED
 
 _SUBJECTS = (versions, servers, flavors, key_pairs, groups, limits, usage, fleet, proxies)
 ROUTES = tuple(route for subject in _SUBJECTS for route in subject.ROUTES)
 SAGAS = (
-    *(building.BUILD, rebuilding.REBUILD, removing.REMOVE, plugging.PLUG, plugging.UNPLUG),
+    *(create.BUILD, rebuild.REBUILD, delete.REMOVE, attach.PLUG, attach.UNPLUG),
     *(snapshots.SNAPSHOT, snapshots.BY_REFERENCE, snapshots.BACKUP),
-    *(resizing.RESIZE, resizing.GROW, resizing.REVERT),
-    *(live_migration.MIGRATE, evacuating.EVACUATE, evacuating.RECOVER),
-    *(shelving.SHELVE, shelving.OFFLOAD, shelving.UNSHELVE, rescuing.RESCUE, rescuing.UNRESCUE),
+    *(resize.RESIZE, resize.GROW, resize.REVERT),
+    *(live_migration.MIGRATE, evacuate.EVACUATE, evacuate.RECOVER),
+    *(shelve.SHELVE, shelve.OFFLOAD, shelve.UNSHELVE, rescue.RESCUE, rescue.UNRESCUE),
 )
 _FAULT_NAMES = {**FAULT_NAMES, 415: "badMediaType", 501: "notImplemented"}
 
@@ -65,7 +65,7 @@ async def answer(compute: Compute, message: Message) -> Body:
 
 async def _hear_of_growth(compute: Compute, message: Message) -> None:
     told = {name: message.body[name] for name in ("server_id", "volume_id", "size_gib")}
-    await compute.write(ITSELF, plugging.note_growth, **told)
+    await compute.write(SYSTEM, attach.note_growth, **told)
 
 
 async def _begin_with_flavors(_context: ServiceContext, _compute: Compute) -> None:
@@ -98,7 +98,7 @@ def service(
             grown = partial(_hear_of_growth, compute)
             await nursery.start(context.bus.listen, "compute-volumes", EXTENDED, grown)
             await begin(context, compute)
-            await compute.write(ITSELF, prepare)
+            await compute.write(SYSTEM, prepare)
             yield compute
             nursery.cancel_scope.cancel()
 

@@ -10,22 +10,23 @@ from itertools import groupby
 from sqlalchemy import ColumnElement, or_, select
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.listing import ALL
+from atoll.sql.transaction import SYSTEM
 from atoll.times import format_time_ms
-from atoll.web import Call, Json
+from atoll.web import Call, ResponseBody
 from compute.api.calls import Query, caller_of, flag, moment, next_links, parse_ms, route, since
 from compute.errors import MissingError
+from compute.facade import Compute
 from compute.service import servers
-from compute.service.compute import Compute
-from compute.service.fleet import hosts
+from compute.service.hosts import hosts
 from compute.service.servers import SERVERS
-from compute.service.work import ITSELF, Ref
 
 _HOUR_MS = 3_600_000
 _MONTH_MS = 30 * 24 * _HOUR_MS
 
 
-async def list_usage(compute: Compute, call: Call[None]) -> Json:
+async def list_usage(compute: Compute, call: Call[None]) -> ResponseBody:
     """List how long projects had servers."""
     call.allow()
     usages, rows = await _find(compute, call)
@@ -35,7 +36,7 @@ async def list_usage(compute: Compute, call: Call[None]) -> Json:
     return {"tenant_usages": usages, **since(call, 40, **next_links(call, "tenant_usages", rows))}
 
 
-async def get_usage(compute: Compute, call: Call[None]) -> Json:
+async def get_usage(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show how long a project had servers."""
     call.allow(project=call.path["project_id"])
     usages, rows = await _find(compute, call, SERVERS.c.project_id == call.path["project_id"])
@@ -45,7 +46,7 @@ async def get_usage(compute: Compute, call: Call[None]) -> Json:
 
 async def _find(
     compute: Compute, call: Call[None], *conditions: ColumnElement[bool]
-) -> tuple[list[Ref], list[Ref]]:
+) -> tuple[list[Json], list[Json]]:
     """Return the usage of projects, by default in the last thirty days, and their servers."""
     query, now_ms = call.request.query_params, compute.now_ms()
     if call.request.url.path.endswith("/"):
@@ -62,7 +63,7 @@ async def _find(
     )
     page = replace(call.page if call.version.minor >= 40 else ALL, sort=(("project_id", False),))
     wanted = select(SERVERS).where(*overlaps, *conditions)
-    rows = await compute.read(ITSELF, servers.list_servers, page, wanted)
+    rows = await compute.read(SYSTEM, servers.list_servers, page, wanted)
     shown = (_server(row, begin_ms, end_ms) for row in rows)
     period = {"start": moment(max(1, begin_ms)), "stop": moment(end_ms)}
     return [
@@ -70,7 +71,7 @@ async def _find(
     ], rows
 
 
-def _sum(shown: Sequence[Ref]) -> Ref:
+def _sum(shown: Sequence[Json]) -> Json:
     """Return what a project used, as Nova sums it up."""
     return {
         "tenant_id": shown[0]["tenant_id"],
@@ -83,7 +84,7 @@ def _sum(shown: Sequence[Ref]) -> Ref:
     }
 
 
-def _server(row: Ref, begin_ms: int, end_ms: int) -> Ref:
+def _server(row: Json, begin_ms: int, end_ms: int) -> Json:
     launched_ms, flavor = parse_ms(row["launched_at"]), row["flavor"]
     ended_ms = parse_ms(row["deleted_at"]) if row["deleted_at"] else end_ms
     return {
@@ -102,7 +103,7 @@ def _server(row: Ref, begin_ms: int, end_ms: int) -> Ref:
     }
 
 
-async def get_audit_log(compute: Compute, call: Call[None]) -> Json:
+async def get_audit_log(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show that no host ran a monthly audit, as Nova does by default; metering counts usage."""
     names = [host["name"] for host in await compute.read(caller_of(call), hosts.list_hosts)]
     before_ms = parse_ms(call.path["before"]) if call.path else compute.now_ms()

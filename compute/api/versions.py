@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 
-from atoll.web import Call, Json, Microversion, Microversions, Route
+from atoll.json_types import Json
+from atoll.web import Call, Microversion, Microversions, ResponseBody, Route
 from compute.api.calls import VERSION
 from compute.errors import MissingError
-from compute.service.compute import Compute
-from compute.service.work import Ref
+from compute.facade import Compute
 
 MICROVERSIONS = Microversions(
     "compute", Microversion(2, 1), Microversion(2, 96), "x-openstack-nova-api-version"
@@ -64,12 +64,12 @@ def canonical_path(path: str) -> str:
     return _ROOT.sub(VERSION, path)
 
 
-def _legacy_version(call: Call[None]) -> Ref:
+def _legacy_version(call: Call[None]) -> Json:
     own = {"id": "v2.0", "status": "DEPRECATED", "version": "", "min_version": ""}
     return _version(call) | own | {"links": [{"rel": "self", "href": call.url(f"{_LEGACY}/")}]}
 
 
-def _version(call: Call[None]) -> Ref:
+def _version(call: Call[None]) -> Json:
     return {
         "id": "v2.1",
         "status": "CURRENT",
@@ -80,33 +80,33 @@ def _version(call: Call[None]) -> Ref:
     }
 
 
-async def list_versions(_compute: Compute, call: Call[None]) -> Json:
+async def list_versions(_compute: Compute, call: Call[None]) -> ResponseBody:
     """List the versions of the API."""
     return {"versions": [_legacy_version(call), _version(call)]}
 
 
-async def get_version(_compute: Compute, call: Call[None]) -> Json:
+async def get_version(_compute: Compute, call: Call[None]) -> ResponseBody:
     """Show this version of the API."""
     return _in_full(_version(call), "2.1")
 
 
-async def get_legacy_version(_compute: Compute, call: Call[None]) -> Json:
+async def get_legacy_version(_compute: Compute, call: Call[None]) -> ResponseBody:
     """Show v2.0, which is another name of microversion 2.1."""
     return _in_full(_legacy_version(call), "2")
 
 
-def _in_full(version: Ref, number: str) -> Ref:
+def _in_full(version: Json, number: str) -> Json:
     kind = f"application/vnd.openstack.compute+json;version={number}"
     return {"version": {**version, "media-types": [{"base": "application/json", "type": kind}]}}
 
 
-async def list_extensions(_compute: Compute, call: Call[None]) -> Json:
+async def list_extensions(_compute: Compute, call: Call[None]) -> ResponseBody:
     """List the extensions of the API."""
     call.allow()
     return {"extensions": [_extension(alias) for alias in EXTENSIONS]}
 
 
-async def get_extension(_compute: Compute, call: Call[None]) -> Json:
+async def get_extension(_compute: Compute, call: Call[None]) -> ResponseBody:
     """Show an extension of the API."""
     call.allow()
     alias = call.path["alias"]
@@ -115,7 +115,7 @@ async def get_extension(_compute: Compute, call: Call[None]) -> Json:
     return {"extension": _extension(alias)}
 
 
-def _extension(alias: str) -> Ref:
+def _extension(alias: str) -> Json:
     return {
         "alias": alias,
         "name": EXTENSIONS[alias],

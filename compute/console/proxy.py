@@ -8,16 +8,16 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import trio
 
 from atoll.failures import ConflictError, UnavailableError
+from atoll.sql.transaction import SYSTEM
 from atoll.world import Stream, World
 from atoll.world.tls import TlsContext
-from compute.agent.door import knock
+from compute.agent.listener import knock
 from compute.console.tokens import Access, read_token
 from compute.driver.interface import Console
-from compute.questions import Questions
+from compute.driver.streams import Buffered, splice
+from compute.facade import Compute
 from compute.service import servers
-from compute.service.compute import Compute
-from compute.service.work import ITSELF
-from compute.streams import Buffered, splice
+from compute.service.agent_rpc import Questions
 
 
 class Proxy:
@@ -51,7 +51,7 @@ class Proxy:
         Raises:
             Failure: the server is gone or off, or its host cannot be reached.
         """
-        server = await self._compute.read(ITSELF, servers.find, access.server_id)
+        server = await self._compute.read(SYSTEM, servers.find, access.server_id)
         if not server["host"]:
             raise ConflictError(f"Instance {access.server_id} is on no host.")
         questions = Questions(self._compute.ask_host, server["host"], access.server_id)

@@ -56,10 +56,8 @@ def console_url(key: bytes, origin: str, console: Console, server_id: str, now_s
     """Return a console's URL as Nova has it: a page for VNC, a WebSocket for the serial line.
 
     Args:
-        key: of the cloud.
         origin: where the user reaches its services, such as "https://cloud.example.org".
         console: which one.
-        server_id: of the server.
         now_s: the time, in seconds since 1970.
     """
     path = f"{SERVICE}/{console}?token={new_token(key, Access(server_id, console), now_s)}"

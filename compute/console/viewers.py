@@ -16,7 +16,7 @@ from atoll.world import Stream
 from atoll.world.tls import TlsContext, secure
 from compute.console.proxy import Proxy
 from compute.driver.interface import Console
-from compute.streams import Buffered, splice
+from compute.driver.streams import Buffered, splice
 
 LOGIN_DEADLINE_S = 120.0
 _RFB = b"RFB 003.008\n"

@@ -13,8 +13,8 @@ from enum import StrEnum
 from typing import Protocol, runtime_checkable
 
 from atoll.world import Stream
-from compute.streams import Buffered
-from compute.wanted import MEMORY_STEP_MIB, Disk, Guest
+from compute.driver.streams import Buffered
+from compute.protocol.desired_state import MEMORY_STEP_MIB, Disk, Guest
 
 NO_AGENT = "it has no guest agent; its image needs hw_qemu_guest_agent=yes"
 GROWTH_MAX = 8
@@ -30,11 +30,7 @@ def room_to_grow(guest: Guest) -> tuple[int, int]:
 
 
 class DriverError(Exception):
-    """A guest could not be dealt with; the host, its QEMU or a disk is at fault.
-
-    Attributes:
-        guest_id: of the guest.
-    """
+    """A guest could not be dealt with; the host, its QEMU or a disk is at fault."""
 
     def __init__(self, guest_id: str, reason: str) -> None:
         self.guest_id = guest_id
@@ -136,9 +132,7 @@ class Host:
         accelerator: "kvm", or "tcg" for emulation.
         cpu: the model that guests see.
         vcpus: processors of the host.
-        memory_mib: of the host.
         booted_s: when it booted, in seconds since 1970.
-        features: of its driver.
         address: "host:port" where its agent takes migrations and serves consoles.
         is_stopping: whether its agent shuts all guests down.
     """
@@ -171,12 +165,10 @@ class Diagnostics:
     """What a guest has used since its process began.
 
     Attributes:
-        uptime_s: of the process.
         cpu_times_ns: of each processor.
         memory_mib: that it has.
         memory_used_mib: of the host's.
         disks: by their ids.
-        macs: of its interfaces.
     """
 
     uptime_s: int

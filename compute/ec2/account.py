@@ -19,19 +19,19 @@ from atoll.sql import Database
 from atoll.sql.transaction import Caller
 from atoll.world import World
 from compute.ec2 import records
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.forms import Listed, TagSpecification
 from compute.ec2.ids import Id, Kind, ShortIds
 from compute.ec2.listing import Listing, Shown, narrow, page, pick
 from compute.ec2.records import Fact
-from compute.service.compute import Compute
-from compute.service.work import Work as ComputeWork
-from image.asking import Images
-from net.service.net import Net
-from net.service.work import Work as NetWork
+from compute.facade import Compute
+from compute.service.transaction import Transaction as ComputeWork
+from image.facade import Images
+from net.facade import Net
+from net.service.transaction import Transaction as NetWork
 from storage.auth.account_ids import account_id
-from volume.service.work import Work as VolumeWork
-from volume.volumes import Volumes
+from volume.facade import Volumes
+from volume.service.transaction import Transaction as VolumeWork
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -44,7 +44,6 @@ class Ec2:
     """The services behind EC2's API, and its own tables.
 
     Attributes:
-        database: of the tables.
         ids: the short ids.
         compute: servers, their sizes and keys.
         images: what servers are made of.
@@ -77,8 +76,6 @@ class Account:
     Attributes:
         ec2: the services.
         user_id: who asks.
-        project_id: of the project.
-        request_id: of the request.
         require: checks permissions of the native services; see `Call.require`.
     """
 
@@ -227,11 +224,11 @@ class Account:
     async def forget(self, short_id: str, resource_id: str = "", *names: Fact) -> None:
         """Forget the tags of a resource that is gone, and some facts."""
 
-        def work(connection: Connection) -> None:
+        def run(connection: Connection) -> None:
             records.remove_tags(connection, self.project_id, [short_id])
             records.forget(connection, [resource_id], *names)
 
-        await self.ec2.database.write(work)
+        await self.ec2.database.write(run)
 
 
 def named(name: str | None) -> Mapping[str, str]:
@@ -245,7 +242,6 @@ def tags_for(
     """Return the tags that a request has for new resources of a kind.
 
     Args:
-        kind: of the resources.
         specifications: from the request.
         others: kinds that the request may also tag.
 
@@ -258,7 +254,7 @@ def tags_for(
             told = (
                 f"'{one.resource_type}' is not a valid taggable resource type for this operation."
             )
-            raise Refusal("InvalidParameterValue", told)
+            raise Ec2Error("InvalidParameterValue", told)
         if one.resource_type == kind.name:
             found |= {tag.key: tag.value for tag in one.tag}
     return found

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from typing import Any
 
+from atoll.json_types import Json
+from compute.clients.networks import Port
 from compute.ec2.account import Account, tags_for
-from compute.ec2.errors import Refusal, wrong_value
+from compute.ec2.errors import Ec2Error, wrong_value
 from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
 from compute.ec2.ids import ADDRESS, ASSOCIATION, INSTANCE, INTERFACE, Id, missing
 from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
-from compute.networks import Port
 from compute.service import interfaces, servers
-from net.service import floating
-from net.service.floating import FLOATING_IPS
+from net.service import floating_ips
+from net.service.floating_ips import FLOATING_IPS
 from net.service.networks import NETWORKS
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 ADDRESSES = Listing(
     id="allocationId",
@@ -27,15 +28,15 @@ ADDRESSES = Listing(
 )
 
 
-def external_network(work: Work) -> str:
+def external_network(tx: Transaction) -> str:
     """Return the network that leads outside: the default one, or else the oldest.
 
     Raises:
         Refusal: there is none.
     """
-    found = [row for row in NETWORKS.list(work) if row["is_external"]]
+    found = [row for row in NETWORKS.list(tx) if row["is_external"]]
     if not found:
-        raise Refusal("InsufficientAddressCapacity", "This cloud has no external network.")
+        raise Ec2Error("InsufficientAddressCapacity", "This cloud has no external network.")
     first = min(found, key=lambda row: (not row["is_default"], row["created_at"], row["id"]))
     return str(first["id"])
 
@@ -43,16 +44,16 @@ def external_network(work: Work) -> str:
 async def show_addresses(account: Account) -> list[Shown]:
     """Return the project's addresses as EC2 shows them."""
 
-    def work(transaction: Work) -> list[Ref]:
-        return floating.show(transaction, FLOATING_IPS.list(transaction))
+    def run(transaction: Transaction) -> list[Json]:
+        return floating_ips.show(transaction, FLOATING_IPS.list(transaction))
 
-    rows = await account.read_net(work)
+    rows = await account.read_net(run)
     port_ids = [row["port_id"] for row in rows if row["port_id"]]
     attached = await account.read_compute(interfaces.of_ports, account.project_id, port_ids)
     return [_show(account, row, attached.get(row["port_id"])) for row in rows]
 
 
-def _show(account: Account, row: Ref, interface: Ref | None) -> Shown:
+def _show(account: Account, row: Json, interface: Json | None) -> Shown:
     shown: dict[str, Any] = {
         "allocationId": Id(ADDRESS, row["id"]),
         "publicIp": row["floating_ip_address"],
@@ -83,7 +84,7 @@ async def describe_addresses(account: Account, asked: DescribeAddresses) -> Answ
     shown = await show_addresses(account)
     for ip in asked.public_ip:
         if ip not in [one["publicIp"] for one in shown]:
-            raise Refusal("InvalidAddress.NotFound", f"Address '{ip}' not found.")
+            raise Ec2Error("InvalidAddress.NotFound", f"Address '{ip}' not found.")
     if asked.public_ip:
         shown = [one for one in shown if one["publicIp"] in asked.public_ip]
     page, _ = await account.select(shown, asked.allocation_id, asked, ADDRESSES)
@@ -102,11 +103,11 @@ async def allocate_address(account: Account, asked: AllocateAddress) -> Answer:
         raise wrong_value(asked.domain, "Domain", "It must be vpc.")
     tags = tags_for(ADDRESS, asked.tag_specification)
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         about = {"floating_network_id": external_network(transaction)}
-        return floating.create(transaction, {**about, "project_id": account.project_id})
+        return floating_ips.create(transaction, {**about, "project_id": account.project_id})
 
-    row = await account.write_net(work)
+    row = await account.write_net(run)
     await account.tag(ADDRESS, [row["id"]], tags)
     return {
         "allocationId": Id(ADDRESS, row["id"]),
@@ -122,18 +123,18 @@ class _One(Asked):
     public_ip: Text = ""
 
 
-async def _find(account: Account, allocation_id: str, public_ip: str) -> Ref:
+async def _find(account: Account, allocation_id: str, public_ip: str) -> Json:
     """Return the floating IP that a request names."""
     if bool(allocation_id) == bool(public_ip):
         told = "The request must contain either AllocationId or PublicIp."
-        raise Refusal("MissingParameter", told)
+        raise Ec2Error("MissingParameter", told)
     uuid = await account.find(ADDRESS, allocation_id) if allocation_id else ""
     for row in await account.read_net(FLOATING_IPS.list):
         if uuid == row["id"] or public_ip == row["floating_ip_address"]:
             return row
     if allocation_id:
         raise missing(ADDRESS, allocation_id)
-    raise Refusal("InvalidAddress.NotFound", f"Address '{public_ip}' not found.")
+    raise Ec2Error("InvalidAddress.NotFound", f"Address '{public_ip}' not found.")
 
 
 class ReleaseAddress(_One):
@@ -144,14 +145,14 @@ async def release_address(account: Account, asked: ReleaseAddress) -> Answer:
     """Give a public address back."""
     found = await _find(account, asked.allocation_id, asked.public_ip)
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         row = FLOATING_IPS.own(transaction, found["id"])
         if row["port_id"]:
             told = f"Address {row['floating_ip_address']} is in use."
-            raise Refusal("InvalidIPAddress.InUse", told)
-        floating.remove(transaction, row)
+            raise Ec2Error("InvalidIPAddress.InUse", told)
+        floating_ips.remove(transaction, row)
 
-    await account.write_net(work)
+    await account.write_net(run)
     (short_id,) = await account.ec2.ids.settle([Id(ADDRESS, found["id"])])
     await account.forget(short_id)
     return None
@@ -171,21 +172,21 @@ async def associate_address(account: Account, asked: AssociateAddress) -> Answer
     found = await _find(account, asked.allocation_id, asked.public_ip)
     if bool(asked.instance_id) == bool(asked.network_interface_id):
         told = "The request must contain either InstanceId or NetworkInterfaceId."
-        raise Refusal("MissingParameter", told)
+        raise Ec2Error("MissingParameter", told)
     if asked.instance_id:
         port_id = (await _port_of(account, asked.instance_id)).id
     else:
         port_id = await account.find(INTERFACE, asked.network_interface_id)
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         row = FLOATING_IPS.own(transaction, found["id"])
         if row["port_id"] not in (None, port_id) and not asked.allow_reassociation:
             told = f"Address {row['floating_ip_address']} is already associated."
-            raise Refusal("Resource.AlreadyAssociated", told)
+            raise Ec2Error("Resource.AlreadyAssociated", told)
         target = {"port_id": port_id, "fixed_ip_address": asked.private_ip_address or None}
-        floating.change(transaction, row, target)
+        floating_ips.change(transaction, row, target)
 
-    await account.write_net(work)
+    await account.write_net(run)
     return {"return": True, "associationId": Id(ASSOCIATION, found["id"])}
 
 
@@ -196,7 +197,7 @@ async def _port_of(account: Account, instance_id: str) -> Port:
     ports = (await account.ec2.compute.ports([server_id])).get(server_id)
     if not ports:
         told = f"The instance {instance_id} has no network interface yet."
-        raise Refusal("InvalidInstanceID", told)
+        raise Ec2Error("InvalidInstanceID", told)
     return ports[0]
 
 
@@ -214,13 +215,13 @@ async def disassociate_address(account: Account, asked: DisassociateAddress) -> 
     else:
         wanted = (await _find(account, "", asked.public_ip))["id"]
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         row = FLOATING_IPS.own(transaction, wanted)
         if asked.association_id and not row["port_id"]:
             raise missing(ASSOCIATION, asked.association_id)
-        floating.change(transaction, row, {"port_id": None})
+        floating_ips.change(transaction, row, {"port_id": None})
 
-    await account.write_net(work)
+    await account.write_net(run)
     return None
 
 

@@ -15,7 +15,7 @@ from pydantic_core import ErrorDetails
 from starlette.requests import Request
 from starlette.responses import Response
 
-from compute.ec2.errors import Refusal, wrong_value
+from compute.ec2.errors import Ec2Error, wrong_value
 from storage.s3.xml import Content, document
 
 VERSION: Final = "2016-11-15"
@@ -42,7 +42,7 @@ class Ec2Dialect:
         """Return the parameter Action."""
         action = dict(_pairs(request, data)).get("Action")
         if not action:
-            raise Refusal("MissingAction", "The request must contain the parameter Action.")
+            raise Ec2Error("MissingAction", "The request must contain the parameter Action.")
         return action
 
     def read(self, model: type[BaseModel], request: Request, data: bytes) -> BaseModel:
@@ -74,7 +74,9 @@ def _pairs(request: Request, data: bytes) -> list[tuple[str, str]]:
     """
     parts = (request.scope["query_string"], data)
     if any(part.count(b"&") >= FIELDS_MAX for part in parts):
-        raise Refusal("MalformedQueryString", f"The request has more than {FIELDS_MAX} parameters.")
+        raise Ec2Error(
+            "MalformedQueryString", f"The request has more than {FIELDS_MAX} parameters."
+        )
     try:
         return [
             pair
@@ -82,7 +84,7 @@ def _pairs(request: Request, data: bytes) -> list[tuple[str, str]]:
             for pair in parse_qsl(part.decode("ascii"), keep_blank_values=True, errors="strict")
         ]
     except ValueError as error:  # no ASCII, or no UTF-8
-        raise Refusal("MalformedQueryString", f"The request is no form: {error}.") from error
+        raise Ec2Error("MalformedQueryString", f"The request is no form: {error}.") from error
 
 
 def tree(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
@@ -96,13 +98,13 @@ def tree(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
         *outer, last = name.split(".")
         if len(outer) > DEPTH_MAX:
             told = f"The parameter {name[:100]} is nested more than {DEPTH_MAX} levels deep."
-            raise Refusal("InvalidParameterCombination", told)
+            raise Ec2Error("InvalidParameterCombination", told)
         place: Any = root
         for part in outer:
             place = place.setdefault(part, {}) if isinstance(place, dict) else None
         if not isinstance(place, dict) or last in place:
             told = f"The parameter {name[:100]} contradicts another one."
-            raise Refusal("InvalidParameterCombination", told)
+            raise Ec2Error("InvalidParameterCombination", told)
         place[last] = value
     return {name: _listed(value) for name, value in root.items()}
 
@@ -121,14 +123,14 @@ def _is_index(name: str) -> bool:
     return name.isascii() and name.isdigit() and len(name) <= INDEX_DIGITS_MAX
 
 
-def explain(error: ErrorDetails) -> Refusal:
+def explain(error: ErrorDetails) -> Ec2Error:
     """Return the refusal of a parameter that does not fit."""
     parts = [str(part + 1) if isinstance(part, int) else part for part in error["loc"]]
     name = ".".join(parts)
     if error["type"] == "missing":
-        return Refusal("MissingParameter", f"The request must contain the parameter {name}")
+        return Ec2Error("MissingParameter", f"The request must contain the parameter {name}")
     if error["type"] == "extra_forbidden":
-        return Refusal("UnknownParameter", f"The parameter {name} is not supported here.")
+        return Ec2Error("UnknownParameter", f"The parameter {name} is not supported here.")
     shown = error["input"] if isinstance(error["input"], str) else "a list or structure"
     return wrong_value(shown, name, f"{error['msg']}.")
 

@@ -25,7 +25,7 @@ from atoll.failures import (
 from atoll.web import HttpError, Problem
 
 
-class Refusal(CodedError):
+class Ec2Error(CodedError):
     """A rejected request. Clients see EC2's error code, not the name of this class."""
 
     wire_name = "Refusal"
@@ -40,15 +40,15 @@ class DryRunError(HttpError):
         super().__init__(412, "Request would have succeeded, but DryRun flag is set.")
 
 
-def unsupported(what: str) -> Refusal:
+def unsupported(what: str) -> Ec2Error:
     """Return the refusal of something that EC2 has and this cloud has not."""
-    return Refusal("UnsupportedOperation", f"{what} is not supported here.")
+    return Ec2Error("UnsupportedOperation", f"{what} is not supported here.")
 
 
-def wrong_value(value: object, parameter: str, reason: str = "") -> Refusal:
+def wrong_value(value: object, parameter: str, reason: str = "") -> Ec2Error:
     """Return the refusal of a parameter's value."""
     told = f"Value ({str(value)[:100]}) for parameter {parameter} is invalid."
-    return Refusal("InvalidParameterValue", f"{told} {reason}".strip())
+    return Ec2Error("InvalidParameterValue", f"{told} {reason}".strip())
 
 
 CODES: Mapping[type[Failure], str] = MappingProxyType(

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from atoll.ids import new_uuid
 from compute.ec2.account import Account, tag_set, tags_for
 from compute.ec2.addresses import external_network
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
 from compute.ec2.ids import GATEWAY, VPC, Id, missing
 from compute.ec2.listing import Listing, Shown
@@ -20,7 +20,7 @@ from compute.ec2.records import Fact
 from compute.ec2.topology import Topology, topology
 from net.service import routers
 from net.service.routers import ROUTERS
-from net.service.work import Work
+from net.service.transaction import Transaction
 
 GATEWAYS = Listing(
     id="internetGatewayId",
@@ -95,17 +95,17 @@ async def attach_internet_gateway(account: Account, asked: AttachInternetGateway
     here, gateway_id, vpc_id = await _find(account, asked)
     if (await gateways_of(account, here))[gateway_id]:
         told = f"The gateway '{asked.internet_gateway_id}' is already attached to a network."
-        raise Refusal("Resource.AlreadyAssociated", told)
+        raise Ec2Error("Resource.AlreadyAssociated", told)
     if here.vpcs[vpc_id].outside:
         told = f"Network {asked.vpc_id} already has an internet gateway attached"
-        raise Refusal("InvalidParameterValue", told)
+        raise Ec2Error("InvalidParameterValue", told)
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         outside = {"network_id": external_network(transaction)}
         router = ROUTERS.own(transaction, vpc_id)
         routers.change(transaction, router, {"external_gateway_info": outside})
 
-    await account.write_net(work)
+    await account.write_net(run)
     await account.note(Fact.GATEWAY, {gateway_id: vpc_id})
     return None
 
@@ -115,13 +115,13 @@ async def detach_internet_gateway(account: Account, asked: DetachInternetGateway
     here, gateway_id, vpc_id = await _find(account, asked)
     if (await gateways_of(account, here))[gateway_id] != vpc_id:
         told = f"resource {asked.internet_gateway_id} is not attached to network {asked.vpc_id}"
-        raise Refusal("Gateway.NotAttached", told)
+        raise Ec2Error("Gateway.NotAttached", told)
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         router = ROUTERS.own(transaction, vpc_id)
         routers.change(transaction, router, {"external_gateway_info": None})
 
-    await account.write_net(work)
+    await account.write_net(run)
     await account.note(Fact.GATEWAY, {gateway_id: ""})
     return None
 
@@ -155,7 +155,7 @@ async def delete_internet_gateway(account: Account, asked: DeleteInternetGateway
     gateway_id = await _find_gateway(account, here, asked.internet_gateway_id)
     if (await gateways_of(account, here))[gateway_id]:
         told = f"The gateway '{asked.internet_gateway_id}' is attached and cannot be deleted."
-        raise Refusal("DependencyViolation", told)
+        raise Ec2Error("DependencyViolation", told)
     await account.forget(asked.internet_gateway_id, gateway_id, Fact.GATEWAY)
     return None
 

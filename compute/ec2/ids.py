@@ -14,7 +14,7 @@ from sqlalchemy import Connection, and_, insert, select
 
 from atoll.invariant import invariant
 from atoll.sql import Database
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.model import short_ids
 from compute.ec2.records import AT_ONCE_MAX
 from compute.metadata.documents import ec2_id
@@ -28,7 +28,6 @@ class Kind(NamedTuple):
     """A kind of resource.
 
     Attributes:
-        prefix: of its ids.
         code: how codes of errors about its ids begin.
         name: EC2's name of such a resource, as in tags.
     """
@@ -63,7 +62,6 @@ class Id(NamedTuple):
     """The place of a short id in an answer.
 
     Attributes:
-        kind: of the resource.
         resource_id: the resource's UUID.
     """
 
@@ -71,10 +69,10 @@ class Id(NamedTuple):
     resource_id: str
 
 
-def missing(kind: Kind, short_id: str) -> Refusal:
+def missing(kind: Kind, short_id: str) -> Ec2Error:
     """Return the refusal of an id that nothing has, or nothing that the caller sees."""
     name = kind.name.replace("-", " ")
-    return Refusal(f"{kind.code}.NotFound", f"The {name} '{short_id}' does not exist.")
+    return Ec2Error(f"{kind.code}.NotFound", f"The {name} '{short_id}' does not exist.")
 
 
 def kind_of(short_id: str) -> Kind:
@@ -87,7 +85,7 @@ def kind_of(short_id: str) -> Kind:
     for kind in KINDS:
         if kind.prefix == prefix and _FORM.fullmatch(digits):
             return kind
-    raise Refusal("InvalidID", f"The ID '{short_id[:100]}' is not valid.")
+    raise Ec2Error("InvalidID", f"The ID '{short_id[:100]}' is not valid.")
 
 
 def check_form(kind: Kind, short_id: str) -> None:
@@ -99,7 +97,7 @@ def check_form(kind: Kind, short_id: str) -> None:
     prefix, _, digits = short_id.rpartition("-")
     if prefix != kind.prefix or not _FORM.fullmatch(digits):
         expected = f'(expecting "{kind.prefix}-...")'
-        raise Refusal(f"{kind.code}.Malformed", f'Invalid id: "{short_id[:100]}" {expected}')
+        raise Ec2Error(f"{kind.code}.Malformed", f'Invalid id: "{short_id[:100]}" {expected}')
 
 
 class ShortIds:

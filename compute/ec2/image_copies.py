@@ -25,7 +25,7 @@ from atoll.reconciler import Report
 from atoll.sql.transaction import Caller
 from compute.ec2 import manifests, records
 from compute.ec2.account import Account, Ec2
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.records import Fact
 from image import service
 from image.content import HEAD_SIZE_BYTES, look_into
@@ -83,7 +83,7 @@ async def _look(ec2: Ec2, project_id: str, bucket: str, name: str) -> str | None
     try:
         return look_into(head).disk_format or "raw"
     except InvalidError as error:
-        raise Refusal("InvalidManifest", str(error)) from error
+        raise Ec2Error("InvalidManifest", str(error)) from error
 
 
 async def _bundle(ec2: Ec2, project_id: str, bucket: str, name: str) -> Bundle:
@@ -102,9 +102,9 @@ async def _head(ec2: Ec2, project_id: str, bucket: str, name: str, size_bytes_ma
             return b"".join([bytes(chunk) async for chunk in opened.chunks])
     except NotFoundError as error:
         told = f"There is no object {bucket}/{name} in the project's buckets."
-        raise Refusal("InvalidManifest", told) from error
+        raise Ec2Error("InvalidManifest", told) from error
     except InvalidError as error:
-        raise Refusal("InvalidManifest", str(error)) from error
+        raise Ec2Error("InvalidManifest", str(error)) from error
 
 
 async def copy_images(ec2: Ec2) -> Report:

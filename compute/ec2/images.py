@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, Literal
 
+from atoll.json_types import Json
 from atoll.listing import ALL
-from atoll.sql import Ref
 from compute.ec2.account import Account, tags_for
-from compute.ec2.errors import Refusal, wrong_value
+from compute.ec2.errors import Ec2Error, wrong_value
 from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
 from compute.ec2.ids import IMAGE, INSTANCE, Id
 from compute.ec2.image_copies import begin_copy
@@ -42,13 +42,13 @@ IMAGES = Listing(
 )
 
 
-async def _find(account: Account) -> list[Ref]:
+async def _find(account: Account) -> list[Json]:
     """Return the images that the project sees."""
     database = account.ec2.images.database
     return await database.read(service.find, account.asker, ALL, Query())
 
 
-def _show(image: Ref, problems: Mapping[str, str]) -> Shown:
+def _show(image: Json, problems: Mapping[str, str]) -> Shown:
     name, owner = image["name"] or "", account_id(image["owner"])
     state, problem = _STATES.get(image["status"], "failed"), problems.get(image["id"])
     shown = {
@@ -162,7 +162,7 @@ async def create_image(account: Account, asked: CreateImage) -> Answer:
     server_id = await account.find(INSTANCE, asked.instance_id)
     server = await account.read_compute(servers.find, server_id)
     if not asked.no_reboot and server["vm_state"] != states.STOPPED:
-        raise Refusal(
+        raise Ec2Error(
             "UnsupportedOperation",
             "No instance is rebooted for its image here: ask with NoReboot, or stop it first.",
         )

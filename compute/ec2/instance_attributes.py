@@ -12,7 +12,7 @@ from compute.ec2.operation import Answer, changes, reads
 from compute.service import servers
 from net.service import ports
 from net.service.ports import PORTS
-from net.service.work import Work
+from net.service.transaction import Transaction
 
 
 class DescribeInstanceAttribute(Asked):
@@ -96,13 +96,13 @@ async def modify_instance_attribute(account: Account, asked: ModifyInstanceAttri
     groups = await account.find_all(GROUP, asked.group_id)
     port_ids = (await account.ec2.compute.interfaces(server_id)).port_ids
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         for row in PORTS.list(transaction):
             if row["id"] in port_ids:
                 ports.change(transaction, row, {"security_groups": groups})
 
     if groups:
-        await account.write_net(work)
+        await account.write_net(run)
     return None
 
 

@@ -6,8 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from atoll.json_types import Json
 from atoll.times import format_time
 from atoll.world import wall_s
+from compute.clients.networks import Port
 from compute.ec2.account import Account, named
 from compute.ec2.ids import (
     ATTACHMENT,
@@ -24,10 +26,8 @@ from compute.ec2.listing import Listing, Shown
 from compute.ec2.records import Fact
 from compute.ec2.topology import Topology, topology
 from compute.metadata.documents import ec2_id
-from compute.networks import Port
 from compute.service import servers, states
 from compute.service.servers import LEAVING, OPEN
-from compute.service.work import Ref
 
 ROOT_DEVICE: Final = "/dev/vda"
 TERMINATED_S: Final = 3600
@@ -99,22 +99,22 @@ class Surroundings:
     """
 
     ports: Mapping[str, Sequence[Port]] = field(default_factory=dict)
-    disks: Mapping[str, Sequence[Ref]] = field(default_factory=dict)
+    disks: Mapping[str, Sequence[Json]] = field(default_factory=dict)
     devices: Mapping[str, str] = field(default_factory=dict)
     tokens: Mapping[str, str] = field(default_factory=dict)
     topology: Topology = field(default_factory=Topology)
 
 
-async def find_instances(account: Account) -> list[Ref]:
+async def find_instances(account: Account) -> list[Json]:
     """Return the project's servers, and those that were deleted a while ago."""
     since = format_time(wall_s(account.ec2.world.clock) - TERMINATED_S)
     return await account.read_compute(servers.of_project, gone_since=since)
 
 
-async def show_instances(account: Account, rows: Sequence[Ref]) -> list[Shown]:
+async def show_instances(account: Account, rows: Sequence[Json]) -> list[Shown]:
     """Return servers as EC2 shows them."""
     ids = [row["id"] for row in rows]
-    disks: dict[str, list[Ref]] = {id_: [] for id_ in ids}
+    disks: dict[str, list[Json]] = {id_: [] for id_ in ids}
     found = await account.read_compute(servers.disks_of, *ids)
     for disk in found:
         disks[disk["server_id"]].append(disk)
@@ -128,7 +128,7 @@ async def show_instances(account: Account, rows: Sequence[Ref]) -> list[Shown]:
     return [_show(account, row, around) for row in rows]
 
 
-def state_of(row: Ref) -> tuple[int, str]:
+def state_of(row: Json) -> tuple[int, str]:
     """Return the code and name of a server's state.
 
     One that could not be built is terminated, so that nobody waits for it any longer.
@@ -143,7 +143,7 @@ def show_state(state: tuple[int, str]) -> Mapping[str, object]:
     return {"code": state[0], "name": state[1]}
 
 
-def _show(account: Account, row: Ref, around: Surroundings) -> Shown:
+def _show(account: Account, row: Json, around: Surroundings) -> Shown:
     ports = around.ports.get(row["id"], ())
     interfaces = [_interface(account, row, port, index, around) for index, port in enumerate(ports)]
     first = interfaces[0] if interfaces else {}
@@ -185,7 +185,7 @@ def _show(account: Account, row: Ref, around: Surroundings) -> Shown:
     return shown
 
 
-def _name(row: Ref) -> Mapping[str, str]:
+def _name(row: Json) -> Mapping[str, str]:
     """Return a server's name as its tag, unless it was only named after its id."""
     return named(row["name"]) if row["name"] != ec2_id(INSTANCE.prefix, row["id"]) else {}
 
@@ -195,7 +195,7 @@ def _groups(ports: Iterable[Port]) -> list[Mapping[str, Any]]:
     return [{"groupId": Id(GROUP, id_), "groupName": name} for id_, name in names.items()]
 
 
-def _disks(disks: Iterable[Ref], devices: Mapping[str, str]) -> list[Mapping[str, Any]]:
+def _disks(disks: Iterable[Json], devices: Mapping[str, str]) -> list[Mapping[str, Any]]:
     """Return the volumes of an instance. A root disk that is part of the server is no volume."""
     status = {OPEN: "attached", LEAVING: "detaching"}
     return [
@@ -213,7 +213,7 @@ def _disks(disks: Iterable[Ref], devices: Mapping[str, str]) -> list[Mapping[str
 
 
 def _interface(
-    account: Account, row: Ref, port: Port, index: int, around: Surroundings
+    account: Account, row: Json, port: Port, index: int, around: Surroundings
 ) -> dict[str, Any]:
     fixed = [one for one in port.addresses if not one.is_floating]
     floating = [one.ip for one in port.addresses if one.is_floating]

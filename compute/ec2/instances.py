@@ -8,10 +8,11 @@ from functools import partial
 from typing import Any
 
 from atoll.failures import ConflictError
+from atoll.json_types import Json
 from atoll.times import format_time_ms
 from compute.api.servers.consoles import read_console
 from compute.ec2.account import Account
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.forms import Asked, Filter, Listed, Off, Text, Texts
 from compute.ec2.ids import INSTANCE, Id
 from compute.ec2.instance_view import (
@@ -28,8 +29,8 @@ from compute.ec2.instance_view import (
 from compute.ec2.listing import Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.service import power, servers
-from compute.service.sagas import removing
-from compute.service.work import Ref, Work
+from compute.service.sagas import delete
+from compute.service.transaction import Transaction
 
 
 class DescribeInstances(Listed):
@@ -127,18 +128,23 @@ async def reboot_instances(account: Account, asked: RebootInstances) -> Answer:
 
 
 def _unless(
-    there: Sequence[tuple[int, str]], change: Callable[[Work, str], None], work: Work, id_: str
+    there: Sequence[tuple[int, str]],
+    change: Callable[[Transaction, str], None],
+    tx: Transaction,
+    id_: str,
 ) -> None:
     """Change a server, unless it is in one of some states already."""
-    if state_of(servers.find(work, id_)) not in there:
-        change(work, id_)
+    if state_of(servers.find(tx, id_)) not in there:
+        change(tx, id_)
 
 
-async def _change(account: Account, asked: _Some, change: Callable[[Work, str], None]) -> Answer:
+async def _change(
+    account: Account, asked: _Some, change: Callable[[Transaction, str], None]
+) -> Answer:
     """Change some servers. If one of them cannot be changed, none is."""
     ids = await account.find_all(INSTANCE, asked.instance_id)
 
-    def work(transaction: Work) -> list[tuple[Ref, Ref]]:
+    def run(transaction: Transaction) -> list[tuple[Json, Json]]:
         found = []
         for id_ in ids:
             before = servers.find(transaction, id_)
@@ -146,10 +152,10 @@ async def _change(account: Account, asked: _Some, change: Callable[[Work, str], 
             found.append((before, servers.find(transaction, id_)))
         return found
 
-    return _changed(await account.write_compute(work))
+    return _changed(await account.write_compute(run))
 
 
-def _changed(found: Sequence[tuple[Ref, Ref]]) -> Answer:
+def _changed(found: Sequence[tuple[Json, Json]]) -> Answer:
     """Return how servers were before and after a change."""
     return {
         "instancesSet": [
@@ -168,16 +174,16 @@ async def terminate_instances(account: Account, asked: TerminateInstances) -> An
     ids = await account.find_all(INSTANCE, asked.instance_id)
     gone = {row["id"]: row for row in await find_instances(account) if row["deleted_at"]}
 
-    def work(transaction: Work) -> list[tuple[Ref, Ref]]:
+    def run(transaction: Transaction) -> list[tuple[Json, Json]]:
         found = []
         for id_ in ids:
             before = gone.get(id_) or servers.find(transaction, id_)
             if id_ not in gone:
-                removing.delete(transaction, id_)
+                delete.delete(transaction, id_)
             found.append((before, gone.get(id_) or servers.find(transaction, id_)))
         return found
 
-    found = await account.write_compute(work)
+    found = await account.write_compute(run)
     return _changed(found)
 
 
@@ -195,7 +201,7 @@ async def get_console_output(account: Account, asked: GetConsoleOutput) -> Answe
     try:
         text = await read_console(account.ec2.compute, server)
     except ConflictError as error:
-        raise Refusal("IncorrectInstanceState", str(error)) from error
+        raise Ec2Error("IncorrectInstanceState", str(error)) from error
     return {
         "instanceId": asked.instance_id,
         "timestamp": format_time_ms(account.ec2.compute.now_s() * 1000),

@@ -8,9 +8,11 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
+from atoll.json_types import Json
+from compute.clients.networks import Asked as Wanted
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
 from compute.ec2.addresses import show_addresses
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.forms import Asked, Listed, Off, Tagged, Text, Texts
 from compute.ec2.ids import (
     ATTACHMENT,
@@ -25,14 +27,13 @@ from compute.ec2.ids import (
 from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.ec2.topology import Topology, topology
-from compute.networks import Asked as Wanted
 from compute.service import interfaces
-from compute.service.sagas.plugging import plug_in, unplug
+from compute.service.sagas.attach import plug_in, unplug
 from net.service import ports
 from net.service.groups import GROUPS
 from net.service.owners import OURS, ZONE
 from net.service.ports import PORTS
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 INTERFACES = Listing(
     id="networkInterfaceId",
@@ -57,13 +58,13 @@ INTERFACES = Listing(
 async def _find(account: Account, here: Topology) -> list[Shown]:
     """Return the interfaces of a project, without those that networks themselves have."""
 
-    def work(transaction: Work) -> tuple[list[Ref], dict[str, str]]:
+    def run(transaction: Transaction) -> tuple[list[Json], dict[str, str]]:
         rows = [row for row in PORTS.list(transaction) if row["device_owner"] not in OURS]
         own = [row for row in rows if row["project_id"] == account.project_id]
         names = {str(row["id"]): str(row["name"]) for row in GROUPS.list(transaction)}
         return ports.show(transaction, own), names
 
-    rows, names = await account.read_net(work)
+    rows, names = await account.read_net(run)
     public = {
         one["networkInterfaceId"].resource_id: {
             "publicIp": one["publicIp"],
@@ -93,7 +94,7 @@ async def _find(account: Account, here: Topology) -> list[Shown]:
     return found
 
 
-def _show(account: Account, row: Ref, here: Topology, names: Mapping[str, str]) -> dict[str, Any]:
+def _show(account: Account, row: Json, here: Topology, names: Mapping[str, str]) -> dict[str, Any]:
     fixed = row["fixed_ips"]
     subnet_id = fixed[0]["subnet_id"] if fixed else ""
     vpc_id = here.vpc_of(subnet_id)
@@ -121,7 +122,7 @@ def _show(account: Account, row: Ref, here: Topology, names: Mapping[str, str]) 
     }
 
 
-def _attachment(account: Account, row: Ref, server_id: str, index: int) -> Mapping[str, Any]:
+def _attachment(account: Account, row: Json, server_id: str, index: int) -> Mapping[str, Any]:
     return {
         "attachmentId": Id(ATTACHMENT, row["id"]),
         "instanceId": Id(INSTANCE, server_id),
@@ -165,7 +166,7 @@ async def create_network_interface(account: Account, asked: CreateNetworkInterfa
     place = {"subnet_id": subnet.id}
     if asked.private_ip_address:
         place["ip_address"] = asked.private_ip_address
-    new: Ref = {
+    new: Json = {
         "network_id": subnet.network_id,
         "project_id": account.project_id,
         "name": tags.get(NAME, ""),
@@ -177,11 +178,11 @@ async def create_network_interface(account: Account, asked: CreateNetworkInterfa
     if asked.client_token:
         new["id"] = account.uuid_for(asked.client_token)
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         there = [row for row in PORTS.list(transaction) if row["id"] == new.get("id")]
         return there[0] if there else ports.create(transaction, new)
 
-    port_id = str((await account.write_net(work))["id"])
+    port_id = str((await account.write_net(run))["id"])
     await account.tag(INTERFACE, [port_id], tags)
     (shown,) = [
         one
@@ -201,14 +202,14 @@ async def delete_network_interface(account: Account, asked: DeleteNetworkInterfa
     """Delete a network interface that no instance has."""
     port_id = await account.find(INTERFACE, asked.network_interface_id)
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         row = PORTS.own(transaction, port_id)
         if row["device_id"]:
             told = f"Network interface '{asked.network_interface_id}' is currently in use."
-            raise Refusal("InvalidNetworkInterface.InUse", told)
+            raise Ec2Error("InvalidNetworkInterface.InUse", told)
         ports.remove(transaction, row)
 
-    await account.write_net(work)
+    await account.write_net(run)
     await account.forget(asked.network_interface_id)
     return None
 

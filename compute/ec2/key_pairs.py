@@ -8,7 +8,7 @@ from typing import Literal
 from atoll.failures import ConflictError, NotFoundError
 from atoll.listing import ALL
 from compute.ec2.account import Account, tag_set, tags_for
-from compute.ec2.errors import Refusal, wrong_value
+from compute.ec2.errors import Ec2Error, wrong_value
 from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
 from compute.ec2.ids import KEY_PAIR, Id, missing
 from compute.ec2.listing import Listing, Shown
@@ -99,7 +99,7 @@ async def import_key_pair(account: Account, asked: ImportKeyPair) -> Answer:
     try:
         data = b64decode(asked.public_key_material, validate=True)
     except ValueError as error:
-        raise Refusal("InvalidKey.Format", "The public key must be sent in base64.") from error
+        raise Ec2Error("InvalidKey.Format", "The public key must be sent in base64.") from error
     return await _keep(account, asked, asked.key_name, read_public_key(data))
 
 
@@ -110,7 +110,7 @@ def read_public_key(data: bytes) -> str:
         if others:
             raise ValueError("there must be one key")
     except ValueError as error:
-        raise Refusal("InvalidKey.Format", f"Key is not in valid format: {error}.") from error
+        raise Ec2Error("InvalidKey.Format", f"Key is not in valid format: {error}.") from error
     return key
 
 
@@ -122,7 +122,7 @@ async def _keep(account: Account, asked: Tagged, name: str, public: str) -> Show
         row = await account.write_compute(key_pairs.create, account.user_id, name, public)
     except ConflictError as error:
         told = f"The keypair '{name}' already exists."
-        raise Refusal("InvalidKeyPair.Duplicate", told) from error
+        raise Ec2Error("InvalidKeyPair.Duplicate", told) from error
     await account.tag(KEY_PAIR, [row["id"]], tags)
     return {**_show(row), "tagSet": tag_set(tags)}
 
@@ -137,7 +137,7 @@ class DeleteKeyPair(Asked):
 async def delete_key_pair(account: Account, asked: DeleteKeyPair) -> Answer:
     """Delete a key pair, if there is one. Instances that have it keep it."""
     if bool(asked.key_name) == bool(asked.key_pair_id):
-        raise Refusal("MissingParameter", "The request must contain either KeyName or KeyPairId.")
+        raise Ec2Error("MissingParameter", "The request must contain either KeyName or KeyPairId.")
     wanted = asked.key_pair_id and await account.find(KEY_PAIR, asked.key_pair_id)
     for row in await account.read_compute(key_pairs.list_keys, account.user_id, ALL):
         if wanted == row["id"] or asked.key_name == row["name"]:

@@ -12,9 +12,9 @@ from typing import Final
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 
-from atoll.edited import decode_text
 from atoll.object_store import PARTS_MAX
-from compute.ec2.errors import Refusal, unsupported
+from atoll.text_files import decode_text
+from compute.ec2.errors import Ec2Error, unsupported
 from image.jobs.bundle import Bundle
 from storage.s3.xml import Element, XmlError, parse
 
@@ -120,5 +120,5 @@ def _value(parent: Element, name: str, pattern: str) -> str:
     return text
 
 
-def _wrong(what: str) -> Refusal:
-    return Refusal("InvalidManifest", f"The manifest {what}.")
+def _wrong(what: str) -> Ec2Error:
+    return Ec2Error("InvalidManifest", f"The manifest {what}.")

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypeAlias, TypeVar
 
 from atoll.failures import Failure
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from compute.ec2.account import Account, Ec2
 from compute.ec2.errors import DryRunError, code_of
 from compute.ec2.forms import Asked
@@ -38,7 +38,7 @@ def changes(work: Work[A], model: type[A]) -> Route[Ec2, A]:
 
 
 def _route(work: Work[A], model: type[A], *, is_change: bool) -> Route[Ec2, A]:
-    async def handler(ec2: Ec2, call: Call[Any]) -> Json:
+    async def handler(ec2: Ec2, call: Call[Any]) -> ResponseBody:
         account = Account(
             ec2=ec2,
             project_id=call.own_project(),

@@ -107,9 +107,7 @@ def remove_tags(
     """Take tags from resources.
 
     Args:
-        connection: of the transaction.
         project_id: whose tags they are.
-        short_ids: of the resources.
         keys: key → the value that the tag must have, or None for any. Without keys all tags go.
     """
     of_them = (tags.c.project_id == project_id) & tags.c.resource_id.in_(short_ids)

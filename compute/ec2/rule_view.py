@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from atoll.json_types import Json
 from compute.ec2.account import Account
 from compute.ec2.ids import GROUP, RULE, Id
 from compute.ec2.listing import Shown
-from net.service.work import Ref
 
 ANY: Final = -1
 EVERYWHERE: Final = {"IPv4": "0.0.0.0/0", "IPv6": "::/0"}
@@ -20,7 +20,7 @@ NAMED: Final = {"1": "icmp", "6": "tcp", "17": "udp", "58": "icmpv6"}
 """Protocols that EC2 shows by name."""
 
 
-def permissions(account: Account, rules: Iterable[Ref], direction: str) -> list[Mapping[str, Any]]:
+def permissions(account: Account, rules: Iterable[Json], direction: str) -> list[Mapping[str, Any]]:
     """Return the rules of one direction as permissions."""
     found: dict[tuple[object, ...], dict[str, Any]] = {}
     for rule in rules:
@@ -34,7 +34,7 @@ def permissions(account: Account, rules: Iterable[Ref], direction: str) -> list[
     return list(found.values())
 
 
-def _traffic(rule: Ref) -> dict[str, Any]:
+def _traffic(rule: Json) -> dict[str, Any]:
     """Return protocol and ports."""
     if rule["protocol"] is None:
         return {"ipProtocol": str(ANY)}
@@ -47,7 +47,7 @@ def _traffic(rule: Ref) -> dict[str, Any]:
     return {"ipProtocol": name, "fromPort": first, "toPort": last}
 
 
-def _place(account: Account, rule: Ref) -> tuple[str, Mapping[str, Any]]:
+def _place(account: Account, rule: Json) -> tuple[str, Mapping[str, Any]]:
     """Return the list of a permission that a rule belongs to, and its member there."""
     about = {"description": rule["description"]} if rule["description"] else {}
     if rule["remote_group_id"]:
@@ -59,7 +59,7 @@ def _place(account: Account, rule: Ref) -> tuple[str, Mapping[str, Any]]:
     return "ipRanges", {"cidrIp": cidr, **about}
 
 
-def show_rule(account: Account, rule: Ref) -> Shown:
+def show_rule(account: Account, rule: Json) -> Shown:
     """Return a rule by itself."""
     shown = {
         "securityGroupRuleId": Id(RULE, rule["id"]),
@@ -79,7 +79,7 @@ def show_rule(account: Account, rule: Ref) -> Shown:
     return {**shown, name: rule["remote_ip_prefix"] or EVERYWHERE[rule["ethertype"]]}
 
 
-def show_old_rule(account: Account, rule: Ref) -> Shown:
+def show_old_rule(account: Account, rule: Json) -> Shown:
     """Return a rule that is gone."""
     shown = dict(show_rule(account, rule))
     remote = shown.pop("referencedGroupInfo", None)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from atoll.json_types import Json
 from compute.ec2.account import Account, tag_set, tags_for
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
 from compute.ec2.ids import GROUP, VPC, Id, missing
 from compute.ec2.listing import Listing, Shown
@@ -15,7 +16,7 @@ from compute.ec2.rule_view import permissions
 from compute.ec2.topology import topology
 from net.service import groups
 from net.service.groups import GROUPS
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 SECURITY_GROUPS = Listing(
     id="groupId",
@@ -47,21 +48,21 @@ async def find_group(account: Account, group_id: str, name: str) -> str:
     if group_id:
         return await account.find(GROUP, group_id)
     if not name:
-        raise Refusal("MissingParameter", "The request must contain the parameter GroupId")
+        raise Ec2Error("MissingParameter", "The request must contain the parameter GroupId")
     rows = await account.write_net(_own_groups)
     found = [str(row["id"]) for row in rows if row["name"] == name]
     if len(found) > 1:
         told = f"There are {len(found)} security groups called '{name}'; use a GroupId."
-        raise Refusal("InvalidParameterValue", told)
+        raise Ec2Error("InvalidParameterValue", told)
     if not found:
         raise missing(GROUP, name)
     return found[0]
 
 
-def _own_groups(work: Work) -> list[Ref]:
+def _own_groups(tx: Transaction) -> list[Json]:
     """Return the project's groups, with the default one, which is made when it is first needed."""
-    groups.ensure_default(work, work.project_id)
-    return GROUPS.list(work)
+    groups.ensure_default(tx, tx.project_id)
+    return GROUPS.list(tx)
 
 
 class DescribeSecurityGroups(Listed):
@@ -74,10 +75,10 @@ class DescribeSecurityGroups(Listed):
 async def describe_security_groups(account: Account, asked: DescribeSecurityGroups) -> Answer:
     """Show security groups with their rules."""
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         return groups.show(transaction, _own_groups(transaction))
 
-    rows = await account.write_net(work)
+    rows = await account.write_net(run)
     homes = await account.facts(Fact.VPC)
     default = (await topology(account)).default_vpc
     shown = [_show(account, row, homes.get(row["id"]) or default) for row in rows]
@@ -94,7 +95,7 @@ def _check_names(wanted: Sequence[str], there: Sequence[str]) -> None:
             raise missing(GROUP, name)
 
 
-def _show(account: Account, row: Ref, vpc_id: str | None) -> Shown:
+def _show(account: Account, row: Json, vpc_id: str | None) -> Shown:
     rules = row["security_group_rules"]
     return {
         "groupId": Id(GROUP, row["id"]),
@@ -123,14 +124,14 @@ async def create_security_group(account: Account, asked: CreateSecurityGroup) ->
     if vpc_id and vpc_id not in (await topology(account)).vpcs:
         raise missing(VPC, asked.vpc_id)
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         if any(row["name"] == asked.group_name for row in _own_groups(transaction)):
             told = f"The security group '{asked.group_name}' already exists"
-            raise Refusal("InvalidGroup.Duplicate", told)
+            raise Ec2Error("InvalidGroup.Duplicate", told)
         about = {"name": asked.group_name, "description": asked.group_description}
         return groups.create(transaction, {**about, "project_id": account.project_id})
 
-    group_id = str((await account.write_net(work))["id"])
+    group_id = str((await account.write_net(run))["id"])
     if vpc_id:
         await account.note(Fact.VPC, {group_id: vpc_id})
     await account.tag(GROUP, [group_id], tags)
@@ -148,10 +149,10 @@ async def delete_security_group(account: Account, asked: DeleteSecurityGroup) ->
     """Delete a security group that nothing is in."""
     group_id = await find_group(account, asked.group_id, asked.group_name)
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         groups.remove(transaction, GROUPS.own(transaction, group_id))
 
-    await account.write_net(work)
+    await account.write_net(run)
     (short_id,) = await account.ec2.ids.settle([Id(GROUP, group_id)])
     await account.forget(short_id, group_id, Fact.VPC)
     return {"return": True, "groupId": short_id}

@@ -7,8 +7,9 @@ from typing import Annotated, Final
 
 from pydantic import Field
 
+from atoll.json_types import Json
 from compute.ec2.account import Account, tag_set, tags_for
-from compute.ec2.errors import Refusal, unsupported, wrong_value
+from compute.ec2.errors import Ec2Error, unsupported, wrong_value
 from compute.ec2.forms import Asked, Form, Listed, Tagged, Text, Texts
 from compute.ec2.ids import RULE
 from compute.ec2.listing import Listing
@@ -18,7 +19,7 @@ from compute.ec2.security_groups import find_group
 from net.errors import RuleExists
 from net.service import groups
 from net.service.groups import GROUPS, ICMP, PROTOCOLS, RULES
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 _DISTINCT: Final = (
     *("direction", "ethertype", "protocol", "port_range_min", "port_range_max"),
@@ -142,17 +143,17 @@ async def _authorize(account: Account, asked: _NewRules, direction: str) -> Answ
     tags = tags_for(RULE, asked.tag_specification)
     group_id, wanted = await _read(account, asked, direction)
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         GROUPS.own(transaction, group_id)
         about = {"security_group_id": group_id, "project_id": account.project_id}
         rows = [groups.create_rule(transaction, {**about, **rule}) for rule in wanted]
         return groups.show_rules(transaction, rows)
 
     try:
-        rows = await account.write_net(work)
+        rows = await account.write_net(run)
     except RuleExists as error:
         told = "the specified rule already exists"
-        raise Refusal("InvalidPermission.Duplicate", told) from error
+        raise Ec2Error("InvalidPermission.Duplicate", told) from error
     await account.tag(RULE, [row["id"] for row in rows], tags)
     shown = [{**show_rule(account, row), "tagSet": tag_set(tags)} for row in rows]
     return {"return": True, "securityGroupRuleSet": shown}
@@ -176,7 +177,7 @@ async def _revoke(account: Account, asked: _OldRules, direction: str) -> Answer:
     ids = await account.find_all(RULE, asked.security_group_rule_id)
     group_id, wanted = await _read(account, asked, direction, is_any=bool(ids))
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         group = groups.show(transaction, [GROUPS.own(transaction, group_id)])[0]
         there = [rule for rule in group["security_group_rules"] if rule["direction"] == direction]
         found = [rule for rule in there if rule["id"] in ids]
@@ -184,23 +185,23 @@ async def _revoke(account: Account, asked: _OldRules, direction: str) -> Answer:
             same = [rule for rule in there if _is_same(rule, one)]
             if not same:
                 told = "The specified rule does not exist in this security group."
-                raise Refusal("InvalidPermission.NotFound", told)
+                raise Ec2Error("InvalidPermission.NotFound", told)
             found += same
         if len({rule["id"] for rule in found} & {*ids}) < len(ids):
             told = "A specified rule does not exist in this security group."
-            raise Refusal("InvalidSecurityGroupRuleId.NotFound", told)
+            raise Ec2Error("InvalidSecurityGroupRuleId.NotFound", told)
         for rule in {one["id"]: one for one in found}.values():
             groups.remove_rule(transaction, rule)
         return found
 
-    rows = await account.write_net(work)
+    rows = await account.write_net(run)
     shown = [show_old_rule(account, row) for row in rows]
     return {"return": True, "revokedSecurityGroupRuleSet": shown}
 
 
 async def _read(
     account: Account, asked: _Rules, direction: str, *, is_any: bool = False
-) -> tuple[str, list[Ref]]:
+) -> tuple[str, list[Json]]:
     """Return the UUID of the group, and the rules that a request describes, as Neutron has them.
 
     Args:
@@ -227,11 +228,11 @@ async def _read(
             wanted.append({**about, **place, "description": pair.description})
     if not wanted and not is_any:
         told = "The request must contain the parameter IpPermissions, with a range or a group."
-        raise Refusal("MissingParameter", told)
+        raise Ec2Error("MissingParameter", told)
     return group_id, wanted
 
 
-def _traffic(permission: IpPermission) -> Ref:
+def _traffic(permission: IpPermission) -> Json:
     """Return protocol and ports as Neutron has them: nothing stands for any."""
     protocol = permission.ip_protocol.lower()
     if protocol in (str(ANY), "all"):
@@ -246,15 +247,15 @@ def _traffic(permission: IpPermission) -> Ref:
     return {"protocol": name, "port_range_min": ports[0], "port_range_max": ports[1]}
 
 
-def _range(cidr: str, ethertype: str) -> Ref:
+def _range(cidr: str, ethertype: str) -> Json:
     prefix = None if cidr == EVERYWHERE[ethertype] else cidr
     return {"ethertype": ethertype, "remote_ip_prefix": prefix, "remote_group_id": None}
 
 
-def _is_same(rule: Ref, wanted: Ref) -> bool:
+def _is_same(rule: Json, wanted: Json) -> bool:
     """Tell whether a rule of Neutron's is the one that a request describes."""
 
-    def plain(one: Ref) -> list[object]:
+    def plain(one: Json) -> list[object]:
         told = dict(one)
         told["protocol"] = NAMED.get(str(told["protocol"]), told["protocol"])
         if told["remote_ip_prefix"] == EVERYWHERE[told["ethertype"]]:
@@ -275,10 +276,10 @@ async def describe_security_group_rules(
 ) -> Answer:
     """Show rules of security groups, one by one."""
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         return groups.show_rules(transaction, RULES.list(transaction))
 
-    shown = [show_rule(account, row) for row in await account.read_net(work)]
+    shown = [show_rule(account, row) for row in await account.read_net(run)]
     names = asked.security_group_rule_id
     page, token = await account.select(shown, names, asked, SECURITY_GROUP_RULES)
     return {"securityGroupRuleSet": page, "nextToken": token}

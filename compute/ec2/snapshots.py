@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from atoll.json_types import Json
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
 from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
 from compute.ec2.ids import SNAPSHOT, VOLUME, Id
 from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.ec2.volumes import moment
-from compute.service.work import Ref
 from volume.service import snapshots
 
 _STATES: Final = {"available": "completed", "creating": "pending", "error": "error"}
@@ -25,7 +25,7 @@ SNAPSHOTS = Listing(
 )
 
 
-def _show(account: Account, row: Ref) -> Shown:
+def _show(account: Account, row: Json) -> Shown:
     return {
         "snapshotId": Id(SNAPSHOT, row["id"]),
         "volumeId": Id(VOLUME, row["volume_id"]),

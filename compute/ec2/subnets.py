@@ -5,7 +5,7 @@ from __future__ import annotations
 from ipaddress import IPv4Network
 
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
 from compute.ec2.ids import SUBNET, VPC, Id, missing
 from compute.ec2.listing import Listing, Shown
@@ -18,7 +18,7 @@ from net.service.owners import ZONE
 from net.service.ports import subnets_of
 from net.service.routers import ROUTERS
 from net.service.subnets import SUBNETS
-from net.service.work import Work
+from net.service.transaction import Transaction
 
 LISTING = Listing(
     id="subnetId",
@@ -36,9 +36,9 @@ LISTING = Listing(
 )
 
 
-def _free(work: Work) -> dict[str, int]:
+def _free(tx: Transaction) -> dict[str, int]:
     """Return how many addresses instances can still get, by subnet."""
-    return {row["id"]: addresses.free(work, row) for row in SUBNETS.list(work)}
+    return {row["id"]: addresses.free(tx, row) for row in SUBNETS.list(tx)}
 
 
 def _show(account: Account, subnet: Subnet, free: int, *, is_default: bool) -> Shown:
@@ -90,17 +90,17 @@ async def create_subnet(account: Account, asked: CreateSubnet) -> Answer:
     cidr = read_range(asked.cidr_block)
     if asked.availability_zone not in ("", ZONE):
         told = f"Invalid availability zone: [{asked.availability_zone}]"
-        raise Refusal("InvalidParameterValue", told)
+        raise Ec2Error("InvalidParameterValue", told)
     here, vpc = await find_router(account, asked.vpc_id)
     if vpc.is_fixed and not cidr.subnet_of(IPv4Network(vpc.cidr)):
         told = f"The CIDR '{cidr}' is not within that of the VPC, {vpc.cidr}."
-        raise Refusal("InvalidSubnet.Range", told)
+        raise Ec2Error("InvalidSubnet.Range", told)
     for one in here.subnets.values():
         if one.vpc_id == vpc.id and cidr.overlaps(IPv4Network(one.cidr)):
             told = f"The CIDR '{cidr}' conflicts with another subnet"
-            raise Refusal("InvalidSubnet.Conflict", told)
+            raise Ec2Error("InvalidSubnet.Conflict", told)
 
-    def work(transaction: Work) -> str:
+    def run(transaction: Transaction) -> str:
         about = {"name": tags.get(NAME, ""), "project_id": account.project_id}
         network = networks.create(transaction, dict(about))
         inner = {**about, "network_id": network["id"], "cidr": str(cidr)}
@@ -109,7 +109,7 @@ async def create_subnet(account: Account, asked: CreateSubnet) -> Answer:
         routers.add_interface(transaction, router, {"subnet_id": subnet["id"]})
         return str(subnet["id"])
 
-    subnet_id = await account.write_net(work)
+    subnet_id = await account.write_net(run)
     await account.tag(SUBNET, [subnet_id], tags)
     made, free = (await topology(account)).subnets[subnet_id], await account.read_net(_free)
     shown = _show(account, made, free[subnet_id], is_default=False)
@@ -129,7 +129,7 @@ async def delete_subnet(account: Account, asked: DeleteSubnet) -> Answer:
     if subnet is None:
         raise missing(SUBNET, asked.subnet_id)
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         row = SUBNETS.own(transaction, subnet.id)
         if here.vpcs[subnet.vpc_id].is_router:
             router = ROUTERS.own(transaction, subnet.vpc_id)
@@ -138,7 +138,7 @@ async def delete_subnet(account: Account, asked: DeleteSubnet) -> Answer:
         if not subnets_of(transaction, subnet.network_id):
             networks.remove(transaction, NETWORKS.own(transaction, subnet.network_id))
 
-    await account.write_net(work)
+    await account.write_net(run)
     await account.forget(asked.subnet_id)
     return None
 

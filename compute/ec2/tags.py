@@ -8,13 +8,13 @@ from pydantic import Field
 
 from compute.ec2 import records
 from compute.ec2.account import Account
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.forms import TAGS_MAX, Asked, Form, Listed, Tag, Text
 from compute.ec2.ids import kind_of
 from compute.ec2.listing import Listing, narrow, page
 from compute.ec2.model import TAG_KEY_LENGTH, TAG_VALUE_LENGTH
 from compute.ec2.operation import Answer, changes, reads
-from compute.ec2.sight import check_seen
+from compute.ec2.visibility import check_seen
 
 RESOURCES_MAX = 1000
 _RESERVED = "aws:"
@@ -62,14 +62,14 @@ async def create_tags(account: Account, asked: CreateTags) -> Answer:
     new = {tag.key: tag.value for tag in asked.tag}
     if any(key.startswith(_RESERVED) for key in new):
         told = f"Tag keys starting with '{_RESERVED}' are reserved for internal use"
-        raise Refusal("InvalidParameterValue", told)
+        raise Ec2Error("InvalidParameterValue", told)
     for short_id in asked.resource_id:
         await check_seen(account, short_id)
     before = await account.ec2.database.read(records.read_tags, account.project_id)
     for short_id in asked.resource_id:
         if len({**before.get(short_id, {}), **new}) > TAGS_MAX:
             told = f"{short_id} would have more than {TAGS_MAX} tags."
-            raise Refusal("TagLimitExceeded", told)
+            raise Ec2Error("TagLimitExceeded", told)
     await account.ec2.database.write(records.set_tags, account.project_id, asked.resource_id, new)
     return None
 

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network, collapse_addresses
 
+from atoll.json_types import Json
 from compute.ec2.account import Account
 from compute.ec2.records import Fact
 from net.service import addresses
@@ -17,7 +18,7 @@ from net.service.networks import NETWORKS
 from net.service.owners import GATEWAY, INTERFACE
 from net.service.routers import ROUTERS, legs
 from net.service.subnets import SUBNETS
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,7 +41,7 @@ class Vpc:
     is_router: bool
     is_fixed: bool = False
     outside: str = ""
-    routes: tuple[Ref, ...] = ()
+    routes: tuple[Json, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,10 +49,7 @@ class Subnet:
     """A subnet.
 
     Attributes:
-        id: of the subnet.
-        network_id: of its network.
         vpc_id: of its VPC.
-        name: of the subnet.
         cidr: its range.
         has_neighbours: whether its network has other subnets, too.
     """
@@ -93,22 +91,22 @@ async def topology(account: Account) -> Topology:
     return await account.read_net(look, await account.facts(Fact.CIDR))
 
 
-def look(work: Work, cidrs: Mapping[str, str]) -> Topology:
+def look(tx: Transaction, cidrs: Mapping[str, str]) -> Topology:
     """Return the VPCs and subnets that the caller sees.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         cidrs: the ranges of VPCs that EC2 made.
     """
-    networks = {row["id"]: row for row in _oldest_first(NETWORKS.list(work))}
+    networks = {row["id"]: row for row in _oldest_first(NETWORKS.list(tx))}
     inner = {id_: row for id_, row in networks.items() if not row["is_external"]}
-    rows = [row for row in _oldest_first(SUBNETS.list(work)) if row["network_id"] in inner]
+    rows = [row for row in _oldest_first(SUBNETS.list(tx)) if row["network_id"] in inner]
     rows = [row for row in rows if row["ip_version"] == 4]
     homes = {row["id"]: row["network_id"] for row in rows}
-    routers = _oldest_first(ROUTERS.list(work))
+    routers = _oldest_first(ROUTERS.list(tx))
     for router in routers:
-        ports = [port["id"] for port in legs(work, router["id"], INTERFACE)]
-        for fixed in addresses.fixed_ips(work, ports).values():
+        ports = [port["id"] for port in legs(tx, router["id"], INTERFACE)]
+        for fixed in addresses.fixed_ips(tx, ports).values():
             homes |= {one["subnet_id"]: router["id"] for one in fixed if one["subnet_id"] in homes}
     subnets = {row["id"]: _subnet(row, homes[row["id"]], rows) for row in rows}
     vpcs = {}
@@ -122,22 +120,22 @@ def look(work: Work, cidrs: Mapping[str, str]) -> Topology:
                 cidr=chosen or _cover(ranges),
                 is_router=row["id"] not in inner,
                 is_fixed=bool(chosen),
-                outside=_outside(work, row["id"]),
+                outside=_outside(tx, row["id"]),
                 routes=tuple(row.get("routes", ())),
             )
     return Topology(vpcs, subnets)
 
 
-def _oldest_first(rows: Iterable[Ref]) -> list[Ref]:
+def _oldest_first(rows: Iterable[Json]) -> list[Json]:
     return sorted(rows, key=lambda row: (row["created_at"], row["id"]))
 
 
-def _outside(work: Work, router_id: str) -> str:
+def _outside(tx: Transaction, router_id: str) -> str:
     """Return the external network that a router leads to, if any."""
-    return next((str(port["network_id"]) for port in legs(work, router_id, GATEWAY)), "")
+    return next((str(port["network_id"]) for port in legs(tx, router_id, GATEWAY)), "")
 
 
-def _subnet(row: Ref, vpc_id: str, rows: Iterable[Ref]) -> Subnet:
+def _subnet(row: Json, vpc_id: str, rows: Iterable[Json]) -> Subnet:
     return Subnet(
         id=row["id"],
         network_id=row["network_id"],

@@ -7,20 +7,20 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
+from atoll.json_types import Json
 from atoll.times import format_time_ms
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.forms import Asked, Listed, Off, Tagged, Text, Texts
 from compute.ec2.ids import INSTANCE, SNAPSHOT, VOLUME, Id
 from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.ec2.records import Fact
 from compute.service import servers
-from compute.service.sagas.plugging import attach, detach
-from compute.service.work import Ref
+from compute.service.sagas.attach import attach, detach
 from volume.service import attachments, types, volumes
+from volume.service.transaction import Transaction
 from volume.service.volumes import NewVolume
-from volume.service.work import Work
 
 STANDARD: Final = "standard"
 """What the usual type of volumes is called here."""
@@ -48,13 +48,13 @@ VOLUMES = Listing(
 async def show_volumes(account: Account) -> list[Shown]:
     """Return the project's volumes as EC2 shows them."""
 
-    def work(transaction: Work) -> tuple[list[Ref], list[Ref], dict[str, str]]:
+    def run(transaction: Transaction) -> tuple[list[Json], list[Json], dict[str, str]]:
         rows = volumes.of_project(transaction)
         held = attachments.of_volumes(transaction, *(row["id"] for row in rows))
         names = {one["id"]: one["name"] for one in types.list_types(transaction)}
         return rows, held, names
 
-    rows, held, names = await account.read_volumes(work)
+    rows, held, names = await account.read_volumes(run)
     shown = await _attachments(account, held)
     return [
         {
@@ -65,7 +65,7 @@ async def show_volumes(account: Account) -> list[Shown]:
     ]
 
 
-def _show(row: Ref, type_name: str) -> Shown:
+def _show(row: Json, type_name: str) -> Shown:
     return {
         "volumeId": Id(VOLUME, row["id"]),
         "size": row["size_gib"],
@@ -86,7 +86,7 @@ def moment(time: str) -> str:
     return f"{time[:23]}Z"
 
 
-async def _attachments(account: Account, held: Iterable[Ref]) -> list[dict[str, Any]]:
+async def _attachments(account: Account, held: Iterable[Json]) -> list[dict[str, Any]]:
     """Return attachments as EC2 shows them.
 
     Only those that the compute service made have an instance: a client may name any server.
@@ -160,7 +160,7 @@ class CreateVolume(Tagged):
 async def create_volume(account: Account, asked: CreateVolume) -> Answer:
     """Create a volume."""
     if asked.size is None and not asked.snapshot_id:
-        raise Refusal("MissingParameter", "The request must contain the parameter size/snapshotId")
+        raise Ec2Error("MissingParameter", "The request must contain the parameter size/snapshotId")
     tags = tags_for(VOLUME, asked.tag_specification)
     new = NewVolume(
         id=account.uuid_for(asked.client_token),
@@ -171,19 +171,19 @@ async def create_volume(account: Account, asked: CreateVolume) -> Answer:
         snapshot_id=await account.find(SNAPSHOT, asked.snapshot_id) if asked.snapshot_id else "",
     )
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         for there in volumes.of_project(transaction):
             if there["id"] == new.id:
                 _check_same(asked, new, there)
                 return there
         return volumes.create(transaction, new)
 
-    row = await account.write_volumes(work)
+    row = await account.write_volumes(run)
     await account.tag(VOLUME, [row["id"]], tags)
     return {**_show(row, asked.volume_type), "tagSet": tag_set(tags)}
 
 
-def _check_same(asked: CreateVolume, new: NewVolume, there: Ref) -> None:
+def _check_same(asked: CreateVolume, new: NewVolume, there: Json) -> None:
     """Check that a volume is what a repeated request asks for.
 
     Raises:
@@ -191,7 +191,7 @@ def _check_same(asked: CreateVolume, new: NewVolume, there: Ref) -> None:
     """
     told = (new.size_gib or there["size_gib"], new.snapshot_id)
     if told != (there["size_gib"], there["snapshot_id"]):
-        raise Refusal(
+        raise Ec2Error(
             "IdempotentParameterMismatch",
             f"The client token {asked.client_token} was used for a request with other parameters.",
         )
@@ -208,7 +208,7 @@ async def delete_volume(account: Account, asked: DeleteVolume) -> Answer:
     volume_id = await account.find(VOLUME, asked.volume_id)
     row = await account.read_volumes(volumes.get, volume_id)
     if _STATES.get(row["status"]) is None:
-        raise Refusal("VolumeInUse", f"Volume {asked.volume_id} is currently {row['status']}.")
+        raise Ec2Error("VolumeInUse", f"Volume {asked.volume_id} is currently {row['status']}.")
     await account.write_volumes(volumes.delete, volume_id)
     await account.forget(asked.volume_id)
     return None
@@ -276,12 +276,12 @@ async def detach_volume(account: Account, asked: DetachVolume) -> Answer:
     ]
     volume_id = await account.find(VOLUME, asked.volume_id)
     if not found:
-        raise Refusal("IncorrectState", f"Volume '{asked.volume_id}' is in the 'available' state.")
+        raise Ec2Error("IncorrectState", f"Volume '{asked.volume_id}' is in the 'available' state.")
     (held,) = found
     for name, wanted in (("instanceId", asked.instance_id), ("device", asked.device)):
         if wanted not in ("", held[name]):
             told = f"The volume is attached to {held['instanceId']} as {held['device']}."
-            raise Refusal("InvalidAttachment.NotFound", told)
+            raise Ec2Error("InvalidAttachment.NotFound", told)
     server_id = await account.find(INSTANCE, held["instanceId"])
     await account.write_compute(detach, server_id, volume_id)
     return _change(account, asked.volume_id, held["instanceId"], held["device"], "detaching")

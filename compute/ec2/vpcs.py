@@ -5,8 +5,9 @@ from __future__ import annotations
 from ipaddress import IPv4Network
 from typing import Any, Literal
 
+from atoll.json_types import Json
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
-from compute.ec2.errors import Refusal, wrong_value
+from compute.ec2.errors import Ec2Error, wrong_value
 from compute.ec2.forms import Asked, Default, Listed, Off, Tagged, Text, Texts
 from compute.ec2.gateways import gateways_of
 from compute.ec2.ids import GATEWAY, ROUTE_TABLE, VPC, Id, missing
@@ -16,7 +17,7 @@ from compute.ec2.records import Fact
 from compute.ec2.topology import Topology, Vpc, topology
 from net.service import routers
 from net.service.routers import ROUTERS
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 PREFIX_MIN, PREFIX_MAX = 16, 28
 """How large and how small the range of a VPC may be."""
@@ -90,7 +91,7 @@ async def create_vpc(account: Account, asked: CreateVpc) -> Answer:
     cidr = read_range(asked.cidr_block)
     if not PREFIX_MIN <= cidr.prefixlen <= PREFIX_MAX:
         told = f"The CIDR '{cidr}' is invalid: it must be from /{PREFIX_MIN} to /{PREFIX_MAX}."
-        raise Refusal("InvalidVpc.Range", told)
+        raise Ec2Error("InvalidVpc.Range", told)
     about = {"name": tags.get(NAME, ""), "project_id": account.project_id}
     router_id = str((await account.write_net(routers.create, about))["id"])
     await account.note(Fact.CIDR, {router_id: str(cidr)})
@@ -123,7 +124,7 @@ async def find_router(account: Account, vpc_id: str) -> tuple[Topology, Vpc]:
         raise missing(VPC, vpc_id)
     if not vpc.is_router:
         told = f"{vpc_id} is a network without a router, which only OpenStack's API changes."
-        raise Refusal("UnsupportedOperation", told)
+        raise Ec2Error("UnsupportedOperation", told)
     return here, vpc
 
 
@@ -138,12 +139,12 @@ async def delete_vpc(account: Account, asked: DeleteVpc) -> Answer:
     _, vpc = await find_router(account, asked.vpc_id)
     if vpc.outside:
         told = f"The vpc '{asked.vpc_id}' has an internet gateway and cannot be deleted."
-        raise Refusal("DependencyViolation", told)
+        raise Ec2Error("DependencyViolation", told)
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         routers.remove(transaction, ROUTERS.own(transaction, vpc.id))
 
-    await account.write_net(work)
+    await account.write_net(run)
     await account.forget(asked.vpc_id, vpc.id, Fact.CIDR)
     return None
 
@@ -211,7 +212,7 @@ def _routes(vpc: Vpc, gateway_id: str | None) -> list[dict[str, Any]]:
     return found + [_static(route) | state for route in vpc.routes]
 
 
-def _static(route: Ref) -> dict[str, Any]:
+def _static(route: Json) -> dict[str, Any]:
     """Return a route that only a router of OpenStack's can have: by an address."""
     return {
         "destinationCidrBlock": route["destination"],

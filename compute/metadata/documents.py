@@ -11,9 +11,9 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from compute.clients.networks import Port
 from compute.metadata.first_boot import HOOK
 from compute.metadata.network_data import network_data
-from compute.networks import Port
 
 DOMAIN = "novalocal"
 OPENSTACK = (
@@ -30,7 +30,6 @@ class Facts:
     """What guests are told of a server.
 
     Attributes:
-        id: of the server.
         name: that its user gave it.
         project_id: whose it is.
         zone: its availability zone.

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from ipaddress import ip_network
 from typing import Any
 
-from compute.networks import Address, Port
+from compute.clients.networks import Address, Port
 
 
 def network_data(ports: Sequence[Port]) -> dict[str, Any]:

@@ -15,13 +15,14 @@ from cryptography.hazmat.primitives.serialization import (
 from sqlalchemy import select
 
 from atoll.failures import ConflictError, InvalidError
+from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.sql.paging import read_page
 from compute import model
 from compute.errors import MissingError
 from compute.model import KeyPairRow
 from compute.service import certificates, public_keys
-from compute.service.work import Ref, Work
+from compute.service.transaction import Transaction
 
 KEYS = model.key_pairs
 _RSA_BITS = 2048
@@ -45,7 +46,7 @@ def generate(kind: str = "rsa") -> tuple[str, str]:
     return private.decode(), f"{public.decode()} Generated-by-Atoll"
 
 
-def _read(text: str, kind: str) -> Ref:
+def _read(text: str, kind: str) -> Json:
     """Return what is kept of a public key or a certificate.
 
     Text that guests understand stays as it is: Terraform replaces a key pair that reads otherwise.
@@ -63,28 +64,30 @@ def _read(text: str, kind: str) -> Ref:
     return {"public_key": kept, "fingerprint": public_keys.fingerprint(keys[0])}
 
 
-def list_keys(work: Work, user_id: str, page: Page) -> list[KeyPairRow]:
+def list_keys(tx: Transaction, user_id: str, page: Page) -> list[KeyPairRow]:
     """Return the key pairs of a user."""
     statement = select(KEYS).where(KEYS.c.user_id == user_id)
     return [
         cast(KeyPairRow, dict(row))
-        for row in read_page(work.connection, statement, KEYS, page).entries
+        for row in read_page(tx.connection, statement, KEYS, page).entries
     ]
 
 
-def get(work: Work, user_id: str, name: str) -> KeyPairRow:
+def get(tx: Transaction, user_id: str, name: str) -> KeyPairRow:
     """Return a key pair of a user.
 
     Raises:
         MissingError: there is none of that name.
     """
-    keys = work.where(KEYS, user_id=user_id, name=name)
+    keys = tx.where(KEYS, user_id=user_id, name=name)
     if not keys:
         raise MissingError(f"Keypair {name} not found for user {user_id}")
     return keys[0]
 
 
-def create(work: Work, user_id: str, name: str, public_key: str, kind: str = "ssh") -> KeyPairRow:
+def create(
+    tx: Transaction, user_id: str, name: str, public_key: str, kind: str = "ssh"
+) -> KeyPairRow:
     """Keep a public key, or a certificate ("x509").
 
     Raises:
@@ -93,20 +96,20 @@ def create(work: Work, user_id: str, name: str, public_key: str, kind: str = "ss
         QuotaError: the user has as many as they may.
     """
     mine = select(KEYS.c.id).where(KEYS.c.user_id == user_id)
-    if work.row(mine.where(KEYS.c.name == name)):
+    if tx.row(mine.where(KEYS.c.name == name)):
         raise ConflictError(f"Key pair '{name}' already exists.")
-    work.check_quota("key_pairs", 1, work.count(mine))
-    return work.create(KEYS, user_id=user_id, name=name, kind=kind, **_read(public_key, kind))
+    tx.check_quota("key_pairs", 1, tx.count(mine))
+    return tx.create(KEYS, user_id=user_id, name=name, kind=kind, **_read(public_key, kind))
 
 
-def ensure(work: Work, user_id: str, name: str, public_key: str) -> None:
+def ensure(tx: Transaction, user_id: str, name: str, public_key: str) -> None:
     """Keep a public key, unless the user has one of that name."""
     try:
-        get(work, user_id, name)
+        get(tx, user_id, name)
     except MissingError:
-        create(work, user_id, name, public_key)
+        create(tx, user_id, name, public_key)
 
 
-def remove(work: Work, user_id: str, name: str) -> None:
+def remove(tx: Transaction, user_id: str, name: str) -> None:
     """Delete a key pair; servers that have it keep it."""
-    work.remove(KEYS, get(work, user_id, name)["id"])
+    tx.remove(KEYS, get(tx, user_id, name)["id"])

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from compute.errors import MissingError
 from compute.service import servers
-from compute.service.work import Work
+from compute.service.transaction import Transaction
 
 
 def item(found: Mapping[str, str], key: str) -> str:
@@ -21,29 +21,28 @@ def item(found: Mapping[str, str], key: str) -> str:
 
 
 def change(
-    work: Work, server_id: str, items: Mapping[str, str], *, replaces: bool = False
+    tx: Transaction, server_id: str, items: Mapping[str, str], *, replaces: bool = False
 ) -> Mapping[str, str]:
     """Set keys of a server's metadata; return all of it.
 
     Args:
-        work: the transaction.
-        server_id: of the server.
+        tx: the transaction.
         items: what is said now.
         replaces: whether nothing else is.
 
     Raises:
         QuotaError: it would be more than a server may have.
     """
-    server = servers.find_unlocked(work, server_id)
+    server = servers.find_unlocked(tx, server_id)
     after = {**({} if replaces else server["metadata"]), **items}
-    work.check_quota("metadata_items", len(after), 0)
-    servers.change(work, server_id, metadata=after)
+    tx.check_quota("metadata_items", len(after), 0)
+    servers.change(tx, server_id, metadata=after)
     return after
 
 
-def remove(work: Work, server_id: str, key: str) -> None:
+def remove(tx: Transaction, server_id: str, key: str) -> None:
     """Forget a key of a server's metadata; raises as `item` does."""
-    found = servers.find_unlocked(work, server_id)["metadata"]
+    found = servers.find_unlocked(tx, server_id)["metadata"]
     item(found, key)
     rest = {name: found[name] for name in found if name != key}
-    servers.change(work, server_id, metadata=rest)
+    servers.change(tx, server_id, metadata=rest)

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from sqlalchemy import or_, select
 
+from atoll.json_types import Json
 from compute import model
 from compute.service import servers
-from compute.service.fleet import hosts
-from compute.service.work import Ref, Work
+from compute.service.hosts import hosts
+from compute.service.transaction import Transaction
 
 MIGRATIONS = model.migrations
 RESIZE, COLD, LIVE, EVACUATION = "resize", "migration", "live-migration", "evacuation"
@@ -20,64 +21,64 @@ FAILED, CANCELLED = "error", "cancelled"
 LIVE_STATUSES = (PREPARING, RUNNING, COMMITTED)
 
 
-def create(work: Work, server: Ref, kind: str, destination: str) -> None:
+def create(tx: Transaction, server: Json, kind: str, destination: str) -> None:
     """Note that a server begins to move."""
-    work.insert(
+    tx.insert(
         MIGRATIONS,
-        id=work.new_id(),
+        id=tx.new_id(),
         server_id=server["id"],
         kind=kind,
         status=PREPARING if kind == LIVE else "migrating",
         source=server["host"],
         destination=destination,
         before={"flavor": server["flavor"]},
-        secret=work.random.randbytes(32).hex() if kind == LIVE else "",
-        user_id=work.caller.user_id,
-        project_id=work.caller.project_id,
-        created_ms=work.now_ms,
-        updated_ms=work.now_ms,
+        secret=tx.random.randbytes(32).hex() if kind == LIVE else "",
+        user_id=tx.caller.user_id,
+        project_id=tx.caller.project_id,
+        created_ms=tx.now_ms,
+        updated_ms=tx.now_ms,
     )
 
 
-def last(work: Work, server_id: str) -> Ref:
+def last(tx: Transaction, server_id: str) -> Json:
     """Return the newest migration of a server that has one."""
     mine = select(MIGRATIONS).where(MIGRATIONS.c.server_id == server_id)
-    (found,) = work.rows(mine.order_by(MIGRATIONS.c.number.desc()).limit(1))
+    (found,) = tx.rows(mine.order_by(MIGRATIONS.c.number.desc()).limit(1))
     return found
 
 
-def change(work: Work, server_id: str, **values: object) -> None:
+def change(tx: Transaction, server_id: str, **values: object) -> None:
     """Change the newest migration of a server."""
-    is_it = MIGRATIONS.c.number == last(work, server_id)["number"]
-    work.update(MIGRATIONS, is_it, updated_ms=work.now_ms, **values)
-    work.changed.add(server_id)
+    is_it = MIGRATIONS.c.number == last(tx, server_id)["number"]
+    tx.update(MIGRATIONS, is_it, updated_ms=tx.now_ms, **values)
+    tx.changed.add(server_id)
 
 
-def running_at(work: Work, host: str) -> dict[str, Ref]:
+def running_at(tx: Transaction, host: str) -> dict[str, Json]:
     """Return the live migrations that a host sends or receives, by the ids of their servers."""
     is_here = or_(MIGRATIONS.c.source == host, MIGRATIONS.c.destination == host)
-    rows = work.rows(select(MIGRATIONS).where(MIGRATIONS.c.status == RUNNING, is_here))
+    rows = tx.rows(select(MIGRATIONS).where(MIGRATIONS.c.status == RUNNING, is_here))
     return {row["server_id"]: row for row in rows}
 
 
-def commit(work: Work, migration: Ref) -> None:
+def commit(tx: Transaction, migration: Json) -> None:
     """Give a guest that has arrived to its new host. The old attachments become the spare ones."""
-    server_id, host = migration["server_id"], hosts.get(work, migration["destination"])
-    for disk in servers.disks_of(work, server_id):
+    server_id, host = migration["server_id"], hosts.get(tx, migration["destination"])
+    for disk in servers.disks_of(tx, server_id):
         if disk["spare"]:
             old = {name: disk[name] for name in disk["spare"]}
-            work.update(model.disks, model.disks.c.id == disk["id"], **disk["spare"], spare=old)
-    hosts.bury(work, migration["source"], server_id)
-    servers.change(work, server_id, host=host["name"], zone=host["zone"])
-    servers.tell_host(work, servers.find(work, server_id))
-    change(work, server_id, status=COMMITTED, secret="")
+            tx.update(model.disks, model.disks.c.id == disk["id"], **disk["spare"], spare=old)
+    hosts.bury(tx, migration["source"], server_id)
+    servers.change(tx, server_id, host=host["name"], zone=host["zone"])
+    servers.tell_host(tx, servers.find(tx, server_id))
+    change(tx, server_id, status=COMMITTED, secret="")
 
 
-def abort(work: Work, server_id: str, reason: str, status: str = FAILED) -> None:
+def abort(tx: Transaction, server_id: str, reason: str, status: str = FAILED) -> None:
     """Leave a guest where it is, unless its live migration is decided."""
-    migration = last(work, server_id)
+    migration = last(tx, server_id)
     if migration["status"] == RUNNING:
-        hosts.bury(work, migration["destination"], server_id)
-        servers.tell_host(work, servers.find(work, server_id))
+        hosts.bury(tx, migration["destination"], server_id)
+        servers.tell_host(tx, servers.find(tx, server_id))
     if migration["status"] in (PREPARING, RUNNING):
-        change(work, server_id, status=status, message=reason, secret="")
+        change(tx, server_id, status=status, message=reason, secret="")

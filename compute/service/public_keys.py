@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_ssh_public_key,
 )
 
-from atoll.edited import decode_text
+from atoll.text_files import decode_text
 
 _SSH2_BEGIN: Final = "---- BEGIN SSH2 PUBLIC KEY ----"
 _SSH2_END: Final = "---- END SSH2 PUBLIC KEY ----"

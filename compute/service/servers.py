@@ -10,14 +10,15 @@ from typing import Any
 from sqlalchemy import Select, Table, case, or_, select
 
 from atoll.failures import ConflictError, ForbiddenError
+from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.sql.paging import narrowed
 from compute import model
+from compute.clients.networks import Asked
 from compute.errors import LockedError, ServerMissingError, StateError
-from compute.networks import Asked
-from compute.service import metered, states
-from compute.service.work import Ref, Work
-from compute.wanted import DEVICES_MAX
+from compute.protocol.desired_state import DEVICES_MAX
+from compute.service import states, usage
+from compute.service.transaction import Transaction
 
 SERVERS, DISKS, INTERFACES = model.servers, model.disks, model.interfaces
 PLANNED, OPEN, LEAVING = "planned", "open", "leaving"
@@ -32,9 +33,8 @@ class NewDisk:
 
     Attributes:
         volume_id: of a volume that is there; empty where one is to be made.
-        source: what that is to be made of, as `compute.volumes.Source` has it; nothing but zeroes
+        source: the disk's initial content, as a `compute.clients.volumes.Source`; all zeroes
             where it is empty.
-        size_gib: of it.
         is_hidden: whether it is a part of the server, and no volume for its user.
         dies_with_server: whether it is deleted with the server.
         role: what a hidden one is for, unless the server boots from it.
@@ -44,7 +44,7 @@ class NewDisk:
     """
 
     volume_id: str = ""
-    source: Ref = field(default_factory=dict)
+    source: Json = field(default_factory=dict)
     size_gib: int = 0
     is_hidden: bool = False
     dies_with_server: bool = False
@@ -68,7 +68,7 @@ class NewServer:
         groups: security groups of its ports.
     """
 
-    attributes: Ref
+    attributes: Json
     count: int = 1
     count_min: int = 1
     tags: Sequence[str] = ()
@@ -77,41 +77,41 @@ class NewServer:
     groups: Sequence[str] = ()
 
 
-def find(work: Work, server_id: str, *, or_deleted: bool = False) -> Ref:
+def find(tx: Transaction, server_id: str, *, or_deleted: bool = False) -> Json:
     """Return a server that the caller sees.
 
     Raises:
         ServerMissingError: there is none.
     """
-    found = work.row(select(SERVERS).where(SERVERS.c.id == server_id))
+    found = tx.row(select(SERVERS).where(SERVERS.c.id == server_id))
     if found is None or (found["deleted_at"] and not or_deleted):
         raise ServerMissingError(server_id)
-    if not (work.caller.is_admin or found["project_id"] == work.caller.project_id):
+    if not (tx.caller.is_admin or found["project_id"] == tx.caller.project_id):
         raise ServerMissingError(server_id)
     return found
 
 
-def find_unlocked(work: Work, server_id: str) -> Ref:
+def find_unlocked(tx: Transaction, server_id: str) -> Json:
     """Return a server that the caller may do something to.
 
     Raises:
         ServerMissingError: there is none.
         LockedError: it is locked; administrators need not care.
     """
-    found = find(work, server_id)
-    if found["locked_by"] and not work.caller.is_admin:
+    found = find(tx, server_id)
+    if found["locked_by"] and not tx.caller.is_admin:
         raise LockedError(server_id)
     return found
 
 
-def find_ready(work: Work, server_id: str, action: str, *vm_states: str) -> Ref:
+def find_ready(tx: Transaction, server_id: str, action: str, *vm_states: str) -> Json:
     """Return a server that an action fits; raises as `find_unlocked` and `check_state` do."""
-    server = find_unlocked(work, server_id)
+    server = find_unlocked(tx, server_id)
     check_state(server, action, *vm_states)
     return server
 
 
-def hostname_of(server: Ref) -> str:
+def hostname_of(server: Json) -> str:
     """Return what a server's guest calls itself: as it was told, or after the server's name."""
     if server["hostname"]:
         return str(server["hostname"])
@@ -119,40 +119,40 @@ def hostname_of(server: Ref) -> str:
     return label[:63].strip("-") or f"server-{server['id']}"
 
 
-def list_servers(work: Work, page: Page, query: Select[Any]) -> list[Ref]:
+def list_servers(tx: Transaction, page: Page, query: Select[Any]) -> list[Json]:
     """Return a page of servers, newest first unless another order is asked for."""
     page = page if page.sort else replace(page, sort=(("created_at", True),))
-    return work.rows(narrowed(work.connection, query, SERVERS, page).limit(page.limit))
+    return tx.rows(narrowed(tx.connection, query, SERVERS, page).limit(page.limit))
 
 
-def of_project(work: Work, *, gone_since: str) -> list[Ref]:
+def of_project(tx: Transaction, *, gone_since: str) -> list[Json]:
     """Return the servers of the caller's project, and those deleted since some time."""
     is_shown = or_(SERVERS.c.deleted_at == "", SERVERS.c.deleted_at >= gone_since)
-    mine = select(SERVERS).where(SERVERS.c.project_id == work.caller.project_id, is_shown)
-    return work.rows(mine.order_by(SERVERS.c.created_at, SERVERS.c.launch_index, SERVERS.c.id))
+    mine = select(SERVERS).where(SERVERS.c.project_id == tx.caller.project_id, is_shown)
+    return tx.rows(mine.order_by(SERVERS.c.created_at, SERVERS.c.launch_index, SERVERS.c.id))
 
 
-def of_reservation(work: Work, reservation_id: str) -> list[Ref]:
+def of_reservation(tx: Transaction, reservation_id: str) -> list[Json]:
     """Return the servers of the caller's project that were made together, also deleted ones.
 
     No servers have an empty id.
     """
     is_it = SERVERS.c.reservation_id == reservation_id
-    mine = select(SERVERS).where(SERVERS.c.project_id == work.caller.project_id, is_it)
-    return work.rows(mine.order_by(SERVERS.c.launch_index))
+    mine = select(SERVERS).where(SERVERS.c.project_id == tx.caller.project_id, is_it)
+    return tx.rows(mine.order_by(SERVERS.c.launch_index))
 
 
-def add_disk(work: Work, server_id: str, number: int, disk: NewDisk) -> str:
+def add_disk(tx: Transaction, server_id: str, number: int, disk: NewDisk) -> str:
     """Note a disk that a server is to have; return its id."""
-    disk_id = work.new_id()
-    made = {"source": None} if disk.volume_id else {"volume_id": work.new_id()}
+    disk_id = tx.new_id()
+    made = {"source": None} if disk.volume_id else {"volume_id": tx.new_id()}
     place = {"server_id": server_id, "number": number, "device": device_name(max(number, 0))}
     row = {**asdict(disk), **made, **place}
-    work.insert(DISKS, id=disk_id, attachment_id=disk_id, state=PLANNED, **row)
+    tx.insert(DISKS, id=disk_id, attachment_id=disk_id, state=PLANNED, **row)
     return disk_id
 
 
-def disks_of_flavor(flavor: Ref) -> list[NewDisk]:
+def disks_of_flavor(flavor: Json) -> list[NewDisk]:
     """Return the blank disks that come with a flavor."""
     sizes_gib = {EPHEMERAL: flavor["ephemeral_gib"], SWAP: -(-flavor["swap_mib"] // 1024)}
     return [
@@ -163,13 +163,13 @@ def disks_of_flavor(flavor: Ref) -> list[NewDisk]:
 
 
 def add_interface(
-    work: Work, server_id: str, number: int, asked: Asked, groups: Sequence[str]
+    tx: Transaction, server_id: str, number: int, asked: Asked, groups: Sequence[str]
 ) -> str:
     """Note an interface that a server is to have; return the id of its port."""
-    port_id = asked.port_id or work.new_id()
-    if asked.port_id and work.row(select(INTERFACES.c.id).where(INTERFACES.c.id == port_id)):
+    port_id = asked.port_id or tx.new_id()
+    if asked.port_id and tx.row(select(INTERFACES.c.id).where(INTERFACES.c.id == port_id)):
         raise ConflictError(f"Port {port_id} is still in use.")
-    work.insert(
+    tx.insert(
         INTERFACES,
         id=port_id,
         server_id=server_id,
@@ -192,48 +192,48 @@ def device_name(number: int) -> str:
     return f"/dev/vd{letters}"
 
 
-def free_number(work: Work, table: Table, server_id: str) -> int:
+def free_number(tx: Transaction, table: Table, server_id: str) -> int:
     """Return the lowest number that no disk, or no interface, of a server has.
 
     Raises:
         ForbiddenError: it has no room for one more device.
     """
-    if len(disks_of(work, server_id)) + len(interfaces_of(work, server_id)) >= DEVICES_MAX:
+    if len(disks_of(tx, server_id)) + len(interfaces_of(tx, server_id)) >= DEVICES_MAX:
         raise ForbiddenError(f"An instance has at most {DEVICES_MAX} disks and interfaces.")
-    rows = work.rows(select(table.c.number).where(table.c.server_id == server_id))
+    rows = tx.rows(select(table.c.number).where(table.c.server_id == server_id))
     taken = {row["number"] for row in rows}
     return next(number for number in range(len(taken) + 1) if number not in taken)
 
 
-def disks_of(work: Work, *server_ids: str) -> list[Ref]:
+def disks_of(tx: Transaction, *server_ids: str) -> list[Json]:
     """Return the disks of servers, in their order."""
     mine = select(DISKS).where(DISKS.c.server_id.in_(server_ids))
-    return work.rows(mine.order_by(DISKS.c.server_id, DISKS.c.number))
+    return tx.rows(mine.order_by(DISKS.c.server_id, DISKS.c.number))
 
 
-def interfaces_of(work: Work, server_id: str) -> list[Ref]:
+def interfaces_of(tx: Transaction, server_id: str) -> list[Json]:
     """Return the interfaces of a server, in their order."""
     mine = select(INTERFACES).where(INTERFACES.c.server_id == server_id)
-    return work.rows(mine.order_by(INTERFACES.c.number))
+    return tx.rows(mine.order_by(INTERFACES.c.number))
 
 
-def change(work: Work, /, server_id: str, **values: Any) -> None:
+def change(tx: Transaction, /, server_id: str, **values: Any) -> None:
     """Change columns of a server that its host need not hear of."""
-    values["updated_at"] = work.now()
-    work.update(SERVERS, SERVERS.c.id == server_id, **values)
-    work.changed.add(server_id)
-    if not metered.COLUMNS.isdisjoint(values):
-        metered.tell(work, server_id)
+    values["updated_at"] = tx.now()
+    tx.update(SERVERS, SERVERS.c.id == server_id, **values)
+    tx.changed.add(server_id)
+    if not usage.COLUMNS.isdisjoint(values):
+        usage.tell(tx, server_id)
 
 
-def tell_host(work: Work, /, server: Ref, **values: Any) -> None:
+def tell_host(tx: Transaction, /, server: Json, **values: Any) -> None:
     """Change a server so that its host hears of it."""
-    change(work, server["id"], revision=work.next_revision(), **values)
+    change(tx, server["id"], revision=tx.next_revision(), **values)
     if server["host"]:
-        work.hosts.add(server["host"])
+        tx.hosts.add(server["host"])
 
 
-def check_state(server: Ref, action: str, *vm_states: str) -> None:
+def check_state(server: Json, action: str, *vm_states: str) -> None:
     """See that an action fits a server.
 
     Raises:
@@ -247,13 +247,13 @@ def check_state(server: Ref, action: str, *vm_states: str) -> None:
         raise StateError(action, server["id"], "launched_at", "None")
 
 
-def set_task(work: Work, server_id: str, task: str, **values: Any) -> None:
+def set_task(tx: Transaction, server_id: str, task: str, **values: Any) -> None:
     """Say what is being done to a server, unless it is being deleted."""
     kept = case((SERVERS.c.task_state == states.DELETING, states.DELETING), else_=task)
-    change(work, server_id, task_state=kept, **values)
+    change(tx, server_id, task_state=kept, **values)
 
 
-def blame(work: Work, server_id: str, reason: str, code: int = 500, **values: Any) -> None:
+def blame(tx: Transaction, server_id: str, reason: str, code: int = 500, **values: Any) -> None:
     """Keep why something went wrong with a server, for its user."""
-    fault = {"code": code, "message": reason, "created": work.now()}
-    change(work, server_id, fault=fault, **values)
+    fault = {"code": code, "message": reason, "created": tx.now()}
+    change(tx, server_id, fault=fault, **values)

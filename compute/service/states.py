@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from compute.driver.interface import Found, Phase
-from compute.wanted import Power
+from compute.protocol.desired_state import Power
 
 BUILDING, ACTIVE, STOPPED, PAUSED = "building", "active", "stopped", "paused"
 SUSPENDED, RESCUED, RESIZED = "suspended", "rescued", "resized"

@@ -8,23 +8,21 @@ from sqlalchemy import select
 
 from atoll.failures import InvalidError
 from compute import model
-from compute.service.work import Work
+from compute.service.transaction import Transaction
 
 TAGS = model.tags
 COUNT_MAX = 50
 
 
-def of_servers(work: Work, *server_ids: str) -> dict[str, list[str]]:
+def of_servers(tx: Transaction, *server_ids: str) -> dict[str, list[str]]:
     """Return the tags of each server."""
     found: dict[str, list[str]] = {id_: [] for id_ in server_ids}
-    for row in work.rows(
-        select(TAGS).where(TAGS.c.server_id.in_(server_ids)).order_by(TAGS.c.name)
-    ):
+    for row in tx.rows(select(TAGS).where(TAGS.c.server_id.in_(server_ids)).order_by(TAGS.c.name)):
         found[row["server_id"]].append(row["name"])
     return found
 
 
-def replace(work: Work, server_id: str, names: Collection[str]) -> None:
+def replace(tx: Transaction, server_id: str, names: Collection[str]) -> None:
     """Have a server have these tags and no others.
 
     Raises:
@@ -32,6 +30,6 @@ def replace(work: Work, server_id: str, names: Collection[str]) -> None:
     """
     if len(set(names)) > COUNT_MAX:
         raise InvalidError(f"The number of tags exceeded the per-server limit {COUNT_MAX}")
-    work.delete(TAGS, TAGS.c.server_id == server_id)
+    tx.delete(TAGS, TAGS.c.server_id == server_id)
     for name in set(names):
-        work.insert(TAGS, server_id=server_id, name=name)
+        tx.insert(TAGS, server_id=server_id, name=name)

@@ -18,7 +18,7 @@ from atoll.failures import ConflictError, UnavailableError
 from atoll.listing import Listing
 from atoll.reconciler import Report
 from atoll.sql import DatabaseError
-from atoll.web import Call, Json, Route, Service, ServiceContext
+from atoll.web import Call, ResponseBody, Route, Service, ServiceContext
 from atoll.web.errors import plain_body
 from atoll.world import wall_s
 from dashboard.admin import capacity
@@ -88,7 +88,7 @@ def _as_failure() -> Iterator[None]:
         raise UnavailableError(f"The store does not answer: {error}.") from error
 
 
-async def get_fleet(admin: Admin, _call: Call[None]) -> Json:
+async def get_fleet(admin: Admin, _call: Call[None]) -> ResponseBody:
     """Show nodes, devices and how fast they fill, repairs, and changes of the rings."""
     from dashboard.admin import fleet
 
@@ -100,7 +100,7 @@ async def get_fleet(admin: Admin, _call: Call[None]) -> Json:
     return {"fleet": found}
 
 
-async def get_ledger(admin: Admin, _call: Call[None]) -> Json:
+async def get_ledger(admin: Admin, _call: Call[None]) -> ResponseBody:
     """Show how many copies there are now, as `atoll durability` does."""
     from dashboard.admin import fleet
 
@@ -108,7 +108,7 @@ async def get_ledger(admin: Admin, _call: Call[None]) -> Json:
         return {"ledger": await fleet.ledger(await admin.running())}
 
 
-async def get_safety(admin: Admin, _call: Call[None]) -> Json:
+async def get_safety(admin: Admin, _call: Call[None]) -> ResponseBody:
     """Show how many failures of devices all data survives; null while that is not known."""
     from dashboard.admin import fleet
 
@@ -120,7 +120,7 @@ async def get_safety(admin: Admin, _call: Call[None]) -> Json:
     return {"safety": {"failures_from_loss": min(distances), "is_whole": not found["short"]}}
 
 
-async def drain(admin: Admin, call: Call[Drain], *, is_preview: bool = False) -> Json:
+async def drain(admin: Admin, call: Call[Drain], *, is_preview: bool = False) -> ResponseBody:
     """Begin to move everything off devices."""
     from dashboard.admin import fleet
 
@@ -128,12 +128,12 @@ async def drain(admin: Admin, call: Call[Drain], *, is_preview: bool = False) ->
         return await fleet.drain(await admin.running(), call.body.devices, is_preview=is_preview)
 
 
-async def preview_drain(admin: Admin, call: Call[Drain]) -> Json:
+async def preview_drain(admin: Admin, call: Call[Drain]) -> ResponseBody:
     """Show what draining devices would move; change nothing."""
     return await drain(admin, call, is_preview=True)
 
 
-async def replace(admin: Admin, call: Call[Replace], *, is_preview: bool = False) -> Json:
+async def replace(admin: Admin, call: Call[Replace], *, is_preview: bool = False) -> ResponseBody:
     """Begin to fill a new disk in the place of a device of this node."""
     from dashboard.admin import fleet
 
@@ -141,12 +141,12 @@ async def replace(admin: Admin, call: Call[Replace], *, is_preview: bool = False
         return await fleet.replace(await admin.running(), call.body.device, is_preview=is_preview)
 
 
-async def preview_replace(admin: Admin, call: Call[Replace]) -> Json:
+async def preview_replace(admin: Admin, call: Call[Replace]) -> ResponseBody:
     """Show what a new disk would receive; change nothing."""
     return await replace(admin, call, is_preview=True)
 
 
-async def list_audit(admin: Admin, call: Call[None]) -> Json:
+async def list_audit(admin: Admin, call: Call[None]) -> ResponseBody:
     """List the latest records of the audit log."""
     rows = await admin.audit.find(call.page)
     return {
@@ -155,7 +155,7 @@ async def list_audit(admin: Admin, call: Call[None]) -> Json:
     }
 
 
-async def list_events(admin: Admin, call: Call[None]) -> Json:
+async def list_events(admin: Admin, call: Call[None]) -> ResponseBody:
     """List the latest changes that were made with tokens of the caller's project."""
     rows = await admin.audit.find(call.page, call.own_project())
     events = [{name: one["record"][name] for name in _OF_EVENT} for one in rows.entries]

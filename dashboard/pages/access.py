@@ -7,10 +7,10 @@ from typing import Final
 from starlette.responses import Response
 
 from atoll.web import HttpError
-from dashboard.questions import Deletion, question
+from dashboard.confirmations import Deletion, question
+from dashboard.formatting import names
+from dashboard.page_context import PageContext, Thing, View, optional
 from dashboard.routing import page
-from dashboard.telling import names
-from dashboard.visit import Thing, View, Visit, optional
 
 KEYS: Final = ("compute", "os-keypairs")
 _ENDS: Final = "Programs that use it are refused from now on. This can't be undone."
@@ -19,15 +19,15 @@ _DELETE_KEYS: Final = Deletion(
 )
 
 
-def _mine(visit: Visit, *path: str) -> tuple[str, ...]:
+def _mine(visit: PageContext, *path: str) -> tuple[str, ...]:
     return "identity", "users", visit.session.user_id, *path
 
 
-def _s3_keys(visit: Visit) -> tuple[str, ...]:
+def _s3_keys(visit: PageContext) -> tuple[str, ...]:
     return _mine(visit, "credentials", "OS-EC2")
 
 
-async def show_keys(visit: Visit, new: Thing | None = None) -> View:
+async def show_keys(visit: PageContext, new: Thing | None = None) -> View:
     """Show the user's SSH keys and S3 keys; the secret of a new one is shown this once."""
     s3_keys = await visit.all(*_s3_keys(visit))
     return View(
@@ -38,7 +38,7 @@ async def show_keys(visit: Visit, new: Thing | None = None) -> View:
     )
 
 
-async def _add_key(visit: Visit) -> View | str:
+async def _add_key(visit: PageContext) -> View | str:
     key = {"name": visit.text("name")}
     if public := visit.text("public").strip():
         key["public_key"] = public
@@ -46,16 +46,16 @@ async def _add_key(visit: Visit) -> View | str:
     return await show_keys(visit, made) if "private_key" in made else "Key added"
 
 
-async def _make_s3_key(visit: Visit) -> View:
+async def _make_s3_key(visit: PageContext) -> View:
     made = await visit.ask("POST", *_s3_keys(visit), body={"tenant_id": visit.session.project_id})
     return await show_keys(visit, made["credential"])
 
 
-async def _delete_s3_keys(visit: Visit) -> View | str:
+async def _delete_s3_keys(visit: PageContext) -> View | str:
     return await Deletion("key", _s3_keys(visit), _ENDS)(visit)
 
 
-async def show_credentials(visit: Visit, new: Thing | None = None) -> View:
+async def show_credentials(visit: PageContext, new: Thing | None = None) -> View:
     """Show the user's application credentials for this project."""
     found = await visit.all(*_mine(visit, "application_credentials"))
     return View(
@@ -66,13 +66,13 @@ async def show_credentials(visit: Visit, new: Thing | None = None) -> View:
     )
 
 
-async def identity_endpoint(visit: Visit) -> Thing:
+async def identity_endpoint(visit: PageContext) -> Thing:
     """Return the `url` and the `region` at which clients log in."""
     found = await public_endpoint(visit, "identity")
     return {**found, "url": f"{found['url'].rstrip('/').removesuffix('/v3')}/v3"}
 
 
-async def public_endpoint(visit: Visit, type_: str) -> Thing:
+async def public_endpoint(visit: PageContext, type_: str) -> Thing:
     """Return where the catalogue has a service."""
     for service in await visit.all("identity", "auth", "catalog"):
         for one in service["endpoints"]:
@@ -81,7 +81,7 @@ async def public_endpoint(visit: Visit, type_: str) -> Thing:
     raise HttpError(404, f"The catalogue has no public address of {type_}.")
 
 
-async def _create_credential(visit: Visit) -> View:
+async def _create_credential(visit: PageContext) -> View:
     asked: dict[str, object] = {"name": visit.text("name"), "roles": [{"name": visit.text("role")}]}
     if until := visit.text("until"):
         asked["expires_at"] = until
@@ -91,15 +91,15 @@ async def _create_credential(visit: Visit) -> View:
     return await show_credentials(visit, made["application_credential"])
 
 
-async def _delete_credentials(visit: Visit) -> View | str:
+async def _delete_credentials(visit: PageContext) -> View | str:
     return await Deletion("credential", _mine(visit, "application_credentials"), _ENDS)(visit)
 
 
-def _project(visit: Visit) -> str:
+def _project(visit: PageContext) -> str:
     return visit.path.get("project_id", visit.session.project_id)
 
 
-async def find_members(visit: Visit) -> Thing:
+async def find_members(visit: PageContext) -> Thing:
     """Return who has which role in the project, as far as the user may know that."""
     query = {"scope.project.id": _project(visit), "include_names": "true"}
     return {
@@ -110,12 +110,12 @@ async def find_members(visit: Visit) -> Thing:
     }
 
 
-async def show_members(visit: Visit) -> View:
+async def show_members(visit: PageContext) -> View:
     """Show the users of the project and their roles."""
     return View("access/members.html", **await find_members(visit))
 
 
-def _grant(visit: Visit) -> tuple[str, ...]:
+def _grant(visit: PageContext) -> tuple[str, ...]:
     kind = "group" if visit.text("group") else "user"
     return (
         "identity",
@@ -128,13 +128,13 @@ def _grant(visit: Visit) -> tuple[str, ...]:
     )
 
 
-async def grant(visit: Visit) -> str:
+async def grant(visit: PageContext) -> str:
     """Give a user a role in the project."""
     await visit.ask("PUT", *_grant(visit))
     return "Role given"
 
 
-async def revoke(visit: Visit) -> View | str:
+async def revoke(visit: PageContext) -> View | str:
     """Take a role from a user or a group."""
     if not visit.text("sure"):
         whose = "Your own" if visit.text("user") == visit.session.user_id else "Their"
@@ -144,12 +144,12 @@ async def revoke(visit: Visit) -> View | str:
     return "Role removed"
 
 
-async def show_password(_visit: Visit) -> View:
+async def show_password(_visit: PageContext) -> View:
     """Show the form for a new password."""
     return View("access/password.html")
 
 
-async def _change_password(visit: Visit) -> Response:
+async def _change_password(visit: PageContext) -> Response:
     if visit.text("new") != visit.text("again"):
         raise HttpError(400, "The two new passwords differ. Type them again.")
     user = {"original_password": visit.text("old"), "password": visit.text("new")}

@@ -8,9 +8,9 @@ from starlette.responses import Response
 
 from atoll.failures import NotFoundError
 from atoll.web import Call, Route
+from dashboard.page_context import Dashboard
 from dashboard.rendering import MEDIA_TYPES
 from dashboard.responses import respond
-from dashboard.visit import Dashboard
 
 _HEADERS = {
     "cache-control": "max-age=86400",

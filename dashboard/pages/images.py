@@ -10,12 +10,12 @@ from typing import Final
 from starlette.responses import JSONResponse, Response
 
 from atoll.web.app import read_body
+from dashboard.confirmations import Deletion
+from dashboard.formatting import called
+from dashboard.page_context import PageContext, Thing, View, optional, undoing
 from dashboard.pages.objects.transfers import Announced
-from dashboard.questions import Deletion
 from dashboard.routing import FORM_BYTES_MAX, TRANSFER, page, route
-from dashboard.telling import called
 from dashboard.uploads import read_json
-from dashboard.visit import Thing, View, Visit, optional, undoing
 
 IMAGES: Final = ("image", "images")
 PART_BYTES: Final = 8 * 2**20
@@ -27,7 +27,7 @@ _DELETE: Final = Deletion(
 )
 
 
-async def list_images(visit: Visit) -> View:
+async def list_images(visit: PageContext) -> View:
     """Show the images that servers of the project can start with."""
     found = sorted(await visit.all(*IMAGES), key=called)
     return View(
@@ -38,21 +38,21 @@ async def list_images(visit: Visit) -> View:
     )
 
 
-async def _failure(visit: Visit, image: Thing) -> str:
+async def _failure(visit: PageContext, image: Thing) -> str:
     """Return why an image has no bytes, if its last import failed."""
     tasks = image["status"] == "queued" and await optional(visit.all(*IMAGES, image["id"], "tasks"))
     return str(tasks[-1]["message"]) if tasks and tasks[-1]["status"] == "failure" else ""
 
 
 @asynccontextmanager
-async def _new_image(visit: Visit, name: str | None) -> AsyncIterator[str]:
+async def _new_image(visit: PageContext, name: str | None) -> AsyncIterator[str]:
     """Have the id of an image, which stays if the block succeeds. Its bytes tell its format."""
     image_id = (await visit.ask("POST", *IMAGES, body={"name": name}))["id"]
     async with undoing(lambda: visit.ask("DELETE", *IMAGES, image_id)):
         yield image_id
 
 
-async def _upload(visit: Visit) -> str:
+async def _upload(visit: PageContext) -> str:
     """Have a worker of the store read a form that was sent without script."""
     form = {"content-type": visit.request.headers.get("content-type", "")}
     async with _new_image(visit, None) as image_id:
@@ -63,7 +63,7 @@ async def _upload(visit: Visit) -> str:
     return "Image uploaded"
 
 
-async def _import(visit: Visit) -> str:
+async def _import(visit: PageContext) -> str:
     method = {"name": "web-download", "uri": visit.text("url").strip()}
     if checksum := visit.text("checksum").strip().lower():
         method["checksum"] = checksum if ":" in checksum else f"sha256:{checksum}"
@@ -72,12 +72,12 @@ async def _import(visit: Visit) -> str:
     return "Importing"
 
 
-async def _get(visit: Visit) -> str:
+async def _get(visit: PageContext) -> str:
     found = await visit.ask("POST", "image", "catalog", visit.text("entry"), body={})
     return "You have the newest already" if found["is_current"] else "Importing"
 
 
-async def begin_image(visit: Visit) -> Response:
+async def begin_image(visit: PageContext) -> Response:
     """Begin or resume an upload in parts; return the image's id and which parts are missing."""
     file = read_json(Announced, await read_body(visit.request, FORM_BYTES_MAX))
     found = await optional(visit.get(*IMAGES, file.upload, "parts"))
@@ -91,14 +91,14 @@ async def begin_image(visit: Visit) -> Response:
     return JSONResponse({**found, "upload": image_id})
 
 
-async def store_image_part(visit: Visit) -> Response:
+async def store_image_part(visit: PageContext) -> Response:
     """Have a worker of the store take a part from the browser; the service knows its size."""
     image_id, number = (visit.query.get(one, "") for one in ("upload", "number"))
     await visit.ask("PUT", *IMAGES, image_id, "parts", number, body=visit.request)
     return JSONResponse(None)
 
 
-async def complete_image(visit: Visit) -> Response:
+async def complete_image(visit: PageContext) -> Response:
     """Have an image made of its parts."""
     file = read_json(Announced, await read_body(visit.request, FORM_BYTES_MAX))
     await visit.ask(

@@ -10,12 +10,12 @@ from typing import Final, NamedTuple
 from pydantic_core import to_json
 from starlette.responses import Response
 
+from dashboard.formatting import SERVER_STATUSES, State, names, server_state
+from dashboard.page_context import PageContext, Thing, View, optional
 from dashboard.pages.access import identity_endpoint
 from dashboard.pages.usage import find_cost
 from dashboard.responses import HEADERS
 from dashboard.routing import page, route
-from dashboard.telling import SERVER_STATUSES, State, names, server_state
-from dashboard.visit import Thing, View, Visit, optional
 
 EVENTS: Final = 6
 LATEST: Final = 20
@@ -42,7 +42,7 @@ class Quota(NamedTuple):
     unit: str = ""
 
 
-async def show_overview(visit: Visit) -> View:
+async def show_overview(visit: PageContext) -> View:
     """Show what the project has, what it costs, whether it is safe, and how to connect to it."""
     servers, states, failed = await _servers(visit)
     account = await optional(visit.objects.about()) or {}
@@ -62,7 +62,7 @@ async def show_overview(visit: Visit) -> View:
     )
 
 
-async def _servers(visit: Visit) -> tuple[dict[str, str], Counter[State], list[Thing]]:
+async def _servers(visit: PageContext) -> tuple[dict[str, str], Counter[State], list[Thing]]:
     """Return the names of all servers, their states, and those with a fault.
 
     Most servers run or are stopped. They are counted by short lists, which cost far less.
@@ -79,7 +79,7 @@ async def _servers(visit: Visit) -> tuple[dict[str, str], Counter[State], list[T
     return names(servers), Counter(map(server_state, servers)), failed
 
 
-async def _quotas(visit: Visit, account: Thing) -> AsyncIterator[Quota]:
+async def _quotas(visit: PageContext, account: Thing) -> AsyncIterator[Quota]:
     """Yield the quotas of the services that run."""
     operations = visit.dashboard.operations
     if "compute" in operations:
@@ -105,7 +105,7 @@ async def _quotas(visit: Visit, account: Thing) -> AsyncIterator[Quota]:
         yield Quota("Public addresses", told["used"], told["limit"])
 
 
-async def download_clouds(visit: Visit) -> Response:
+async def download_clouds(visit: PageContext) -> Response:
     """Return the file with which OpenStack's clients find the project; it has no password."""
     endpoint = await identity_endpoint(visit)
     me = (await visit.get("identity", "users", visit.session.user_id))["user"]

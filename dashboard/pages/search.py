@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
-from dashboard.addresses import address
+from dashboard.formatting import called
+from dashboard.page_context import PageContext, View, optional
 from dashboard.routing import page
-from dashboard.telling import called
-from dashboard.visit import View, Visit, optional
+from dashboard.urls import address
 
 FOUND_MAX: Final = 30
 VERBS: Final = ("delete", "start", "stop", "restart")
@@ -68,7 +68,7 @@ class Found(NamedTuple):
     id: str = ""
 
 
-async def search(visit: Visit) -> View:
+async def search(visit: PageContext) -> View:
     """Show what has a name like what was typed."""
     asked = visit.query.get("q", "").strip()
     words = asked.casefold().split()
@@ -79,7 +79,7 @@ async def search(visit: Visit) -> View:
     return View("search.html", asked=asked, found=found[:FOUND_MAX], total=len(found), verb=verb)
 
 
-async def _everything(visit: Visit, verb: str) -> AsyncIterator[Found]:
+async def _everything(visit: PageContext, verb: str) -> AsyncIterator[Found]:
     for source in SOURCES:
         if verb and verb not in source.verbs:
             continue
@@ -100,7 +100,7 @@ async def _everything(visit: Visit, verb: str) -> AsyncIterator[Found]:
             yield Found("plus", "page", "New server", "servers/new")
 
 
-async def _objects(visit: Visit, bucket: str, prefix: str) -> list[Found]:
+async def _objects(visit: PageContext, bucket: str, prefix: str) -> list[Found]:
     found = await visit.objects.entries(bucket, prefix=prefix, limit=str(FOUND_MAX))
     keys = (one["name"] for one in found)
     return [

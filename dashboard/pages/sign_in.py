@@ -14,14 +14,14 @@ from starlette.responses import Response
 
 from atoll.web import Call, HttpError, Route
 from atoll.web.operations import Reply
-from dashboard.addresses import redirect
 from dashboard.apis import RECEIPT, Question, ask
-from dashboard.origin import check_origin
+from dashboard.csrf import check_origin
+from dashboard.formatting import parse_time
+from dashboard.page_context import Dashboard, PageContext, View
 from dashboard.responses import UNPROCESSABLE, respond
 from dashboard.routing import page, read_form, route
 from dashboard.session import Session
-from dashboard.telling import parse_time
-from dashboard.visit import Dashboard, View, Visit
+from dashboard.urls import redirect
 
 DOMAIN: Final = "Default"
 KEY_LENGTH_MAX: Final = 64
@@ -181,12 +181,12 @@ def _session(answer: Reply) -> Session:
     )
 
 
-async def list_own_projects(visit: Visit) -> View:
+async def list_own_projects(visit: PageContext) -> View:
     """Show the projects that the user can work in; the script puts them into the menu."""
     return View("projects.html", projects=await visit.all("identity", "auth", "projects"))
 
 
-async def change_project(visit: Visit) -> Response:
+async def change_project(visit: PageContext) -> Response:
     """Work in another project from now on."""
     project_id = (await read_form(visit.request)).get("project", "")
     try:
@@ -200,7 +200,7 @@ async def change_project(visit: Visit) -> Response:
     return response
 
 
-async def sign_out(visit: Visit) -> Response:
+async def sign_out(visit: PageContext) -> Response:
     """Sign out: the token is worth nothing any more, wherever it may be."""
     token = {"x-subject-token": visit.session.token}
     await visit.ask("DELETE", "identity", "auth", "tokens", headers=token)

@@ -6,9 +6,9 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
-from dashboard.questions import question
+from dashboard.confirmations import question
+from dashboard.page_context import PageContext, View, optional
 from dashboard.routing import page
-from dashboard.visit import View, Visit, optional
 
 HEAT: Final = "orchestration"
 TEXT: Final = (
@@ -24,12 +24,12 @@ PLACES: Final = {
 """Type of a resource → where its page is."""
 
 
-async def list_stacks(visit: Visit) -> View:
+async def list_stacks(visit: PageContext) -> View:
     """Show the project's stacks."""
     return View("stacks/list.html", stacks=await visit.all(HEAT, "stacks", sort_keys="name"))
 
 
-async def _delete(visit: Visit) -> View | str:
+async def _delete(visit: PageContext) -> View | str:
     paths = visit.typed.getlist("stack")
     if paths and not visit.text("sure"):
         return question([one.partition("/")[0] for one in paths], "stack", TEXT)
@@ -37,19 +37,19 @@ async def _delete(visit: Visit) -> View | str:
     return "Deleting" if paths else ""
 
 
-async def _parameters(visit: Visit) -> Any:
+async def _parameters(visit: PageContext) -> Any:
     """Return what the typed template asks for."""
     found = await visit.ask("POST", HEAT, "validate", body={"template": visit.text("template")})
     return found["Parameters"]
 
 
-async def show_new_stack(visit: Visit) -> View:
+async def show_new_stack(visit: PageContext) -> View:
     """Show the form for a new stack."""
     parameters = visit.text("template") and await optional(_parameters(visit))
     return View("stacks/new.html", parameters=parameters or {}, prefix=PARAMETER)
 
 
-async def _create(visit: Visit) -> View | Response:
+async def _create(visit: PageContext) -> View | Response:
     """Create a stack; before that, ask for the parameters of its template."""
     name, parameters = visit.text("name"), await _parameters(visit)
     if any(PARAMETER + one not in visit.typed for one in parameters):
@@ -60,7 +60,7 @@ async def _create(visit: Visit) -> View | Response:
     return visit.go("stacks", name, made["stack"]["id"], done="Stack created")
 
 
-async def show_stack(visit: Visit) -> View:
+async def show_stack(visit: PageContext) -> View:
     """Show a stack, what it made, and what happened."""
     path = (HEAT, "stacks", visit.path["name"], visit.path["stack_id"])
     return View(

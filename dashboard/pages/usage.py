@@ -16,14 +16,14 @@ from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
 
+from atoll.spreadsheets import as_text
 from atoll.web import HttpError
+from dashboard.formatting import money, parse_time
+from dashboard.page_context import PageContext, Thing, View
 from dashboard.responses import HEADERS
 from dashboard.routing import page, route
-from dashboard.telling import money, parse_time
-from dashboard.visit import Thing, View, Visit
 from metering.settings import MeteringSettings
 from metering.sources import BUILT_IN, Meter
-from metering.spreadsheets import as_text
 
 DAY_S: Final = 86_400
 MONTH_HOURS: Final = 730
@@ -60,9 +60,6 @@ class Used:
     """What a thing used in a month.
 
     Attributes:
-        id: of the thing.
-        name: of the thing.
-        kind: of the thing.
         amount: in the unit of its kind.
         cost: of all that it used.
         days: day of the month → its part of the cost.
@@ -112,7 +109,7 @@ def cost_of(used: Sequence[Used], month: str, now_s: float, currency: str) -> Co
     return Cost(first, currency, sums, days, expected)
 
 
-async def find_cost(visit: Visit) -> Cost | None:
+async def find_cost(visit: PageContext) -> Cost | None:
     """Return what this month costs; None where nothing has a price."""
     settings, month = visit.dashboard.config[MeteringSettings], _months(visit.now_s)[0]
     if not visit.has("metering") or not any(settings.prices.values()):
@@ -127,7 +124,7 @@ async def find_cost(visit: Visit) -> Cost | None:
     return cost_of(used, month, visit.now_s, settings.currency)
 
 
-def monthly_prices(visit: Visit, sizes: Sequence[Thing]) -> Mapping[str, str]:
+def monthly_prices(visit: PageContext, sizes: Sequence[Thing]) -> Mapping[str, str]:
     """Return what a server of each flavor costs while it runs; nothing where that is free."""
     settings, meters = visit.dashboard.config[MeteringSettings], BUILT_IN["instance"].meters
 
@@ -145,7 +142,7 @@ def monthly_prices(visit: Visit, sizes: Sequence[Thing]) -> Mapping[str, str]:
     return {one["id"]: money(settings.currency, hourly(one) * MONTH_HOURS) for one in sizes}
 
 
-async def show_usage(visit: Visit) -> View:
+async def show_usage(visit: PageContext) -> View:
     """Show what the project used in a month."""
     months, settings = _months(visit.now_s), visit.dashboard.config[MeteringSettings]
     month = visit.query.get("month", months[0])
@@ -162,7 +159,7 @@ async def show_usage(visit: Visit) -> View:
     )
 
 
-async def download_usage(visit: Visit) -> Response:
+async def download_usage(visit: PageContext) -> Response:
     """Return the same as a table for spreadsheets."""
     month = visit.query.get("month", _months(visit.now_s)[0])
     used = await find_usage(visit, month)
@@ -183,7 +180,7 @@ def _months(now_s: float) -> Sequence[str]:
     return f"{now:%Y-%m}", f"{before:%Y-%m}"
 
 
-async def find_usage(visit: Visit, month: str) -> list[Used]:
+async def find_usage(visit: PageContext, month: str) -> list[Used]:
     """Return what each thing used in a month, the most expensive first.
 
     Raises:
@@ -221,7 +218,7 @@ def _paid(amount: float, meter: Meter) -> Decimal:
 
 
 async def _sums(
-    visit: Visit, type_: str, metric: str, period: Mapping[str, str], groups: Sequence[str]
+    visit: PageContext, type_: str, metric: str, period: Mapping[str, str], groups: Sequence[str]
 ) -> Iterator[tuple[Mapping[str, Any], Mapping[int, float]]]:
     """Return what groups of things had of a metric, times hours, by the day of the month."""
     body = {

@@ -6,12 +6,12 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
+from dashboard.confirmations import Deletion, question
+from dashboard.formatting import called, names
+from dashboard.page_context import PageContext, Thing, View, optional
 from dashboard.pages.access import public_endpoint
 from dashboard.pages.servers.tabs import attach, detach
-from dashboard.questions import Deletion, question
 from dashboard.routing import page
-from dashboard.telling import called, names
-from dashboard.visit import Thing, View, Visit, optional
 
 _VERSION: Final = {"openstack-api-version": "volume 3.66"}
 """Which grows attached volumes, and goes back to snapshots."""
@@ -35,15 +35,15 @@ _DELETE_BACKUPS: Final = Deletion(
 )
 
 
-async def _post(visit: Visit, *path: str, **body: object) -> Any:
+async def _post(visit: PageContext, *path: str, **body: object) -> Any:
     return await visit.ask("POST", "volume", *path, body=body, headers=_VERSION)
 
 
-async def _latest(visit: Visit, kind: str, **query: str) -> list[Thing]:
+async def _latest(visit: PageContext, kind: str, **query: str) -> list[Thing]:
     return await visit.all("volume", kind, "detail", sort="created_at:desc", **query)
 
 
-async def list_volumes(visit: Visit) -> View:
+async def list_volumes(visit: PageContext) -> View:
     """Show the project's volumes."""
     backups = await _latest(visit, "backups", with_rehearsal="true")
     return View(
@@ -56,7 +56,7 @@ async def list_volumes(visit: Visit) -> View:
     )
 
 
-async def _create(visit: Visit) -> Response:
+async def _create(visit: PageContext) -> Response:
     sources = {"imageRef": visit.text("image"), "snapshot_id": visit.text("snapshot")}
     volume = {"name": visit.text("name"), "size": visit.number("size", 1)}
     made = await _post(
@@ -65,7 +65,7 @@ async def _create(visit: Visit) -> Response:
     return visit.go("volumes", made["volume"]["id"], done="Volume created")
 
 
-async def list_snapshots(visit: Visit) -> View:
+async def list_snapshots(visit: PageContext) -> View:
     """Show the snapshots of all volumes."""
     volumes = names(await visit.all("volume", "volumes"))
     return View(
@@ -73,7 +73,7 @@ async def list_snapshots(visit: Visit) -> View:
     )
 
 
-async def list_backups(visit: Visit) -> View:
+async def list_backups(visit: PageContext) -> View:
     """Show the backups, each with its last rehearsal."""
     backups = await _latest(visit, "backups", with_rehearsal="true")
     return View(
@@ -84,7 +84,7 @@ async def list_backups(visit: Visit) -> View:
     )
 
 
-async def _rehearse(visit: Visit) -> str:
+async def _rehearse(visit: PageContext) -> str:
     await visit.each(
         visit.typed.getlist("backup"),
         lambda one: _post(visit, "backups", one, "action", rehearse={}),
@@ -92,14 +92,14 @@ async def _rehearse(visit: Visit) -> str:
     return "Rehearsing"
 
 
-async def _restore(visit: Visit) -> Response:
+async def _restore(visit: PageContext) -> Response:
     made = await _post(
         visit, "backups", visit.text("backup"), "restore", restore={"name": visit.text("name")}
     )
     return visit.go("volumes", made["restore"]["volume_id"], done="Restoring")
 
 
-async def show_volume(visit: Visit) -> View:
+async def show_volume(visit: PageContext) -> View:
     """Show a volume."""
     id_ = visit.path["volume_id"]
     volume, messages = await visit.one("volume", "volumes", id_), ()
@@ -118,27 +118,27 @@ async def show_volume(visit: Visit) -> View:
     )
 
 
-async def _grow(visit: Visit) -> str:
+async def _grow(visit: PageContext) -> str:
     grown = {"os-extend": {"new_size": visit.number("size", 1)}}
     await _post(visit, "volumes", visit.path["volume_id"], "action", **grown)
     return "Growing"
 
 
-def _copy(visit: Visit) -> Thing:
+def _copy(visit: PageContext) -> Thing:
     return {"volume_id": visit.path["volume_id"], "name": visit.text("name"), "force": True}
 
 
-async def _snapshot(visit: Visit) -> str:
+async def _snapshot(visit: PageContext) -> str:
     await _post(visit, "snapshots", snapshot=_copy(visit))
     return "Snapshot taken"
 
 
-async def _back_up(visit: Visit) -> str:
+async def _back_up(visit: PageContext) -> str:
     await _post(visit, "backups", backup=_copy(visit))
     return "Backing up"
 
 
-async def _revert(visit: Visit) -> View | str:
+async def _revert(visit: PageContext) -> View | str:
     snapshot = await visit.one("volume", "snapshots", visit.text("snapshot"))
     if not visit.text("sure"):
         text = "All that was written to the volume since then is lost. This can't be undone."

@@ -1,1 +1,1 @@
-"""Keystone v3 over HTTP: one module per subject. `identity.api.service` combines them."""
+"""Keystone v3 over HTTP: one module per subject. `identity.declaration` combines them."""

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from atoll.json_types import Json
 from atoll.listing import next_query
-from atoll.web import Call, Json, Resource
-from identity.query import Cut, Ref, select
-from identity.service.work import ID_SIZE_BYTES
+from atoll.web import Call, Resource, ResponseBody
+from identity.driver.query import Cut, select
+from identity.service.transaction import ID_SIZE_BYTES
 
 
 class Plain(Resource):
@@ -20,16 +21,16 @@ class Plain(Resource):
         """Return an id that nothing has."""
         return call.random.randbytes(ID_SIZE_BYTES).hex()
 
-    def show(self, call: Call[Any], ref: Ref) -> Json:
+    def show(self, call: Call[Any], ref: Json) -> ResponseBody:
         """Return the answer that is one resource."""
         return member(call, self.name, self.path, ref)
 
-    def show_all(self, call: Call[Any], refs: Sequence[Ref]) -> Json:
+    def show_all(self, call: Call[Any], refs: Sequence[Json]) -> ResponseBody:
         """Return the answer that is a page of resources."""
         return collection(call, self.plural, self.path, refs)
 
 
-def member(call: Call[Any], name: str, path: str, ref: Ref) -> Json:
+def member(call: Call[Any], name: str, path: str, ref: Json) -> ResponseBody:
     """Return one resource.
 
     Args:
@@ -41,7 +42,7 @@ def member(call: Call[Any], name: str, path: str, ref: Ref) -> Json:
     return {name: with_link(call, path, ref)}
 
 
-def collection(call: Call[Any], name: str, path: str, refs: Sequence[Ref]) -> Json:
+def collection(call: Call[Any], name: str, path: str, refs: Sequence[Json]) -> ResponseBody:
     """Return a page of resources, and the way to the next one where there may be one.
 
     Args:
@@ -62,12 +63,12 @@ def collection(call: Call[Any], name: str, path: str, refs: Sequence[Ref]) -> Js
     return answer
 
 
-def selection(call: Call[Any], name: str, path: str, refs: Iterable[Ref]) -> Json:
+def selection(call: Call[Any], name: str, path: str, refs: Iterable[Json]) -> ResponseBody:
     """Return the page that is asked for of resources that are all at hand; see `collection`."""
     return collection(call, name, path, select(refs, call.page))
 
 
-def with_link(call: Call[Any], path: str, ref: Ref) -> Ref:
+def with_link(call: Call[Any], path: str, ref: Json) -> Json:
     """Return a resource with the link to itself."""
     return {**ref, "links": {"self": f"{call.url(path)}/{ref['id']}"}}
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import cache
 
-from identity.assignments import Assignment
-from identity.query import Ref
-from identity.roles import DOMAIN, PROJECT, SYSTEM
+from atoll.json_types import Json
+from identity.rbac.assignments import Assignment
+from identity.rbac.roles import DOMAIN, PROJECT, SYSTEM
 from identity.service.kinds import PROJECTS, ROLES
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 _PLACES = {PROJECT: "projects", DOMAIN: "domains"}
 
@@ -17,31 +17,31 @@ class Names:
     """Looks up the names of everything that assignments refer to, each only once.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
     """
 
-    def __init__(self, work: Work) -> None:
-        self.place = cache(lambda place_id: self._name(PROJECTS.find(work, place_id), place_id))
-        self.role = cache(lambda role_id: self._name(ROLES.find(work, role_id), role_id))
-        user, group = work.directory.known_user, work.directory.known_group
+    def __init__(self, tx: Transaction) -> None:
+        self.place = cache(lambda place_id: self._name(PROJECTS.find(tx, place_id), place_id))
+        self.role = cache(lambda role_id: self._name(ROLES.find(tx, role_id), role_id))
+        user, group = tx.directory.known_user, tx.directory.known_group
         self.user = cache(lambda user_id: self._person(user(user_id), user_id))
         self.group = cache(lambda group_id: self._person(group(group_id), group_id))
 
-    def _name(self, found: Ref | None, resource_id: str) -> Ref:
+    def _name(self, found: Json | None, resource_id: str) -> Json:
         if found is None:
             return {"id": resource_id, "name": ""}
-        named: Ref = {"id": resource_id, "name": found["name"]}
+        named: Json = {"id": resource_id, "name": found["name"]}
         return self._in_domain(named, found["domain_id"]) if found["domain_id"] else named
 
-    def _person(self, found: object, person_id: str) -> Ref:
+    def _person(self, found: object, person_id: str) -> Json:
         name, domain_id = getattr(found, "name", ""), getattr(found, "domain_id", "")
         return self._in_domain({"id": person_id, "name": name}, domain_id)
 
-    def _in_domain(self, named: Ref, domain_id: str) -> Ref:
+    def _in_domain(self, named: Json, domain_id: str) -> Json:
         return {**named, "domain": self.place(domain_id) if domain_id else {"id": "", "name": ""}}
 
 
-def entry(one: Assignment, base_url: str, names: Names | None) -> Ref:
+def entry(one: Assignment, base_url: str, names: Names | None) -> Json:
     """Return an assignment.
 
     Args:
@@ -50,7 +50,7 @@ def entry(one: Assignment, base_url: str, names: Names | None) -> Ref:
         names: looks up names, if the client asked for them.
     """
     role_id = one.by_role or one.role_id
-    shown: Ref = {
+    shown: Json = {
         "role": names.role(one.role_id) if names else {"id": one.role_id},
         "scope": _scope(one, names),
         "links": {"assignment": base_url + _way(one, role_id)},
@@ -68,7 +68,7 @@ def entry(one: Assignment, base_url: str, names: Names | None) -> Ref:
     return shown
 
 
-def _scope(one: Assignment, names: Names | None) -> Ref:
+def _scope(one: Assignment, names: Names | None) -> Json:
     if one.target == SYSTEM:
         return {"system": {"all": True}}
     kind = "project" if one.target.startswith(PROJECT) else "domain"

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
 from atoll.booleans import WORDS_AND_YN, parse_boolean
-from identity.names import NAME_LENGTH_MAX, SHORT_NAME_LENGTH_MAX
+from identity.defaults import NAME_LENGTH_MAX, SHORT_NAME_LENGTH_MAX
 
 
 def _read_flag(value: object) -> object:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from atoll.json_types import Json
 from atoll.listing import Page
-from atoll.web import Call, Json, Route, attributes, enclosed
+from atoll.web import Call, ResponseBody, Route, attributes, enclosed
 from identity.api.answers import Plain, member
 from identity.api.bodies import (
     EndpointChanges,
@@ -18,47 +19,46 @@ from identity.api.bodies import (
 from identity.api.views import ENDPOINTS as ENDPOINT_FILTERS
 from identity.api.views import listing
 from identity.errors import MissingError
-from identity.query import Ref
+from identity.facade import Identity
 from identity.service import catalog
-from identity.service.identity import Identity
 from identity.service.kinds import ENDPOINTS, REGIONS, SERVICES
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 _REGIONS = "/v3/regions"
 
 
-async def create_named_region(identity: Identity, call: Call[Any]) -> Json:
+async def create_named_region(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create a region with an id of one's choice."""
     call.allow()
     ref = {**attributes(call), "id": call.path["region_id"]}
     return member(call, "region", _REGIONS, await identity.write(catalog.create_region, ref))
 
 
-def _find_endpoints(work: Work, page: Page) -> list[Ref]:
-    return [catalog.show_endpoint(one) for one in ENDPOINTS.list(work, page)]
+def _find_endpoints(tx: Transaction, page: Page) -> list[Json]:
+    return [catalog.show_endpoint(one) for one in ENDPOINTS.list(tx, page)]
 
 
-def _get_endpoint(work: Work, endpoint_id: str) -> Ref:
-    return catalog.show_endpoint(ENDPOINTS.get(work, endpoint_id))
+def _get_endpoint(tx: Transaction, endpoint_id: str) -> Json:
+    return catalog.show_endpoint(ENDPOINTS.get(tx, endpoint_id))
 
 
-def _create_endpoint(work: Work, ref: Ref) -> Ref:
-    return catalog.create_endpoint(work, _with_region(work, ref))
+def _create_endpoint(tx: Transaction, ref: Json) -> Json:
+    return catalog.create_endpoint(tx, _with_region(tx, ref))
 
 
-def _update_endpoint(work: Work, endpoint_id: str, changes: Ref) -> Ref:
-    return catalog.update_endpoint(work, endpoint_id, _with_region(work, changes))
+def _update_endpoint(tx: Transaction, endpoint_id: str, changes: Json) -> Json:
+    return catalog.update_endpoint(tx, endpoint_id, _with_region(tx, changes))
 
 
-def _with_region(work: Work, ref: Ref) -> Ref:
+def _with_region(tx: Transaction, ref: Json) -> Json:
     """Return an endpoint's attributes. Old clients send `region`, and expect it to be created."""
     region_id = ref.pop("region", None)
     if not region_id or ref.get("region_id"):
         return ref
     try:
-        REGIONS.get(work, region_id)
+        REGIONS.get(tx, region_id)
     except MissingError:
-        catalog.create_region(work, {"id": region_id})
+        catalog.create_region(tx, {"id": region_id})
     return {**ref, "region_id": region_id}
 
 

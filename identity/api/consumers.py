@@ -4,40 +4,38 @@ from __future__ import annotations
 
 from base64 import urlsafe_b64encode
 
+from atoll.json_types import Json
 from atoll.listing import Page
 from identity.api.answers import Plain
 from identity.api.bodies import ConsumerChanges
-from identity.query import Ref
 from identity.service.kinds import CONSUMERS
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 SECRET_RANDOM_BYTES = 30
 
 
-def _find(work: Work, page: Page) -> list[Ref]:
-    return [_without_secret(one) for one in CONSUMERS.list(work, page)]
+def _find(tx: Transaction, page: Page) -> list[Json]:
+    return [_without_secret(one) for one in CONSUMERS.list(tx, page)]
 
 
-def _get(work: Work, consumer_id: str) -> Ref:
-    return _without_secret(CONSUMERS.get(work, consumer_id))
+def _get(tx: Transaction, consumer_id: str) -> Json:
+    return _without_secret(CONSUMERS.get(tx, consumer_id))
 
 
-def _create(work: Work, ref: Ref) -> Ref:
+def _create(tx: Transaction, ref: Json) -> Json:
     """Create a consumer. Its secret is shown only in this response."""
-    secret = urlsafe_b64encode(work.random.randbytes(SECRET_RANDOM_BYTES)).decode("ascii")
-    new_id = work.new_id()
-    sealed = work.sealer.seal(secret.encode(), new_id.encode())
-    made = CONSUMERS.create(
-        work, {"description": None, **ref, "id": new_id, "sealed_secret": sealed}
-    )
+    secret = urlsafe_b64encode(tx.random.randbytes(SECRET_RANDOM_BYTES)).decode("ascii")
+    new_id = tx.new_id()
+    sealed = tx.sealer.seal(secret.encode(), new_id.encode())
+    made = CONSUMERS.create(tx, {"description": None, **ref, "id": new_id, "sealed_secret": sealed})
     return {**_without_secret(made), "secret": secret}
 
 
-def _update(work: Work, consumer_id: str, changes: Ref) -> Ref:
-    return _without_secret(CONSUMERS.update(work, consumer_id, _without_secret(changes)))
+def _update(tx: Transaction, consumer_id: str, changes: Json) -> Json:
+    return _without_secret(CONSUMERS.update(tx, consumer_id, _without_secret(changes)))
 
 
-def _without_secret(consumer: Ref) -> Ref:
+def _without_secret(consumer: Json) -> Json:
     return {name: value for name, value in consumer.items() if name != "sealed_secret"}
 
 

@@ -10,32 +10,33 @@ from pydantic_core import to_json
 from starlette.responses import Response
 
 from atoll.failures import NotFoundError
+from atoll.json_types import Json
 from atoll.times import parse_time
-from atoll.web import Call, Json, Route, attributes, enclosed
+from atoll.web import Call, ResponseBody, Route, attributes, enclosed
 from identity.api.answers import collection, member
 from identity.api.bodies import CredentialChanges, NewCredential, NewKey
 from identity.api.delegation import claim_of
 from identity.api.views import listing
+from identity.credentials.signatures import is_ec2_signature, is_s3_signature
+from identity.driver.query import select, where
 from identity.errors import ForbiddenError, MissingError, UnknownCallerError
-from identity.query import Ref, select, where
-from identity.roles import PROJECT
+from identity.facade import Identity
+from identity.rbac.roles import PROJECT
 from identity.roster.bearer import find_delegation
 from identity.service import access_keys, users
 from identity.service.access_keys import Key
-from identity.service.identity import Identity
 from identity.service.login import issue
 from identity.service.methods import Proof
 from identity.service.scopes import Scope
-from identity.service.work import Work
-from identity.signatures import is_ec2_signature, is_s3_signature
-from identity.token_body import token_body
+from identity.service.transaction import Transaction
+from identity.tokens.body import token_body
 
 _ALL, _ONE = "/v3/credentials", "/v3/credentials/{credential_id}"
 _KEYS = "/v3/users/{user_id}/credentials/OS-EC2"
 SIGNATURE_LIFETIME_S = 900
 
 
-async def list_credentials(identity: Identity, call: Call[None]) -> Json:
+async def list_credentials(identity: Identity, call: Call[None]) -> ResponseBody:
     """List credentials: one's own, or those that one may see."""
     call.allow(user=call.caller.user_id)
     is_reader = "admin" in call.caller.roles or call.caller.is_system
@@ -44,7 +45,7 @@ async def list_credentials(identity: Identity, call: Call[None]) -> Json:
     return collection(call, "credentials", _ALL, found)
 
 
-async def create_credential(identity: Identity, call: Call[Any]) -> Json:
+async def create_credential(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create a credential."""
     ref = attributes(call)
     call.allow(user=ref["user_id"])
@@ -54,12 +55,12 @@ async def create_credential(identity: Identity, call: Call[Any]) -> Json:
     return member(call, "credential", _ALL, await identity.write(access_keys.create, ref))
 
 
-async def show_credential(identity: Identity, call: Call[None]) -> Json:
+async def show_credential(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show a credential."""
     return member(call, "credential", _ALL, await identity.read(_admitted, call))
 
 
-async def update_credential(identity: Identity, call: Call[Any]) -> Json:
+async def update_credential(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Change a credential."""
     old, new = await identity.read(_admitted, call), attributes(call)
     if new.get("user_id", old["user_id"]) != old["user_id"]:
@@ -68,23 +69,23 @@ async def update_credential(identity: Identity, call: Call[Any]) -> Json:
     return member(call, "credential", _ALL, ref)
 
 
-async def delete_credential(identity: Identity, call: Call[None]) -> Json:
+async def delete_credential(identity: Identity, call: Call[None]) -> ResponseBody:
     """Delete a credential; what is signed with it is refused."""
     await identity.read(_admitted, call)
     await identity.write(access_keys.remove, call.path["credential_id"])
     return None
 
 
-def _admitted(work: Work, call: Call[Any]) -> Ref:
+def _admitted(tx: Transaction, call: Call[Any]) -> Json:
     """Return the credential that a request is about, if the caller may do it."""
-    found = access_keys.get(work, call.path["credential_id"])
+    found = access_keys.get(tx, call.path["credential_id"])
     call.allow(user=found["user_id"])
     if claim_of(call).is_delegated and call.request.method not in ("GET", "HEAD"):
         raise ForbiddenError
     return found
 
 
-async def list_keys(identity: Identity, call: Call[None]) -> Json:
+async def list_keys(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the access keys of a user."""
     call.allow(user=call.path["user_id"])
     found = await identity.read(_keys_of, call.path["user_id"])
@@ -94,12 +95,12 @@ async def list_keys(identity: Identity, call: Call[None]) -> Json:
     return {**(answer or {}), "credentials": [_show_key(call, by_id[one["id"]]) for one in page]}
 
 
-def _keys_of(work: Work, user_id: str) -> list[Key]:
-    users.find(work, user_id)
-    return access_keys.keys_of(work, user_id)
+def _keys_of(tx: Transaction, user_id: str) -> list[Key]:
+    users.find(tx, user_id)
+    return access_keys.keys_of(tx, user_id)
 
 
-async def create_key(identity: Identity, call: Call[Any]) -> Json:
+async def create_key(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create an access key for a user in a project."""
     user_id, claim = call.path["user_id"], claim_of(call)
     call.allow(user=user_id)
@@ -111,28 +112,28 @@ async def create_key(identity: Identity, call: Call[Any]) -> Json:
     return {"credential": _show_key(call, key)}
 
 
-async def show_key(identity: Identity, call: Call[None]) -> Json:
+async def show_key(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show an access key of a user."""
     return {"credential": _show_key(call, await identity.read(_own_key, call))}
 
 
-async def delete_key(identity: Identity, call: Call[None]) -> Json:
+async def delete_key(identity: Identity, call: Call[None]) -> ResponseBody:
     """Delete an access key; what is signed with it is refused."""
     key = await identity.read(_own_key, call)
     await identity.write(access_keys.remove, access_keys.credential_id(key.access))
     return None
 
 
-def _own_key(work: Work, call: Call[None]) -> Key:
+def _own_key(tx: Transaction, call: Call[None]) -> Key:
     call.allow(user=call.path["user_id"])
-    users.find(work, call.path["user_id"])
-    key = access_keys.get_key(work, call.path["access_key"])
+    users.find(tx, call.path["user_id"])
+    key = access_keys.get_key(tx, call.path["access_key"])
     if key.user_id != call.path["user_id"]:
         raise MissingError("credential", key.access)
     return key
 
 
-def _show_key(call: Call[Any], key: Key) -> Ref:
+def _show_key(call: Call[Any], key: Key) -> Json:
     path = f"/v3/users/{key.user_id}/credentials/OS-EC2/{key.access}"
     return {
         "access": key.access,

@@ -5,18 +5,18 @@ from __future__ import annotations
 from base64 import urlsafe_b64encode
 from typing import Any
 
-from atoll.web import Call, Json, Route, attributes, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route, attributes, enclosed
 from identity.api.answers import collection, member, own_links, selection, with_link
 from identity.api.bodies import NewApplicationCredential, NewTrust
 from identity.api.views import listing
+from identity.credentials.passwords import FOR_MACHINES, hash_secret
 from identity.errors import ForbiddenError, MissingError
+from identity.facade import Identity
 from identity.model.delegation import trusts as trust_table
-from identity.passwords import FOR_MACHINES, hash_secret
-from identity.query import Ref
 from identity.service import application_credentials as credentials
 from identity.service import trusts
-from identity.service.identity import Identity
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 from identity.tokens.claim import Claim
 
 _USER = "/v3/users/{user_id}"
@@ -47,14 +47,14 @@ def _refuse_restricted(call: Call[Any]) -> None:
         _refuse_delegated(call)
 
 
-async def list_credentials(identity: Identity, call: Call[None]) -> Json:
+async def list_credentials(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the application credentials of a user."""
     call.allow(user=call.path["user_id"])
     found = await identity.read(credentials.of_user, call.path["user_id"], call.page)
     return collection(call, "application_credentials", _path(call), found)
 
 
-async def create_credential(identity: Identity, call: Call[Any]) -> Json:
+async def create_credential(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create an application credential; its secret is shown this once."""
     user_id = call.path["user_id"]
     call.allow(user=user_id)
@@ -77,13 +77,13 @@ async def create_credential(identity: Identity, call: Call[Any]) -> Json:
     return member(call, "application_credential", _path(call), {**made, "secret": secret})
 
 
-async def show_credential(identity: Identity, call: Call[None]) -> Json:
+async def show_credential(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show an application credential."""
     found = await identity.read(_own_credential, call)
     return member(call, "application_credential", _path(call), found)
 
 
-async def delete_credential(identity: Identity, call: Call[None]) -> Json:
+async def delete_credential(identity: Identity, call: Call[None]) -> ResponseBody:
     """Delete an application credential; its tokens are void."""
     await identity.read(_own_credential, call)
     _refuse_restricted(call)
@@ -91,9 +91,9 @@ async def delete_credential(identity: Identity, call: Call[None]) -> Json:
     return None
 
 
-def _own_credential(work: Work, call: Call[None]) -> Ref:
+def _own_credential(tx: Transaction, call: Call[None]) -> Json:
     call.allow(user=call.path["user_id"])
-    found = credentials.get(work, call.path["application_credential_id"])
+    found = credentials.get(tx, call.path["application_credential_id"])
     if found["user_id"] != call.path["user_id"]:
         raise MissingError("Application Credential", found["id"])
     return found
@@ -103,21 +103,21 @@ def _path(call: Call[Any]) -> str:
     return f"/v3/users/{call.path['user_id']}/application_credentials"
 
 
-async def list_rules(identity: Identity, call: Call[None]) -> Json:
+async def list_rules(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the access rules of a user."""
     call.allow(user=call.path["user_id"])
     found = await identity.read(credentials.list_rules, call.path["user_id"], call.page)
     return collection(call, "access_rules", _rules_path(call), found)
 
 
-async def show_rule(identity: Identity, call: Call[None]) -> Json:
+async def show_rule(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show an access rule of a user."""
     call.allow(user=call.path["user_id"])
     found = await identity.read(credentials.get_rule, *_rule(call))
     return member(call, "access_rule", _rules_path(call), found)
 
 
-async def delete_rule(identity: Identity, call: Call[None]) -> Json:
+async def delete_rule(identity: Identity, call: Call[None]) -> ResponseBody:
     """Delete an access rule that no application credential has."""
     call.allow(user=call.path["user_id"])
     _refuse_restricted(call)
@@ -133,7 +133,7 @@ def _rules_path(call: Call[Any]) -> str:
     return f"/v3/users/{call.path['user_id']}/access_rules"
 
 
-async def list_trusts(identity: Identity, call: Call[None]) -> Json:
+async def list_trusts(identity: Identity, call: Call[None]) -> ResponseBody:
     """List trusts: those from a user, those for a user, or all."""
     query = call.request.query_params
     trustor_id, trustee_id = query.get("trustor_user_id"), query.get("trustee_user_id")
@@ -148,7 +148,7 @@ async def list_trusts(identity: Identity, call: Call[None]) -> Json:
     return selection(call, "trusts", _TRUSTS, shown)
 
 
-async def create_trust(identity: Identity, call: Call[Any]) -> Json:
+async def create_trust(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create a trust: let another user use some of one's rights."""
     ref = attributes(call)
     call.allow(user=ref["trustor_user_id"])
@@ -159,12 +159,12 @@ async def create_trust(identity: Identity, call: Call[Any]) -> Json:
     return {"trust": _with_links(call, made)}
 
 
-async def show_trust(identity: Identity, call: Call[None]) -> Json:
+async def show_trust(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show a trust."""
     return {"trust": _with_links(call, await identity.read(_admitted, call))}
 
 
-async def delete_trust(identity: Identity, call: Call[None]) -> Json:
+async def delete_trust(identity: Identity, call: Call[None]) -> ResponseBody:
     """End a trust, and all that was handed on by it."""
     await identity.read(_admitted, call)
     _refuse_delegated(call)
@@ -172,13 +172,13 @@ async def delete_trust(identity: Identity, call: Call[None]) -> Json:
     return None
 
 
-async def list_trust_roles(identity: Identity, call: Call[None]) -> Json:
+async def list_trust_roles(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the roles of a trust."""
     trust = _with_links(call, await identity.read(_admitted, call))
     return {"roles": trust["roles"], "links": own_links(call)}
 
 
-async def show_trust_role(identity: Identity, call: Call[None]) -> Json:
+async def show_trust_role(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show a role of a trust."""
     trust = await identity.read(_admitted, call)
     for role in trust["roles"]:
@@ -187,15 +187,15 @@ async def show_trust_role(identity: Identity, call: Call[None]) -> Json:
     raise MissingError("role", call.path["role_id"])
 
 
-def _admitted(work: Work, call: Call[None]) -> Ref:
+def _admitted(tx: Transaction, call: Call[None]) -> Json:
     """Return the trust that a request is about, if the caller may do it."""
-    trust = trusts.get(work, call.path["trust_id"])
+    trust = trusts.get(tx, call.path["trust_id"])
     is_trustee = call.caller.user_id == trust["trustee_user_id"] and call.request.method != "DELETE"
     call.allow(user=trust["trustee_user_id"] if is_trustee else trust["trustor_user_id"])
     return trust
 
 
-def _with_links(call: Call[Any], trust: Ref) -> Ref:
+def _with_links(call: Call[Any], trust: Json) -> Json:
     roles = [with_link(call, "/v3/roles", role) for role in trust["roles"]]
     here = f"{call.url(_TRUSTS)}/{trust['id']}/roles"
     links = {"self": here, "next": None, "previous": None}

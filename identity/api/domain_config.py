@@ -7,18 +7,18 @@ from typing import Any
 from pydantic_core import to_json
 from starlette.responses import Response
 
-from atoll.web import Call, Json, Route, enclosed
+from atoll.web import Call, ResponseBody, Route, enclosed
+from identity.facade import Identity
 from identity.service import domain_config
-from identity.service.identity import Identity
 
 
-async def show_config(identity: Identity, call: Call[None]) -> Json:
+async def show_config(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show a domain's configuration, or a part of it."""
     call.allow()
     return {"config": await identity.read(domain_config.show, *_place(call))}
 
 
-async def show_default(_identity: Identity, call: Call[None]) -> Json:
+async def show_default(_identity: Identity, call: Call[None]) -> ResponseBody:
     """Show what holds where a domain says nothing."""
     call.allow()
     return {"config": domain_config.show_default(*_part(call))}
@@ -32,7 +32,7 @@ async def replace_config(identity: Identity, call: Call[Any]) -> Response:
     return Response(to_json({"config": shown}), 201 if is_new else 200, None, "application/json")
 
 
-async def change_config(identity: Identity, call: Call[Any]) -> Json:
+async def change_config(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Change a domain's configuration, or a part of it."""
     call.allow()
     domain_id, *part = _place(call)
@@ -40,7 +40,7 @@ async def change_config(identity: Identity, call: Call[Any]) -> Json:
     return {"config": await identity.write(domain_config.change, domain_id, config, *part)}
 
 
-async def delete_config(identity: Identity, call: Call[None]) -> Json:
+async def delete_config(identity: Identity, call: Call[None]) -> ResponseBody:
     """Drop a domain's configuration, or a part of it."""
     call.allow()
     await identity.write(domain_config.remove, *_place(call))

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import Any
 
-from atoll.web import Call, Json, Route
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route
 from identity.api.answers import Plain, member, selection
 from identity.api.bodies import EndpointGroupChanges, NewEndpointGroup
 from identity.api.views import ENDPOINTS as ENDPOINT_FILTERS
 from identity.api.views import PROJECTS, listing
+from identity.facade import Identity
 from identity.model.catalog import project_endpoint_groups as of_groups
 from identity.model.catalog import project_endpoints as of_endpoints
-from identity.query import Ref
 from identity.service import catalog, projects
 from identity.service import endpoint_groups as groups
-from identity.service.identity import Identity
 from identity.service.kinds import ENDPOINT_GROUPS, ENDPOINTS
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 _EXTENSION = "/v3/OS-EP-FILTER"
 _GROUPS = _EXTENSION + "/endpoint_groups"
@@ -36,86 +36,86 @@ _ENDPOINT_GROUPS = Plain(
 )
 
 
-async def list_endpoints_of_group(identity: Identity, call: Call[None]) -> Json:
+async def list_endpoints_of_group(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the endpoints in a group."""
     call.allow()
     found = await identity.read(groups.endpoints_of, call.path["endpoint_group_id"])
     return selection(call, "endpoints", "/v3/endpoints", found)
 
 
-async def list_projects_of_group(identity: Identity, call: Call[None]) -> Json:
+async def list_projects_of_group(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the projects that are shown an endpoint group."""
     call.allow()
     found = await identity.read(_projects_of_group, call.path["endpoint_group_id"])
     return selection(call, "projects", "/v3/projects", found)
 
 
-def _projects_of_group(work: Work, group_id: str) -> list[Ref]:
-    ENDPOINT_GROUPS.get(work, group_id)
-    return projects.list_some(work, groups.shown_to(work, of_groups, group_id))
+def _projects_of_group(tx: Transaction, group_id: str) -> list[Json]:
+    ENDPOINT_GROUPS.get(tx, group_id)
+    return projects.list_some(tx, groups.shown_to(tx, of_groups, group_id))
 
 
-async def list_projects_of_endpoint(identity: Identity, call: Call[None]) -> Json:
+async def list_projects_of_endpoint(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the projects that are shown an endpoint by itself."""
     call.allow()
     found = await identity.read(_projects_of_endpoint, call.path["endpoint_id"])
     return selection(call, "projects", "/v3/projects", found)
 
 
-def _projects_of_endpoint(work: Work, endpoint_id: str) -> list[Ref]:
-    ENDPOINTS.get(work, endpoint_id)
-    return projects.list_some(work, groups.shown_to(work, of_endpoints, endpoint_id))
+def _projects_of_endpoint(tx: Transaction, endpoint_id: str) -> list[Json]:
+    ENDPOINTS.get(tx, endpoint_id)
+    return projects.list_some(tx, groups.shown_to(tx, of_endpoints, endpoint_id))
 
 
-async def list_groups_of_project(identity: Identity, call: Call[None]) -> Json:
+async def list_groups_of_project(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the endpoint groups that a project is shown."""
     call.allow()
     found = await identity.read(_groups_of_project, call.path["project_id"])
     return selection(call, "endpoint_groups", _GROUPS, found)
 
 
-def _groups_of_project(work: Work, project_id: str) -> list[Ref]:
-    found = groups.shown_in(work, of_groups, project_id)
-    return [ENDPOINT_GROUPS.get(work, one) for one in found]
+def _groups_of_project(tx: Transaction, project_id: str) -> list[Json]:
+    found = groups.shown_in(tx, of_groups, project_id)
+    return [ENDPOINT_GROUPS.get(tx, one) for one in found]
 
 
-async def list_endpoints_of_project(identity: Identity, call: Call[None]) -> Json:
+async def list_endpoints_of_project(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the endpoints that a project is shown."""
     call.allow()
     found = await identity.read(_endpoints_of_project, call.path["project_id"])
     return selection(call, "endpoints", "/v3/endpoints", found)
 
 
-def _endpoints_of_project(work: Work, project_id: str) -> list[Ref]:
-    ids = groups.shown_in(work, of_endpoints, project_id)
-    found = {one: catalog.show_endpoint(ENDPOINTS.get(work, one)) for one in ids}
-    for group_id in groups.shown_in(work, of_groups, project_id):
-        found |= {one["id"]: one for one in groups.endpoints_of(work, group_id)}
+def _endpoints_of_project(tx: Transaction, project_id: str) -> list[Json]:
+    ids = groups.shown_in(tx, of_endpoints, project_id)
+    found = {one: catalog.show_endpoint(ENDPOINTS.get(tx, one)) for one in ids}
+    for group_id in groups.shown_in(tx, of_groups, project_id):
+        found |= {one["id"]: one for one in groups.endpoints_of(tx, group_id)}
     return list(found.values())
 
 
-async def show_to_project(identity: Identity, call: Call[None]) -> Json:
+async def show_to_project(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show an endpoint or endpoint group to a project."""
     call.allow()
     await identity.write(groups.show, *_pair(call))
     return None
 
 
-async def check_shown(identity: Identity, call: Call[None]) -> Json:
+async def check_shown(identity: Identity, call: Call[None]) -> ResponseBody:
     """Check that a project is shown an endpoint or endpoint group."""
     call.allow()
     await identity.read(groups.check, *_pair(call))
     return None
 
 
-async def show_group_of_project(identity: Identity, call: Call[None]) -> Json:
+async def show_group_of_project(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show an endpoint group that a project is shown."""
     await check_shown(identity, call)
     found = await identity.read(ENDPOINT_GROUPS.get, call.path["endpoint_group_id"])
     return member(call, "endpoint_group", _GROUPS, found)
 
 
-async def hide_from_project(identity: Identity, call: Call[None]) -> Json:
+async def hide_from_project(identity: Identity, call: Call[None]) -> ResponseBody:
     """Take an endpoint or endpoint group from a project's catalog."""
     call.allow()
     await identity.write(groups.hide, *_pair(call))

@@ -6,20 +6,20 @@ from collections.abc import Iterator
 from itertools import product
 from typing import Any
 
-from atoll.web import Call, Json, Listing, Route
+from atoll.json_types import Json
+from atoll.web import Call, Listing, ResponseBody, Route
 from identity.api.answers import flag, own_links, selection
 from identity.api.assignment_entries import Names, entry
 from identity.api.views import ROLES as ROLE_FILTERS
 from identity.api.views import listing
 from identity.errors import InvalidError, MissingError
-from identity.query import Ref
-from identity.roles import DOMAIN, PROJECT, SYSTEM
+from identity.facade import Identity
+from identity.rbac.roles import DOMAIN, PROJECT, SYSTEM
 from identity.service import grants, projects, removal, role_assignments
 from identity.service.grants import Place
-from identity.service.identity import Identity
 from identity.service.kinds import ROLES
 from identity.service.role_assignments import Wanted
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 _INHERITED = "inherited_to_projects"
 _ASKED = (
@@ -30,52 +30,52 @@ _MANAGED = frozenset(("manager", "member", "reader"))
 """The roles that a domain's managers may grant."""
 
 
-async def list_grants(identity: Identity, call: Call[None]) -> Json:
+async def list_grants(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the roles that somebody was given somewhere."""
     place = await identity.read(_admitted, call)
     found = await identity.read(grants.list_granted, place)
     return selection(call, "roles", "/v3/roles", found)
 
 
-async def check_grant(identity: Identity, call: Call[None]) -> Json:
+async def check_grant(identity: Identity, call: Call[None]) -> ResponseBody:
     """Check that somebody was given a role."""
     place = await identity.read(_admitted, call)
     await identity.read(grants.check_granted, place, call.path["role_id"])
     return None
 
 
-async def create_grant(identity: Identity, call: Call[None]) -> Json:
+async def create_grant(identity: Identity, call: Call[None]) -> ResponseBody:
     """Give a role."""
     place = await identity.read(_admitted, call)
     await identity.write(grants.grant, place, call.path["role_id"])
     return None
 
 
-async def revoke_grant(identity: Identity, call: Call[None]) -> Json:
+async def revoke_grant(identity: Identity, call: Call[None]) -> ResponseBody:
     """Take a role away, and the application credentials that had it."""
     place = await identity.read(_admitted, call)
     await identity.write(removal.revoke_grant, place, call.path["role_id"])
     return None
 
 
-def _admitted(work: Work, call: Call[Any]) -> Place:
+def _admitted(tx: Transaction, call: Call[Any]) -> Place:
     """Return who and where a request is about, if the caller may do it."""
     path = call.path
     is_group = "group_id" in path
     actor_id = path["group_id"] if is_group else path["user_id"]
-    find = work.directory.known_group if is_group else work.directory.known_user
+    find = tx.directory.known_group if is_group else tx.directory.known_user
     actor = find(actor_id)
     if "project_id" in path:
-        project = projects.get(work, path["project_id"])
+        project = projects.get(tx, path["project_id"])
         target, domain_id = PROJECT + project["id"], project["domain_id"] or project["id"]
     elif "domain_id" in path:
-        domain_id = projects.get_domain(work, path["domain_id"])["id"]
+        domain_id = projects.get_domain(tx, path["domain_id"])["id"]
         target = DOMAIN + domain_id
     else:
         target, domain_id = SYSTEM, ""
     is_home = actor is not None and actor.domain_id == domain_id
     if "role_id" in path and call.request.method not in ("GET", "HEAD"):
-        is_home = is_home and ROLES.get(work, path["role_id"])["name"] in _MANAGED
+        is_home = is_home and ROLES.get(tx, path["role_id"])["name"] in _MANAGED
     call.allow(domain=domain_id if is_home else "")
     if actor is None and call.request.method != "DELETE":
         raise MissingError("group" if is_group else "user", actor_id)
@@ -83,23 +83,23 @@ def _admitted(work: Work, call: Call[Any]) -> Place:
     return Place(actor_id, is_group, target, is_inherited)
 
 
-async def list_assignments(identity: Identity, call: Call[None]) -> Json:
+async def list_assignments(identity: Identity, call: Call[None]) -> ResponseBody:
     """List who has which role where, as given or in effect."""
     wanted = _wanted(call)
     found = await identity.read(_entries, call, wanted)
     return {"role_assignments": found, "links": own_links(call)}
 
 
-def _entries(work: Work, call: Call[None], wanted: Wanted) -> list[Ref]:
+def _entries(tx: Transaction, call: Call[None], wanted: Wanted) -> list[Json]:
     domain_id = call.caller.domain_id
     if not domain_id and wanted.target.startswith(PROJECT):
-        domain_id = projects.get(work, wanted.target[1:])["domain_id"]
+        domain_id = projects.get(tx, wanted.target[1:])["domain_id"]
     call.allow(domain=domain_id)
-    found = role_assignments.find(work, wanted)
+    found = role_assignments.find(tx, wanted)
     if call.caller.domain_id:
-        own = {DOMAIN + domain_id, *projects.targets_below(work, DOMAIN + domain_id)}
+        own = {DOMAIN + domain_id, *projects.targets_below(tx, DOMAIN + domain_id)}
         found = [one for one in found if one.target in own]
-    names = Names(work) if flag(call, "include_names") else None
+    names = Names(tx) if flag(call, "include_names") else None
     return [entry(one, call.url("/v3"), names) for one in found]
 
 

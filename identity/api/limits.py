@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from atoll.web import Call, Json, Route, attributes, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route, attributes, enclosed
 from identity.api.answers import Plain, collection, member, own_links, selection
 from identity.api.bodies import (
     LimitChanges,
@@ -13,9 +14,8 @@ from identity.api.bodies import (
     RegisteredLimitChanges,
 )
 from identity.api.views import listing
-from identity.query import Ref
+from identity.facade import Identity
 from identity.service import limits, projects
-from identity.service.identity import Identity
 from identity.service.kinds import LIMITS, REGISTERED_LIMITS
 
 _ALL, _REGISTERED = "/v3/limits", "/v3/registered_limits"
@@ -34,14 +34,14 @@ _REGISTERED_LIMITS = Plain(
 _FILTERS = ("service_id", "region_id", "resource_name", "project_id", "domain_id")
 
 
-async def register(identity: Identity, call: Call[Any]) -> Json:
+async def register(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create registered limits."""
     call.allow()
     made = await identity.write(limits.register, _several(call, "registered_limits"))
     return collection(call, "registered_limits", _REGISTERED, made)
 
 
-async def list_limits(identity: Identity, call: Call[None]) -> Json:
+async def list_limits(identity: Identity, call: Call[None]) -> ResponseBody:
     """List limits: all, or those of the caller's project or domain."""
     call.allow()
     caller, found = call.caller, await identity.read(limits.list_all)
@@ -52,21 +52,21 @@ async def list_limits(identity: Identity, call: Call[None]) -> Json:
     return selection(call, "limits", _ALL, found)
 
 
-async def create_limits(identity: Identity, call: Call[Any]) -> Json:
+async def create_limits(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create limits of projects and domains."""
     call.allow()
     made = await identity.write(limits.create, _several(call, "limits"))
     return collection(call, "limits", _ALL, made)
 
 
-async def show_model(identity: Identity, call: Call[None]) -> Json:
+async def show_model(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show by which model limits hold."""
     call.allow()
     text = "Limit enforcement and validation does not take project hierarchy into consideration."
     return {"model": {"name": "flat", "description": text}, "links": own_links(call)}
 
 
-async def show_limit(identity: Identity, call: Call[None]) -> Json:
+async def show_limit(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show a limit."""
     found = await identity.read(limits.get, call.path["limit_id"])
     domain_id = found["domain_id"]
@@ -76,21 +76,21 @@ async def show_limit(identity: Identity, call: Call[None]) -> Json:
     return member(call, "limit", _ALL, found)
 
 
-async def update_limit(identity: Identity, call: Call[Any]) -> Json:
+async def update_limit(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Change a limit."""
     call.allow()
     ref = await identity.write(limits.update, call.path["limit_id"], attributes(call))
     return member(call, "limit", _ALL, ref)
 
 
-async def delete_limit(identity: Identity, call: Call[None]) -> Json:
+async def delete_limit(identity: Identity, call: Call[None]) -> ResponseBody:
     """Delete a limit."""
     call.allow()
     await identity.write(LIMITS.delete, call.path["limit_id"])
     return None
 
 
-def _several(call: Call[Any], name: str) -> list[Ref]:
+def _several(call: Call[Any], name: str) -> list[Json]:
     return [one.model_dump(exclude_unset=True) for one in getattr(call.body, name)]
 
 

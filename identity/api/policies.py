@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from identity.api.answers import Plain, member, selection
 from identity.api.bodies import NewPolicy, PolicyChanges
 from identity.api.views import ENDPOINTS, listing
+from identity.facade import Identity
 from identity.service import policies
-from identity.service.identity import Identity
 from identity.service.kinds import POLICIES
 from identity.service.policies import Association
 
@@ -28,21 +28,21 @@ _POLICIES = Plain(
 )
 
 
-async def associate(identity: Identity, call: Call[None]) -> Json:
+async def associate(identity: Identity, call: Call[None]) -> ResponseBody:
     """Let a policy be for an endpoint, a service, or a service in a region."""
     call.allow()
     await identity.write(policies.associate, call.path["policy_id"], _association(call))
     return None
 
 
-async def check_association(identity: Identity, call: Call[None]) -> Json:
+async def check_association(identity: Identity, call: Call[None]) -> ResponseBody:
     """Check what a policy is for."""
     call.allow()
     await identity.read(policies.check, call.path["policy_id"], _association(call))
     return None
 
 
-async def dissociate(identity: Identity, call: Call[None]) -> Json:
+async def dissociate(identity: Identity, call: Call[None]) -> ResponseBody:
     """Take back what a policy is for."""
     call.allow()
     await identity.write(policies.dissociate, call.path["policy_id"], _association(call))
@@ -53,14 +53,14 @@ def _association(call: Call[None]) -> Association:
     return Association(*(call.path.get(name, "") for name in Association._fields))
 
 
-async def list_endpoints(identity: Identity, call: Call[None]) -> Json:
+async def list_endpoints(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the endpoints that a policy is for."""
     call.allow()
     found = await identity.read(policies.endpoints_of, call.path["policy_id"])
     return selection(call, "endpoints", "/v3/endpoints", found)
 
 
-async def show_policy_of_endpoint(identity: Identity, call: Call[None]) -> Json:
+async def show_policy_of_endpoint(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show the policy for an endpoint."""
     call.allow()
     found = await identity.read(policies.of_endpoint, call.path["endpoint_id"])

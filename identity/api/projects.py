@@ -5,8 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from atoll.json_types import Json
 from atoll.listing import Page
-from atoll.web import Call, Json, Route, attributes, enclosed, new_attributes
+from atoll.web import Call, ResponseBody, Route, attributes, enclosed, new_attributes
 from identity.api.answers import collection, flag, member, own_links, selection, with_link
 from identity.api.bodies import (
     DomainChanges,
@@ -16,18 +17,18 @@ from identity.api.bodies import (
     Tags,
 )
 from identity.api.views import DOMAINS, PROJECTS, listing, new_domain, own_domain
+from identity.driver.query import ALL, where
 from identity.errors import MissingError
-from identity.query import ALL, Ref, where
-from identity.roles import PROJECT
+from identity.facade import Identity
+from identity.rbac.roles import PROJECT
 from identity.service import deletion, projects, role_assignments
-from identity.service.identity import Identity
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 _PROJECTS, _DOMAINS = "/v3/projects", "/v3/domains"
 _TAG_FILTERS = ("tags", "tags-any", "not-tags", "not-tags-any")
 
 
-async def list_projects(identity: Identity, call: Call[None]) -> Json:
+async def list_projects(identity: Identity, call: Call[None]) -> ResponseBody:
     """List projects."""
     page, query = own_domain(call), call.request.query_params
     wanted = {name: query[name].split(",") for name in _TAG_FILTERS if name in query}
@@ -48,7 +49,7 @@ def _has_tags(held: set[str], wanted: dict[str, list[str]]) -> bool:
     )
 
 
-async def create_project(identity: Identity, call: Call[Any]) -> Json:
+async def create_project(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create a project."""
     ref = new_attributes(call)
     if ref.get("is_domain"):
@@ -62,13 +63,13 @@ async def create_project(identity: Identity, call: Call[Any]) -> Json:
     return member(call, "project", _PROJECTS, made)
 
 
-def _domain_of(work: Work, project_id: str) -> str:
+def _domain_of(tx: Transaction, project_id: str) -> str:
     """Return the domain of a project, which may be one itself."""
-    project = projects.get(work, project_id)
+    project = projects.get(tx, project_id)
     return str(project["domain_id"] or project["id"])
 
 
-async def show_project(identity: Identity, call: Call[None]) -> Json:
+async def show_project(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show a project."""
     ref = await identity.read(_admitted, call)
     asks = partial(flag, call)
@@ -80,10 +81,10 @@ async def show_project(identity: Identity, call: Call[None]) -> Json:
     return member(call, "project", _PROJECTS, ref)
 
 
-def _with_relatives(work: Work, project: Ref, call: Call[None], names: list[str]) -> Ref:
+def _with_relatives(tx: Transaction, project: Json, call: Call[None], names: list[str]) -> Json:
     """Return a project with what is above or below it, as far as its user may see that."""
-    above, below = projects.parents(work, project), projects.subtree(work, project["id"])
-    own = set(role_assignments.targets_of(work, call.caller.user_id))
+    above, below = projects.parents(tx, project), projects.subtree(tx, project["id"])
+    own = set(role_assignments.targets_of(tx, call.caller.user_id))
     found = dict(project)
     for name in names:
         relatives = above if name.startswith("parents") else below
@@ -103,39 +104,39 @@ def _with_relatives(work: Work, project: Ref, call: Call[None], names: list[str]
     return found
 
 
-def _tree(project_id: str, below: list[Ref]) -> Ref | None:
+def _tree(project_id: str, below: list[Json]) -> Json | None:
     inner = {one["id"]: _tree(one["id"], below) for one in below if one["parent_id"] == project_id}
     return inner or None
 
 
-async def update_project(identity: Identity, call: Call[Any]) -> Json:
+async def update_project(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Change a project."""
     await identity.read(_admitted, call)
     ref = await identity.write(projects.update, call.path["project_id"], attributes(call))
     return member(call, "project", _PROJECTS, ref)
 
 
-async def delete_project(identity: Identity, call: Call[None]) -> Json:
+async def delete_project(identity: Identity, call: Call[None]) -> ResponseBody:
     """Delete a project, with its roles, keys, trusts and containers."""
     await identity.read(_admitted, call)
     await deletion.delete_project(identity, call.path["project_id"])
     return None
 
 
-def _admitted(work: Work, call: Call[Any]) -> Ref:
+def _admitted(tx: Transaction, call: Call[Any]) -> Json:
     """Return the project that a request is about, if the caller may do it."""
-    project = projects.get(work, call.path["project_id"])
+    project = projects.get(tx, call.path["project_id"])
     call.allow(domain=project["domain_id"] or project["id"], project=project["id"])
     return project
 
 
-async def list_tags(identity: Identity, call: Call[None]) -> Json:
+async def list_tags(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the tags of a project."""
     project = await identity.read(_admitted, call)
     return {"tags": project["tags"], "links": own_links(call)}
 
 
-async def replace_tags(identity: Identity, call: Call[Any]) -> Json:
+async def replace_tags(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Replace the tags of a project."""
     await identity.read(_admitted, call)
     changes = {"tags": call.body.tags}
@@ -143,14 +144,14 @@ async def replace_tags(identity: Identity, call: Call[Any]) -> Json:
     return {"tags": project["tags"], "links": own_links(call)}
 
 
-async def delete_tags(identity: Identity, call: Call[None]) -> Json:
+async def delete_tags(identity: Identity, call: Call[None]) -> ResponseBody:
     """Delete all tags of a project."""
     await identity.read(_admitted, call)
     await identity.write(projects.update, call.path["project_id"], {"tags": []})
     return None
 
 
-async def check_tag(identity: Identity, call: Call[None]) -> Json:
+async def check_tag(identity: Identity, call: Call[None]) -> ResponseBody:
     """Check that a project has a tag."""
     project = await identity.read(_admitted, call)
     if call.path["tag"] not in project["tags"]:
@@ -158,14 +159,14 @@ async def check_tag(identity: Identity, call: Call[None]) -> Json:
     return None
 
 
-async def add_tag(identity: Identity, call: Call[None]) -> Json:
+async def add_tag(identity: Identity, call: Call[None]) -> ResponseBody:
     """Give a project a tag."""
     await identity.read(_admitted, call)
     await identity.write(projects.change_tag, call.path["project_id"], call.path["tag"], is_on=True)
     return None
 
 
-async def delete_tag(identity: Identity, call: Call[None]) -> Json:
+async def delete_tag(identity: Identity, call: Call[None]) -> ResponseBody:
     """Delete a tag of a project."""
     await check_tag(identity, call)
     await identity.write(
@@ -174,7 +175,7 @@ async def delete_tag(identity: Identity, call: Call[None]) -> Json:
     return None
 
 
-async def list_domains(identity: Identity, call: Call[None]) -> Json:
+async def list_domains(identity: Identity, call: Call[None]) -> ResponseBody:
     """List domains."""
     domain_id = call.caller.domain_id
     call.allow(domain=domain_id)
@@ -183,14 +184,14 @@ async def list_domains(identity: Identity, call: Call[None]) -> Json:
     return collection(call, "domains", _DOMAINS, found)
 
 
-async def create_domain(identity: Identity, call: Call[Any]) -> Json:
+async def create_domain(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create a domain."""
     call.allow()
     made = await identity.write(projects.create_domain, new_attributes(call))
     return member(call, "domain", _DOMAINS, made)
 
 
-async def show_domain(identity: Identity, call: Call[None]) -> Json:
+async def show_domain(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show a domain."""
     domain_id, own = call.path["domain_id"], call.caller.project_id
     if own:
@@ -200,14 +201,14 @@ async def show_domain(identity: Identity, call: Call[None]) -> Json:
     return member(call, "domain", _DOMAINS, await identity.read(projects.get_domain, domain_id))
 
 
-async def update_domain(identity: Identity, call: Call[Any]) -> Json:
+async def update_domain(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Change a domain."""
     call.allow()
     ref = await identity.write(projects.update_domain, call.path["domain_id"], attributes(call))
     return member(call, "domain", _DOMAINS, ref)
 
 
-async def delete_domain(identity: Identity, call: Call[None]) -> Json:
+async def delete_domain(identity: Identity, call: Call[None]) -> ResponseBody:
     """Delete a disabled domain, with all that is in it."""
     call.allow()
     await identity.read(projects.get_domain, call.path["domain_id"])

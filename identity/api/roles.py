@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from atoll.web import Call, Json, Route
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route
 from identity.api.answers import Plain, own_links
 from identity.api.bodies import NewRole, RoleChanges
 from identity.api.views import OF_ANYONE, listing
-from identity.query import Ref
+from identity.facade import Identity
 from identity.service import removal, roles
-from identity.service.identity import Identity
 from identity.service.kinds import ROLES
 
 _ROLES = "/v3/roles"
@@ -31,34 +31,34 @@ _PLAIN = Plain(
 )
 
 
-async def list_inferences(identity: Identity, call: Call[None]) -> Json:
+async def list_inferences(identity: Identity, call: Call[None]) -> ResponseBody:
     """List all roles that imply others."""
     call.allow()
     found = await identity.read(roles.inferences)
     return {"role_inferences": [_inference(call, *one) for one in found], "links": own_links(call)}
 
 
-async def list_implied(identity: Identity, call: Call[None]) -> Json:
+async def list_implied(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the roles that a role implies."""
     call.allow()
     found = await identity.read(roles.implied_with, call.path["prior_role_id"])
     return {"role_inference": _inference(call, *found), "links": own_links(call)}
 
 
-async def show_implied(identity: Identity, call: Call[None]) -> Json | Response:
+async def show_implied(identity: Identity, call: Call[None]) -> ResponseBody | Response:
     """Show that a role implies another."""
     call.allow()
     found = await identity.read(roles.check_implied, *_pair(call))
     return Response(status_code=204) if call.request.method == "HEAD" else _implied(call, found)
 
 
-async def imply(identity: Identity, call: Call[None]) -> Json:
+async def imply(identity: Identity, call: Call[None]) -> ResponseBody:
     """Let a role imply another."""
     call.allow()
     return _implied(call, await identity.write(roles.imply, *_pair(call)))
 
 
-async def no_longer_imply(identity: Identity, call: Call[None]) -> Json:
+async def no_longer_imply(identity: Identity, call: Call[None]) -> ResponseBody:
     """Take back that a role implies another."""
     call.allow()
     await identity.write(roles.no_longer_imply, *_pair(call))
@@ -69,20 +69,20 @@ def _pair(call: Call[None]) -> tuple[str, str]:
     return call.path["prior_role_id"], call.path["implied_role_id"]
 
 
-def _implied(call: Call[None], pair: tuple[Ref, Ref]) -> Json:
+def _implied(call: Call[None], pair: tuple[Json, Json]) -> ResponseBody:
     prior, implied = (_brief(call, role) for role in pair)
     inference = {"prior_role": prior, "implies": implied}
     return {"role_inference": inference, "links": own_links(call)}
 
 
-def _inference(call: Call[None], prior: Ref, implied: list[Ref]) -> dict[str, object]:
+def _inference(call: Call[None], prior: Json, implied: list[Json]) -> dict[str, object]:
     return {
         "prior_role": _brief(call, prior),
         "implies": [_brief(call, one) for one in implied],
     }
 
 
-def _brief(call: Call[None], role: Ref) -> Ref:
+def _brief(call: Call[None], role: Json) -> Json:
     links = {"self": f"{call.url(_ROLES)}/{role['id']}"}
     return {"id": role["id"], "name": role["name"], "links": links}
 

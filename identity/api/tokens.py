@@ -7,20 +7,20 @@ from typing import Any
 from pydantic_core import to_json
 from starlette.responses import Response
 
+from atoll.json_types import Json
 from atoll.policy import Caller
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from identity.api.answers import flag, own_links, selection
 from identity.api.bodies import Login
 from identity.api.views import DOMAINS, PROJECTS, listing
 from identity.errors import ForbiddenError, MissingError, MoreMethodsError
-from identity.query import Ref
-from identity.roles import DOMAIN, PROJECT, SYSTEM
+from identity.facade import Identity
+from identity.rbac.roles import DOMAIN, PROJECT, SYSTEM
 from identity.roster.bearer import Bearer, RefusedBearerError, bearer_of_claim
 from identity.service import projects, role_assignments, tokens
-from identity.service.identity import Identity
 from identity.service.login import issue_receipt, log_in
-from identity.service.work import Work
-from identity.token_body import catalog_body, receipt_body, token_body
+from identity.service.transaction import Transaction
+from identity.tokens.body import catalog_body, receipt_body, token_body
 from identity.tokens.claim import Claim
 
 _RECEIPT = "openstack-auth-receipt"
@@ -70,7 +70,7 @@ def _check_understands_rules(call: Call[None]) -> None:
         raise MissingError("token", "", "Failed to validate token")
 
 
-async def revoke_token(identity: Identity, call: Call[None]) -> Json:
+async def revoke_token(identity: Identity, call: Call[None]) -> ResponseBody:
     """Revoke a token, and all that were got with it."""
     _, claim, _ = _subject(identity, call)
     call.allow(user=claim.user_id)
@@ -79,7 +79,7 @@ async def revoke_token(identity: Identity, call: Call[None]) -> Json:
     return None
 
 
-async def show_catalog(identity: Identity, call: Call[None]) -> Json:
+async def show_catalog(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show the service catalog of a token."""
     call.allow()
     if not call.caller.project_id:
@@ -89,30 +89,30 @@ async def show_catalog(identity: Identity, call: Call[None]) -> Json:
     return {"catalog": found, "links": own_links(call)}
 
 
-async def list_projects(identity: Identity, call: Call[None]) -> Json:
+async def list_projects(identity: Identity, call: Call[None]) -> ResponseBody:
     """List projects that the caller can get a token for."""
     call.allow()
     found = await identity.read(_usable, call.caller.user_id, PROJECT)
     return selection(call, "projects", "/v3/projects", found)
 
 
-async def list_domains(identity: Identity, call: Call[None]) -> Json:
+async def list_domains(identity: Identity, call: Call[None]) -> ResponseBody:
     """List domains that the caller can get a token for."""
     call.allow()
     found = await identity.read(_usable, call.caller.user_id, DOMAIN)
     return selection(call, "domains", "/v3/domains", [projects.as_domain(one) for one in found])
 
 
-async def show_system(identity: Identity, call: Call[None]) -> Json:
+async def show_system(identity: Identity, call: Call[None]) -> ResponseBody:
     """Tell whether the caller can get a token for the system."""
     call.allow()
     found = await identity.read(role_assignments.targets_of, call.caller.user_id)
     return {"system": [{"all": True}] if SYSTEM in found else [], "links": own_links(call)}
 
 
-def _usable(work: Work, user_id: str, kind: str) -> list[Ref]:
-    targets = role_assignments.targets_of(work, user_id)
-    found = projects.list_some(work, (one[1:] for one in targets if one.startswith(kind)))
+def _usable(tx: Transaction, user_id: str, kind: str) -> list[Json]:
+    targets = role_assignments.targets_of(tx, user_id)
+    found = projects.list_some(tx, (one[1:] for one in targets if one.startswith(kind)))
     return [one for one in found if one["enabled"]]
 
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
-from atoll.web import Call, Json, Limits, Route, attributes, enclosed, new_attributes
+from atoll.json_types import Json
+from atoll.web import Call, Limits, ResponseBody, Route, attributes, enclosed, new_attributes
 from identity.api.answers import Plain, member, selection
 from identity.api.bodies import GroupChanges, NewGroup, NewPassword, NewUser, UserChanges
 from identity.api.views import GROUPS, OF_DOMAIN, OF_USER, PROJECTS, USERS, listing, new_domain
 from identity.errors import InvalidError
-from identity.query import Ref
-from identity.roles import PROJECT
+from identity.facade import Identity
+from identity.rbac.roles import PROJECT
 from identity.service import groups, projects, removal, role_assignments, users
-from identity.service.identity import Identity
 from identity.service.methods import check_password
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 _USERS, _GROUPS = "/v3/users", "/v3/groups"
 _PLAIN_USERS = Plain(
@@ -45,7 +45,7 @@ _PLAIN_GROUPS = Plain(
 )
 
 
-async def create_user(identity: Identity, call: Call[Any]) -> Json:
+async def create_user(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create a user."""
     ref = new_attributes(call)
     ref["domain_id"] = new_domain(call, ref)
@@ -54,7 +54,7 @@ async def create_user(identity: Identity, call: Call[Any]) -> Json:
     return member(call, "user", _USERS, made)
 
 
-async def update_user(identity: Identity, call: Call[Any]) -> Json:
+async def update_user(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Change a user."""
     await identity.read(_admitted_user, call)
     ref = attributes(call)
@@ -63,7 +63,7 @@ async def update_user(identity: Identity, call: Call[Any]) -> Json:
     return member(call, "user", _USERS, made)
 
 
-async def change_password(identity: Identity, call: Call[Any]) -> Json:
+async def change_password(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Change one's own password."""
     client, new = call.request.client, call.body.user
     wanted = {"id": call.path["user_id"]}
@@ -81,33 +81,33 @@ async def change_password(identity: Identity, call: Call[Any]) -> Json:
     return None
 
 
-async def revoke_tokens(identity: Identity, call: Call[None]) -> Json:
+async def revoke_tokens(identity: Identity, call: Call[None]) -> ResponseBody:
     """Revoke all tokens of a user."""
     await identity.read(_admitted_user, call)
     await identity.write(users.void_tokens, call.path["user_id"])
     return None
 
 
-async def list_groups_of_user(identity: Identity, call: Call[None]) -> Json:
+async def list_groups_of_user(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the groups of a user."""
     await identity.read(_admitted_user, call)
     found = await identity.read(groups.of_user, call.path["user_id"])
     return selection(call, "groups", _GROUPS, found)
 
 
-async def list_projects_of_user(identity: Identity, call: Call[None]) -> Json:
+async def list_projects_of_user(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the projects in which a user has a role."""
     await identity.read(_admitted_user, call)
     found = await identity.read(_projects_of, call.path["user_id"])
     return selection(call, "projects", "/v3/projects", found)
 
 
-def _projects_of(work: Work, user_id: str) -> list[Ref]:
-    targets = role_assignments.targets_of(work, user_id)
-    return projects.list_some(work, (one[1:] for one in targets if one.startswith(PROJECT)))
+def _projects_of(tx: Transaction, user_id: str) -> list[Json]:
+    targets = role_assignments.targets_of(tx, user_id)
+    return projects.list_some(tx, (one[1:] for one in targets if one.startswith(PROJECT)))
 
 
-async def _hash(identity: Identity, ref: Ref) -> str | None:
+async def _hash(identity: Identity, ref: Json) -> str | None:
     """Remove the password from a user's attributes and return its hash."""
     password = ref.pop("password", None)
     if password is None:
@@ -116,45 +116,45 @@ async def _hash(identity: Identity, ref: Ref) -> str | None:
     return await identity.hash_password(password)
 
 
-async def list_members(identity: Identity, call: Call[None]) -> Json:
+async def list_members(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the users in a group."""
     await identity.read(_admitted_group, call)
     found = await identity.read(groups.members, call.path["group_id"])
     return selection(call, "users", _USERS, found)
 
 
-async def add_member(identity: Identity, call: Call[None]) -> Json:
+async def add_member(identity: Identity, call: Call[None]) -> ResponseBody:
     """Put a user in a group."""
     await identity.read(_admitted_group, call)
     await identity.write(groups.add_member, call.path["group_id"], call.path["user_id"])
     return None
 
 
-async def check_member(identity: Identity, call: Call[None]) -> Json:
+async def check_member(identity: Identity, call: Call[None]) -> ResponseBody:
     """Check that a user is in a group."""
     await identity.read(_admitted_group, call)
     await identity.read(groups.check_member, call.path["group_id"], call.path["user_id"])
     return None
 
 
-async def remove_member(identity: Identity, call: Call[None]) -> Json:
+async def remove_member(identity: Identity, call: Call[None]) -> ResponseBody:
     """Take a user out of a group."""
     await identity.read(_admitted_group, call)
     await identity.write(groups.remove_member, call.path["group_id"], call.path["user_id"])
     return None
 
 
-def _admitted_user(work: Work, call: Call[Any]) -> None:
+def _admitted_user(tx: Transaction, call: Call[Any]) -> None:
     """Go on only if there is the user that a request is about, and the caller may do it."""
-    user = users.find(work, call.path["user_id"])
+    user = users.find(tx, call.path["user_id"])
     call.allow(domain=user.domain_id, user=user.id)
 
 
-def _admitted_group(work: Work, call: Call[Any]) -> None:
+def _admitted_group(tx: Transaction, call: Call[Any]) -> None:
     """Go on only if there is the group that a request is about, and the caller may do it."""
-    domains = {groups.find(work, call.path["group_id"]).domain_id}
+    domains = {groups.find(tx, call.path["group_id"]).domain_id}
     if "user_id" in call.path:
-        domains.add(users.find(work, call.path["user_id"]).domain_id)
+        domains.add(users.find(tx, call.path["user_id"]).domain_id)
     call.allow(domain=domains.pop() if len(domains) == 1 else "")
 
 

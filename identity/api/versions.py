@@ -7,8 +7,8 @@ from typing import Any
 from pydantic_core import to_json
 from starlette.responses import Response
 
-from atoll.web import Call, Json, Route
-from identity.service.identity import Identity
+from atoll.web import Call, ResponseBody, Route
+from identity.facade import Identity
 
 LATEST = "v3.14"
 UPDATED = "2020-04-07T00:00:00Z"
@@ -31,7 +31,7 @@ async def list_versions(_identity: Identity, call: Call[None]) -> Response:
     return Response(to_json(body), 300, media_type="application/json")
 
 
-async def show_version(_identity: Identity, call: Call[None]) -> Json:
+async def show_version(_identity: Identity, call: Call[None]) -> ResponseBody:
     """Show this API version."""
     return {"version": _version(call)}
 

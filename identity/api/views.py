@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
+from atoll.json_types import Json
 from atoll.listing import Listing, Page
 from atoll.web import Call, Owner
-from identity.names import DEFAULT_DOMAIN_ID
-from identity.query import Ref, where
+from identity.defaults import DEFAULT_DOMAIN_ID
+from identity.driver.query import where
 
 ENTRIES_MAX = 10_000
 """Largest page of a listing, because python-openstackclient never requests a second page."""
@@ -32,7 +33,7 @@ ENDPOINTS = ("interface", "service_id", "region_id", "enabled")
 class _Domain(Owner):
     """Resources that belong to the domain that they name."""
 
-    def judge(self, call: Call[Any], ref: Ref) -> None:
+    def judge(self, call: Call[Any], ref: Json) -> None:
         """Go on only if the caller may do this to a resource."""
         call.allow(domain=ref["domain_id"])
 
@@ -40,7 +41,7 @@ class _Domain(Owner):
         """Judge a listing, and return what of it the caller may see."""
         return own_domain(call)
 
-    def named(self, call: Call[Any], ref: Ref) -> Ref:
+    def named(self, call: Call[Any], ref: Json) -> Json:
         """Return the attributes of something new, with its domain."""
         return {**ref, "domain_id": new_domain(call, ref)}
 
@@ -48,7 +49,7 @@ class _Domain(Owner):
 class _User(_Domain):
     """Users, who belong to their domain and to themselves."""
 
-    def judge(self, call: Call[Any], ref: Ref) -> None:
+    def judge(self, call: Call[Any], ref: Json) -> None:
         """Go on only if the caller may do this to a user."""
         call.allow(domain=ref["domain_id"], user=ref["id"])
 
@@ -56,7 +57,7 @@ class _User(_Domain):
 class _Anyone(Owner):
     """Resources for callers who have the role in any domain."""
 
-    def judge(self, call: Call[Any], _ref: Ref) -> None:
+    def judge(self, call: Call[Any], _ref: Json) -> None:
         """Go on only if the caller may do this to a resource."""
         call.allow(domain=call.caller.domain_id)
 

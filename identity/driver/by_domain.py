@@ -13,9 +13,9 @@ from typing import TypeVar
 
 from atoll.listing import Page
 from identity.driver.interface import Directory, Group, ReadOnlyError, User
-from identity.driver.outsiders import Outsider, Outsiders
+from identity.driver.query import ALL, Cut, where
 from identity.driver.remote import RemoteDirectory
-from identity.query import ALL, Cut, where
+from identity.driver.shadow_users import Outsider, Outsiders
 
 _IN_DOMAIN = ("domain_id", "eq")
 

@@ -18,7 +18,7 @@ class Password(NamedTuple):
     """A password that a user has or had.
 
     Attributes:
-        hash: see `identity.passwords`.
+        hash: see `identity.credentials.passwords`.
         created_s: when it was set, in seconds since 1970.
         expires_s: when it expires; None for never.
         is_own_choice: whether the user set it, and not an administrator.
@@ -36,7 +36,6 @@ class User(NamedTuple):
     Attributes:
         id: never reused.
         name: of the user, unique in the domain.
-        domain_id: of the user's domain.
         enabled: whether the user may do anything.
         default_project_id: the scope of tokens that are requested without one, if any.
         options: see `identity.service.options`.
@@ -70,7 +69,6 @@ class Group(NamedTuple):
     Attributes:
         id: never reused.
         name: of the group, unique in the domain.
-        domain_id: of the group's domain.
         description: in words.
         extra: further attributes from the API.
     """

@@ -23,7 +23,7 @@ from identity.driver.interface import (
     group_attributes,
     user_attributes,
 )
-from identity.query import select
+from identity.driver.query import select
 
 MAP_SIZE_BYTES = 8 * 2**30
 """Size of the address space, not of the file."""

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from types import MappingProxyType
 
+from atoll.json_types import Json
 from identity.driver.ldap.options import LdapOptions
 from identity.driver.values import choice, option, read_options, whole
-from identity.query import Ref
 
 SQL, KVS, LDAP = "sql", "kvs", "ldap"
 
@@ -32,7 +32,7 @@ class IdentityOptions:
 GROUPS: Mapping[str, type] = MappingProxyType({"identity": IdentityOptions, LDAP: LdapOptions})
 
 
-def defaults() -> dict[str, Ref]:
+def defaults() -> dict[str, Json]:
     """Return the default configuration as group → options, without secrets."""
     return {
         group: {
@@ -49,7 +49,7 @@ def is_known(group: str, option: str) -> bool:
     return any(one.name == option for one in fields(GROUPS[group]))
 
 
-def check(config: Mapping[str, Ref]) -> None:
+def check(config: Mapping[str, Json]) -> None:
     """Check a configuration.
 
     Raises:
@@ -59,7 +59,7 @@ def check(config: Mapping[str, Ref]) -> None:
         read_options(GROUPS[group], given)
 
 
-def without_secrets(config: Mapping[str, Ref]) -> dict[str, Ref]:
+def without_secrets(config: Mapping[str, Json]) -> dict[str, Json]:
     """Return a configuration without its secret options, for showing it."""
     known = defaults()
     shown = {

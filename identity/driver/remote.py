@@ -13,14 +13,13 @@ from typing import Any, NamedTuple
 
 from atoll.listing import Page
 from identity.driver.interface import Group, ReadOnlyError, User
-from identity.driver.outsiders import Outsider, Outsiders, outsider
+from identity.driver.shadow_users import Outsider, Outsiders, outsider
 
 
 class Question(NamedTuple):
     """A request to the server of a domain.
 
     Attributes:
-        domain_id: of the domain.
         method: of `identity.driver.ldap.directory.LdapDirectory`.
         arguments: its arguments.
     """
@@ -58,7 +57,6 @@ class RemoteDirectory:
     """The users and groups of one domain.
 
     Args:
-        domain_id: of the domain.
         known: stored users and groups of the server, with their ids.
         tell: returns the answer to a question, or raises `UnansweredError`.
     """

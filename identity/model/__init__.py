@@ -14,5 +14,5 @@ SCHEMA = Schema(
     "identity",
     METADATA,
     "identity.migrations",
-    restored="identity.service.publishing:skip_revisions",
+    restored="identity.service.publisher:skip_revisions",
 )

@@ -26,7 +26,6 @@ def reference(name: str, to: str, *, is_key: bool = False) -> Column[str]:
     """Return a foreign key. The row is deleted together with the row that it refers to.
 
     Args:
-        name: of the column.
         to: "table.column".
         is_key: whether it is part of the primary key.
     """

@@ -142,5 +142,5 @@ grants = Table(
 )
 """Which user or group (`actor_id`) has a role on which target.
 
-`identity.roles` explains targets.
+`identity.rbac.roles` explains targets.
 """

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from identity.roles import DOMAIN, PROJECT, Grant, granted_on, with_implied
+from identity.rbac.roles import DOMAIN, PROJECT, Grant, granted_on, with_implied
 from identity.roster.entries import (
     DelegationEntry,
     KeyEntry,
@@ -25,12 +25,7 @@ from identity.tokens.claim import Claim
 
 
 class Role(NamedTuple):
-    """A role that a bearer has.
-
-    Attributes:
-        id: of the role.
-        name: of the role.
-    """
+    """A role that a bearer has."""
 
     id: str
     name: str
@@ -42,7 +37,7 @@ class Bearer(NamedTuple):
     Attributes:
         user_id: the acting user.
         user: that user's entry.
-        target: the scope, in the format of `identity.roles`; empty for none.
+        target: the scope, in the format of `identity.rbac.roles`; empty for none.
         project: the project or domain of the scope, if it is one.
         roles: the roles in the scope, sorted by name.
         delegation: the trust or application credential that gives these rights, if any.

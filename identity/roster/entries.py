@@ -11,7 +11,7 @@ from typing import ClassVar, NamedTuple, TypeAlias
 
 import msgpack
 
-from identity.roles import Grant
+from identity.rbac.roles import Grant
 
 FORMAT_VERSION = 1
 SECRETS_CONTEXT = "atoll 2026 identity secrets"
@@ -22,8 +22,6 @@ class UserEntry(NamedTuple):
     """A user.
 
     Attributes:
-        name: of the user.
-        domain_id: of the user's domain.
         is_enabled: whether the user may do anything.
         valid_from_s: older tokens of the user are invalid.
         group_ids: the user's groups.
@@ -42,10 +40,9 @@ class ProjectEntry(NamedTuple):
     """A project or domain.
 
     Attributes:
-        name: of the project.
         domain_id: of its domain; empty for a domain.
         is_enabled: whether it is enabled itself; a disabled ancestor is not considered.
-        ancestors: the targets above it, in the format of `identity.roles`.
+        ancestors: the targets above it, in the format of `identity.rbac.roles`.
     """
 
     name: str
@@ -58,7 +55,6 @@ class RoleEntry(NamedTuple):
     """A role.
 
     Attributes:
-        name: of the role.
         domain_id: the domain that it belongs to, if any. Such a role has no effect except for the
             roles that it implies.
         implied: ids of the roles that it implies directly.
@@ -116,7 +112,6 @@ class EndpointEntry(NamedTuple):
     """An endpoint; disabled ones are in no catalogue.
 
     Attributes:
-        id: of the endpoint.
         interface: "public", "internal" or "admin".
         region_id: if it is in a region.
         url: the address, with placeholders such as `$(project_id)s`.
@@ -132,7 +127,6 @@ class ServiceEntry(NamedTuple):
     """A service.
 
     Attributes:
-        id: of the service.
         type: such as "object-store".
         name: such as "swift".
         endpoints: its addresses.

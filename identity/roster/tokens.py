@@ -6,7 +6,7 @@ from identity.roster.bearer import Bearer, RefusedBearerError, bearer_of_claim
 from identity.roster.entries import Kind, unpack_fields
 from identity.roster.file import RosterFile, RosterView
 from identity.tokens.claim import Claim
-from identity.tokens.sealing import TokenSealer
+from identity.tokens.encryption import TokenSealer
 
 
 class Tokens:

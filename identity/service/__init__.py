@@ -1,4 +1,4 @@
 """Identity's operations, by subject.
 
-Each is a function within a transaction (`identity.service.work`).
+Each is a function within a transaction (`identity.service.transaction`).
 """

@@ -9,32 +9,33 @@ from sqlalchemy import delete as delete_from
 from sqlalchemy import func, insert, select
 from sqlalchemy.exc import IntegrityError
 
+from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.sql.integrity import is_duplicate
 from atoll.sql.paging import by_name, read_page
 from atoll.times import TimeFormat, format_time, parse_time
+from identity.driver.query import ALL, where
 from identity.errors import ForbiddenError, InvalidError, MissingError, duplicate
 from identity.model.delegation import (
     access_rules,
     application_credential_rules,
     application_credentials,
 )
-from identity.query import ALL, Ref, where
 from identity.roster.entries import Kind as Letter
 from identity.service.kinds import ROLES
 from identity.service.role_names import named_roles
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 SECRET_RANDOM_BYTES = 64
 
 
 def create(
-    work: Work, ref: Ref, user_id: str, project_id: str, held: Iterable[str], secret_hash: str
-) -> Ref:
+    tx: Transaction, ref: Json, user_id: str, project_id: str, held: Iterable[str], secret_hash: str
+) -> Json:
     """Create an application credential.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         ref: attributes.
         user_id: the user whose rights it gives.
         project_id: the project of the caller's token.
@@ -46,26 +47,26 @@ def create(
         ForbiddenError: the user has too many.
         ConflictError: the name is taken.
     """
-    _check_count(work, user_id)
-    role_ids = named_roles(work, ref["roles"]) if ref.get("roles") else sorted(held)
+    _check_count(tx, user_id)
+    role_ids = named_roles(tx, ref["roles"]) if ref.get("roles") else sorted(held)
     if not set(role_ids) <= set(held):
         raise InvalidError(
             "Invalid application credential: Cannot create an application credential with "
             "unassigned role"
         )
     row = {
-        "id": work.new_id(),
+        "id": tx.new_id(),
         "name": ref["name"],
         "user_id": user_id,
         "project_id": project_id,
         "description": ref.get("description"),
         "secret_hash": secret_hash,
         "role_ids": " ".join(role_ids),
-        "expires_s": _expiry(ref.get("expires_at"), work.now_s),
+        "expires_s": _expiry(ref.get("expires_at"), tx.now_s),
         "unrestricted": bool(ref.get("unrestricted")),
     }
     try:
-        work.connection.execute(insert(application_credentials).values(row))
+        tx.connection.execute(insert(application_credentials).values(row))
     except IntegrityError as error:
         if not is_duplicate(error):
             raise
@@ -73,48 +74,48 @@ def create(
     for rule in ref.get("access_rules") or ():
         link = {
             "application_credential_id": row["id"],
-            "access_rule_id": _rule(work, user_id, rule),
+            "access_rule_id": _rule(tx, user_id, rule),
         }
-        work.connection.execute(insert(application_credential_rules).values(link))
-    work.stale.add(Letter.DELEGATION + row["id"])
-    return get(work, row["id"])
+        tx.connection.execute(insert(application_credential_rules).values(link))
+    tx.stale.add(Letter.DELEGATION + row["id"])
+    return get(tx, row["id"])
 
 
-def get(work: Work, credential_id: str) -> Ref:
+def get(tx: Transaction, credential_id: str) -> Json:
     """Return an application credential, without its secret.
 
     Raises:
         MissingError: there is none.
     """
     is_it = application_credentials.c.id == credential_id
-    row = work.connection.execute(select(application_credentials).where(is_it)).first()
+    row = tx.connection.execute(select(application_credentials).where(is_it)).first()
     if row is None:
         raise MissingError("Application Credential", credential_id)
-    return _show(work, row)
+    return _show(tx, row)
 
 
-def of_user(work: Work, user_id: str, page: Page = ALL) -> list[Ref]:
+def of_user(tx: Transaction, user_id: str, page: Page = ALL) -> list[Json]:
     """Return a user's application credentials by name."""
     is_users = application_credentials.c.user_id == user_id
     table = application_credentials
     statement = select(table).where(is_users)
-    rows = read_page(work.connection, statement, table, by_name(page, table)).entries
-    return [_show(work, row) for row in rows]
+    rows = read_page(tx.connection, statement, table, by_name(page, table)).entries
+    return [_show(tx, row) for row in rows]
 
 
-def delete(work: Work, credential_id: str) -> None:
+def delete(tx: Transaction, credential_id: str) -> None:
     """Delete an application credential; its tokens are invalid from now on.
 
     Raises:
         MissingError: there is none.
     """
-    get(work, credential_id)
+    get(tx, credential_id)
     is_it = application_credentials.c.id == credential_id
-    work.connection.execute(delete_from(application_credentials).where(is_it))
-    work.stale.add(Letter.DELEGATION + credential_id)
+    tx.connection.execute(delete_from(application_credentials).where(is_it))
+    tx.stale.add(Letter.DELEGATION + credential_id)
 
 
-def rules_of(work: Work, credential_id: str) -> tuple[tuple[str, str, str, str], ...]:
+def rules_of(tx: Transaction, credential_id: str) -> tuple[tuple[str, str, str, str], ...]:
     """Return the access rules of an application credential: id, service, method and path."""
     links = application_credential_rules.c
     statement = (
@@ -123,61 +124,61 @@ def rules_of(work: Work, credential_id: str) -> tuple[tuple[str, str, str, str],
         .where(links.application_credential_id == credential_id)
         .order_by(access_rules.c.id)
     )
-    rows = work.connection.execute(statement)
+    rows = tx.connection.execute(statement)
     return tuple((row.id, row.service, row.method, row.path) for row in rows)
 
 
-def list_rules(work: Work, user_id: str, page: Page = ALL) -> list[Ref]:
+def list_rules(tx: Transaction, user_id: str, page: Page = ALL) -> list[Json]:
     """Return a user's access rules."""
     statement = select(access_rules).where(access_rules.c.user_id == user_id)
-    rows = read_page(work.connection, statement, access_rules, page).entries
+    rows = read_page(tx.connection, statement, access_rules, page).entries
     return [_show_rule(row) for row in rows]
 
 
-def get_rule(work: Work, user_id: str, rule_id: str) -> Ref:
+def get_rule(tx: Transaction, user_id: str, rule_id: str) -> Json:
     """Return an access rule of a user.
 
     Raises:
         MissingError: there is none.
     """
-    found = list_rules(work, user_id, where(id=rule_id))
+    found = list_rules(tx, user_id, where(id=rule_id))
     if not found:
         raise MissingError("Access Rule", rule_id)
     return found[0]
 
 
-def delete_rule(work: Work, user_id: str, rule_id: str) -> None:
+def delete_rule(tx: Transaction, user_id: str, rule_id: str) -> None:
     """Delete an access rule.
 
     Raises:
         MissingError: there is none.
         ForbiddenError: an application credential uses it.
     """
-    get_rule(work, user_id, rule_id)
+    get_rule(tx, user_id, rule_id)
     links = application_credential_rules.c
     in_use = select(links.access_rule_id).where(links.access_rule_id == rule_id)
-    if work.connection.execute(in_use).first() is not None:
+    if tx.connection.execute(in_use).first() is not None:
         raise ForbiddenError
-    work.connection.execute(delete_from(access_rules).where(access_rules.c.id == rule_id))
+    tx.connection.execute(delete_from(access_rules).where(access_rules.c.id == rule_id))
 
 
-def _rule(work: Work, user_id: str, wanted: Mapping[str, str]) -> str:
+def _rule(tx: Transaction, user_id: str, wanted: Mapping[str, str]) -> str:
     """Return the id of an equal access rule, or create one."""
     if wanted.get("id") and not wanted.get("path"):
-        return str(get_rule(work, user_id, wanted["id"])["id"])
+        return str(get_rule(tx, user_id, wanted["id"])["id"])
     parts = {name: wanted[name] for name in ("service", "method", "path")}
-    found = list_rules(work, user_id, where(**parts))
+    found = list_rules(tx, user_id, where(**parts))
     if found:
         return str(found[0]["id"])
-    rule_id = work.new_id()
-    work.connection.execute(insert(access_rules).values(id=rule_id, user_id=user_id, **parts))
+    rule_id = tx.new_id()
+    tx.connection.execute(insert(access_rules).values(id=rule_id, user_id=user_id, **parts))
     return rule_id
 
 
-def _check_count(work: Work, user_id: str) -> None:
-    limit = work.settings.application_credentials_max
+def _check_count(tx: Transaction, user_id: str) -> None:
+    limit = tx.settings.application_credentials_max
     of_one = select(func.count()).where(application_credentials.c.user_id == user_id)
-    if (work.connection.scalar(of_one) or 0) >= limit:
+    if (tx.connection.scalar(of_one) or 0) >= limit:
         raise ForbiddenError(
             f"Unable to create additional application credentials, maximum of {limit} already "
             "exceeded for user."
@@ -196,8 +197,8 @@ def _expiry(text: str | None, now_s: float) -> float | None:
     return expires_s
 
 
-def _show(work: Work, row: Any) -> Ref:
-    found = [ROLES.find(work, role_id) for role_id in row.role_ids.split()]
+def _show(tx: Transaction, row: Any) -> Json:
+    found = [ROLES.find(tx, role_id) for role_id in row.role_ids.split()]
     ref = {
         "id": row.id,
         "name": row.name,
@@ -216,9 +217,9 @@ def _show(work: Work, row: Any) -> Ref:
         ],
     }
     names = ("id", "service", "method", "path")
-    rules = [dict(zip(names, rule, strict=True)) for rule in rules_of(work, row.id)]
+    rules = [dict(zip(names, rule, strict=True)) for rule in rules_of(tx, row.id)]
     return {**ref, "access_rules": rules} if rules else ref
 
 
-def _show_rule(row: Mapping[Any, Any]) -> Ref:
+def _show_rule(row: Mapping[Any, Any]) -> Json:
     return {name: row[name] for name in ("id", "service", "method", "path")}

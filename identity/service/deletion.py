@@ -14,13 +14,13 @@ import trio
 
 from atoll.failures import UnavailableError
 from atoll.saga import Facts, OngoingError, Saga, Step
+from identity.driver.query import ALL
 from identity.errors import MissingError
+from identity.facade import Identity
 from identity.model.people import projects as project_table
-from identity.query import ALL
 from identity.service import projects, removal
-from identity.service.identity import Identity
 from identity.service.kinds import PROJECTS
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 PATIENCE_S = 20.0
 """How long a caller waits until a project's data is deleted.
@@ -70,8 +70,8 @@ async def delete_project(identity: Identity, id_: str) -> None:
         raise UnavailableError("The deletion takes long; it goes on.")
 
 
-def _projects_of(work: Work, id_: str) -> list[str]:
+def _projects_of(tx: Transaction, id_: str) -> list[str]:
     """Return the ids of the projects that are deleted together with a project or domain."""
-    if not projects.get(work, id_)["is_domain"]:
+    if not projects.get(tx, id_)["is_domain"]:
         return [id_]
-    return [one["id"] for one in PROJECTS.list(work, ALL, project_table.c.domain_id == id_)]
+    return [one["id"] for one in PROJECTS.list(tx, ALL, project_table.c.domain_id == id_)]

@@ -6,61 +6,62 @@ import json
 
 from sqlalchemy import ColumnElement, delete, insert
 
-from identity.driver.opening import about_option, read_config
+from atoll.json_types import Json
+from identity.driver.loader import about_option, read_config
 from identity.driver.options import GROUPS, check, defaults, is_known, without_secrets
 from identity.driver.values import OptionError
 from identity.errors import ForbiddenError, MissingError
 from identity.model.people import domain_options as table
-from identity.query import Ref
 from identity.roster.entries import Kind as Letter
 from identity.service import projects
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 
-def held(work: Work, domain_id: str) -> dict[str, Ref]:
+def held(tx: Transaction, domain_id: str) -> dict[str, Json]:
     """Return a domain's own configuration as group → options, including secrets."""
-    return read_config(work.connection, work.sealer, domain_id)
+    return read_config(tx.connection, tx.sealer, domain_id)
 
 
-def show(work: Work, domain_id: str, group: str = "", option: str = "") -> Ref:
+def show(tx: Transaction, domain_id: str, group: str = "", option: str = "") -> Json:
     """Return a domain's configuration, one group of it, or one option, without secrets.
 
     Raises:
         MissingError: the domain does not exist, or does not configure this.
         ForbiddenError: the option does not exist.
     """
-    projects.get_domain(work, domain_id)
+    projects.get_domain(tx, domain_id)
     _check_names(group, option)
-    return _part(without_secrets(held(work, domain_id)), domain_id, group, option)
+    return _part(without_secrets(held(tx, domain_id)), domain_id, group, option)
 
 
-def show_default(group: str = "", option: str = "") -> Ref:
+def show_default(group: str = "", option: str = "") -> Json:
     """Return the default configuration; raises ForbiddenError if the option does not exist."""
     _check_names(group, option)
     return _part(defaults(), "", group, option)
 
 
-def replace(work: Work, domain_id: str, config: dict[str, Ref]) -> tuple[Ref, bool]:
+def replace(tx: Transaction, domain_id: str, config: dict[str, Json]) -> tuple[Json, bool]:
     """Replace a domain's whole configuration; return it, and whether the domain had none before.
 
     Raises:
         MissingError: the domain does not exist.
         ForbiddenError: an option does not exist, or has an invalid value.
     """
-    projects.get_domain(work, domain_id)
+    projects.get_domain(tx, domain_id)
     _check(config, {})
-    is_new = not held(work, domain_id)
-    work.connection.execute(delete(table).where(table.c.domain_id == domain_id))
-    _put(work, domain_id, config)
+    is_new = not held(tx, domain_id)
+    tx.connection.execute(delete(table).where(table.c.domain_id == domain_id))
+    _put(tx, domain_id, config)
     return without_secrets(config), is_new
 
 
-def change(work: Work, domain_id: str, config: Ref, group: str = "", option: str = "") -> Ref:
+def change(
+    tx: Transaction, domain_id: str, config: Json, group: str = "", option: str = ""
+) -> Json:
     """Change a part of a domain's configuration and return all of it.
 
     Args:
-        work: the transaction.
-        domain_id: of the domain.
+        tx: the transaction.
         config: groups of options; for a single option, only that option.
         group: the only one that may change, if given.
         option: the only one that may change, if given.
@@ -70,8 +71,8 @@ def change(work: Work, domain_id: str, config: Ref, group: str = "", option: str
         ForbiddenError: an option does not exist, has an invalid value, or is not the one that may
             change.
     """
-    projects.get_domain(work, domain_id)
-    wanted, old = {group: config} if option else config, held(work, domain_id)
+    projects.get_domain(tx, domain_id)
+    wanted, old = {group: config} if option else config, held(tx, domain_id)
     _check(wanted, old)
     _check_names(group, option)
     if group:
@@ -80,27 +81,27 @@ def change(work: Work, domain_id: str, config: Ref, group: str = "", option: str
         _part(old, domain_id, group, option)
     for name, options in wanted.items():
         for one in options:
-            work.connection.execute(delete(table).where(_is(domain_id, name, one)))
-    _put(work, domain_id, wanted)
-    return without_secrets(held(work, domain_id))
+            tx.connection.execute(delete(table).where(_is(domain_id, name, one)))
+    _put(tx, domain_id, wanted)
+    return without_secrets(held(tx, domain_id))
 
 
-def remove(work: Work, domain_id: str, group: str = "", option: str = "") -> None:
+def remove(tx: Transaction, domain_id: str, group: str = "", option: str = "") -> None:
     """Delete a domain's configuration, one group of it, or one option.
 
     Raises the errors of `show`.
     """
-    projects.get_domain(work, domain_id)
+    projects.get_domain(tx, domain_id)
     _check_names(group, option)
     if group:
-        _part(held(work, domain_id), domain_id, group, option)
-    work.connection.execute(delete(table).where(_is(domain_id, group, option)))
-    _touch_people(work, domain_id)
+        _part(held(tx, domain_id), domain_id, group, option)
+    tx.connection.execute(delete(table).where(_is(domain_id, group, option)))
+    _touch_people(tx, domain_id)
 
 
-def _touch_people(work: Work, domain_id: str) -> None:
+def _touch_people(tx: Transaction, domain_id: str) -> None:
     """Update the roster for users with tokens, because the new directory may not know them."""
-    work.stale.update(Letter.USER + user_id for user_id in work.directory.bearers(domain_id))
+    tx.stale.update(Letter.USER + user_id for user_id in tx.directory.bearers(domain_id))
 
 
 def _is(domain_id: str, group: str, option: str) -> ColumnElement[bool]:
@@ -110,24 +111,24 @@ def _is(domain_id: str, group: str, option: str) -> ColumnElement[bool]:
     return found & (table.c.option == option) if option else found
 
 
-def _put(work: Work, domain_id: str, config: dict[str, Ref]) -> None:
+def _put(tx: Transaction, domain_id: str, config: dict[str, Json]) -> None:
     rows = [
         {
             "domain_id": domain_id,
             "group": group,
             "option": option,
-            "sealed_value": work.sealer.seal(
+            "sealed_value": tx.sealer.seal(
                 json.dumps(value).encode(), about_option(domain_id, option)
             ),
         }
         for group, options in config.items()
         for option, value in options.items()
     ]
-    work.connection.execute(insert(table), rows)
-    _touch_people(work, domain_id)
+    tx.connection.execute(insert(table), rows)
+    _touch_people(tx, domain_id)
 
 
-def _part(config: dict[str, Ref], domain_id: str, group: str, option: str) -> Ref:
+def _part(config: dict[str, Json], domain_id: str, group: str, option: str) -> Json:
     if not group:
         if not config:
             raise _missing("any options", domain_id)
@@ -141,7 +142,7 @@ def _part(config: dict[str, Ref], domain_id: str, group: str, option: str) -> Re
     return {option: config[group][option]}
 
 
-def _check(config: Ref, old: dict[str, Ref]) -> None:
+def _check(config: Json, old: dict[str, Json]) -> None:
     """Check that options are valid, also in combination with the unchanged ones."""
     if not config:
         raise _refuse("No options specified")

@@ -6,14 +6,14 @@ from collections.abc import Iterable, Mapping
 from itertools import pairwise
 
 from atoll.catalog import Place
-from identity.names import ADMIN, DEFAULT_DOMAIN_ID, DEMO, Passwords
-from identity.passwords import FOR_MACHINES, hash_secret
-from identity.query import where
-from identity.roles import PROJECT, SYSTEM
+from identity.credentials.passwords import FOR_MACHINES, hash_secret
+from identity.defaults import ADMIN, DEFAULT_DOMAIN_ID, DEMO, Passwords
+from identity.driver.query import where
+from identity.rbac.roles import PROJECT, SYSTEM
 from identity.service import catalog, grants, limits, projects, roles, tokens, users
 from identity.service.kinds import ENDPOINTS, REGIONS, SERVICES
 from identity.service.options import IMMUTABLE
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 ROLE_CHAIN = ("admin", "manager", "member", "reader")
 """Each role implies the next one."""
@@ -23,7 +23,7 @@ INTERFACES = ("public", "internal", "admin")
 
 
 def prepare(
-    work: Work,
+    tx: Transaction,
     passwords: Passwords,
     region_id: str,
     places: Iterable[Place],
@@ -34,57 +34,55 @@ def prepare(
     It can be repeated safely: it does not undo what operators changed or deleted. The addresses of
     our own services in our own region follow the configuration until an operator changes them.
     """
-    if not tokens.keys(work):
-        tokens.rotate_keys(work)
-        _make_people(work, passwords)
-    is_new_region = REGIONS.find(work, region_id) is None
+    if not tokens.keys(tx):
+        tokens.rotate_keys(tx)
+        _make_people(tx, passwords)
+    is_new_region = REGIONS.find(tx, region_id) is None
     if is_new_region:
-        catalog.create_region(work, {"id": region_id})
+        catalog.create_region(tx, {"id": region_id})
     for place in places:
-        _lead_to(work, region_id, place, is_new_region=is_new_region)
+        _lead_to(tx, region_id, place, is_new_region=is_new_region)
     for type_, declared in quotas.items():
-        limits.declare(work, type_, declared)
+        limits.declare(tx, type_, declared)
 
 
-def _make_people(work: Work, passwords: Passwords) -> None:
+def _make_people(tx: Transaction, passwords: Passwords) -> None:
     domain_id = DEFAULT_DOMAIN_ID
     domain = {"name": "Default", "description": "The default domain"}
-    projects.create_domain(work, {"explicit_domain_id": domain_id, **domain})
+    projects.create_domain(tx, {"explicit_domain_id": domain_id, **domain})
     made: dict[str, str] = {}
     for name in (*ROLE_CHAIN, *OTHER_ROLES):
         options = {IMMUTABLE: True}
-        made[name] = roles.create(work, {"name": name, "options": options})["id"]
+        made[name] = roles.create(tx, {"name": name, "options": options})["id"]
     for prior, implied in pairwise(ROLE_CHAIN):
-        roles.imply(work, made[prior], made[implied])
+        roles.imply(tx, made[prior], made[implied])
     for name, role, secret in (
         (DEMO, "member", passwords.demo),
         (ADMIN, "admin", passwords.admin),
     ):
         chosen_id = {"id": DEMO} if name == DEMO else {}
-        project = projects.create(work, {"name": name, "domain_id": domain_id, **chosen_id})
-        password_hash = hash_secret(secret, FOR_MACHINES, work.random)
-        user = users.create(work, {"name": name, "domain_id": domain_id}, password_hash)
+        project = projects.create(tx, {"name": name, "domain_id": domain_id, **chosen_id})
+        password_hash = hash_secret(secret, FOR_MACHINES, tx.random)
+        user = users.create(tx, {"name": name, "domain_id": domain_id}, password_hash)
         place = grants.Place(user["id"], is_group=False, target=PROJECT + project["id"])
         targets = (place.target, PROJECT + DEMO, SYSTEM) if name == ADMIN else (place.target,)
         for target in targets:
-            grants.grant(work, place._replace(target=target), made[role])
+            grants.grant(tx, place._replace(target=target), made[role])
 
 
-def _lead_to(work: Work, region_id: str, place: Place, *, is_new_region: bool) -> None:
+def _lead_to(tx: Transaction, region_id: str, place: Place, *, is_new_region: bool) -> None:
     """Enter a service's address into the catalogue, unless an operator decided otherwise."""
-    found = SERVICES.list(work, where(type=place.type))
+    found = SERVICES.list(tx, where(type=place.type))
     new = {"type": place.type, "name": place.name}
-    service = found[0] if found else catalog.create_service(work, new)
+    service = found[0] if found else catalog.create_service(tx, new)
     of_region = where(service_id=service["id"], region_id=region_id)
-    known = {one["interface"]: one for one in ENDPOINTS.list(work, of_region)}
+    known = {one["interface"]: one for one in ENDPOINTS.list(tx, of_region)}
     for interface in INTERFACES:
         url = place.at(interface)
         old = known.get(interface)
         if old is not None:
-            if old["url"] != url and catalog.is_published(work, old):
-                catalog.publish(work, catalog.update_endpoint(work, old["id"], {"url": url}))
+            if old["url"] != url and catalog.is_published(tx, old):
+                catalog.publish(tx, catalog.update_endpoint(tx, old["id"], {"url": url}))
         elif is_new_region or not found:  # otherwise an operator deleted it
             endpoint = {"service_id": service["id"], "region_id": region_id, "url": url}
-            catalog.publish(
-                work, catalog.create_endpoint(work, {"interface": interface, **endpoint})
-            )
+            catalog.publish(tx, catalog.create_endpoint(tx, {"interface": interface, **endpoint}))

@@ -6,7 +6,7 @@ from typing import Final
 
 from identity.model import catalog, delegation, people
 from identity.roster.entries import Kind as Letter
-from identity.service.work import Kind
+from identity.service.transaction import Kind
 
 PROJECTS: Final = Kind(
     "project", people.projects, roster=Letter.PROJECT, unset=("domain_id", "parent_id")

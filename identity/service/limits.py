@@ -10,66 +10,67 @@ from collections.abc import Mapping, Sequence
 
 from sqlalchemy import and_, func, select
 
+from atoll.json_types import Json
+from identity.driver.query import where
 from identity.errors import ConflictError, ForbiddenError, InvalidError, MissingError
 from identity.model.catalog import services
 from identity.model.delegation import limits, registered_limits
-from identity.query import Ref, where
 from identity.service import projects
 from identity.service.kinds import LIMITS, REGIONS, REGISTERED_LIMITS, SERVICES
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 
-def register(work: Work, refs: Sequence[Ref]) -> list[Ref]:
+def register(tx: Transaction, refs: Sequence[Json]) -> list[Json]:
     """Create registered limits, all or none.
 
     Raises:
         InvalidError: there is no such service or region.
         ConflictError: there already is one for that resource.
     """
-    return [_register(work, ref) for ref in refs]
+    return [_register(tx, ref) for ref in refs]
 
 
-def _register(work: Work, ref: Ref) -> Ref:
-    _check_place(work, ref)
-    new = {"id": work.new_id(), "region_id": None, "description": None, **ref}
-    if REGISTERED_LIMITS.list(work, where(**_resource(new))):
+def _register(tx: Transaction, ref: Json) -> Json:
+    _check_place(tx, ref)
+    new = {"id": tx.new_id(), "region_id": None, "description": None, **ref}
+    if REGISTERED_LIMITS.list(tx, where(**_resource(new))):
         raise ConflictError("registered_limit", "Duplicate entry")
-    return REGISTERED_LIMITS.create(work, new)
+    return REGISTERED_LIMITS.create(tx, new)
 
 
-def declare(work: Work, type_: str, quotas: Mapping[str, int]) -> None:
+def declare(tx: Transaction, type_: str, quotas: Mapping[str, int]) -> None:
     """Register those limits of a service that do not exist yet. Operators may change them.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         type_: type of the service.
         quotas: resource → default limit.
     """
     if not quotas:
         return
-    service_id = SERVICES.list(work, where(type=type_))[0]["id"]
+    service_id = SERVICES.list(tx, where(type=type_))[0]["id"]
     known = {
-        one["resource_name"] for one in REGISTERED_LIMITS.list(work, where(service_id=service_id))
+        one["resource_name"] for one in REGISTERED_LIMITS.list(tx, where(service_id=service_id))
     }
     for name in quotas.keys() - known:
         ref = {"service_id": service_id, "resource_name": name, "default_limit": quotas[name]}
-        _register(work, ref)
+        _register(tx, ref)
 
 
-def set_defaults(work: Work, type_: str, quotas: Mapping[str, int]) -> None:
+def set_defaults(tx: Transaction, type_: str, quotas: Mapping[str, int]) -> None:
     """Set the limits of a service for projects that have none of their own."""
-    declare(work, type_, quotas)
-    service_id = SERVICES.list(work, where(type=type_))[0]["id"]
-    for one in REGISTERED_LIMITS.list(work, where(service_id=service_id)):
+    declare(tx, type_, quotas)
+    service_id = SERVICES.list(tx, where(type=type_))[0]["id"]
+    for one in REGISTERED_LIMITS.list(tx, where(service_id=service_id)):
         if one["resource_name"] in quotas:
-            update_registered(work, one["id"], {"default_limit": quotas[one["resource_name"]]})
+            update_registered(tx, one["id"], {"default_limit": quotas[one["resource_name"]]})
 
 
-def of_project(work: Work, type_: str, project_id: str) -> dict[str, int]:
+def of_project(tx: Transaction, type_: str, project_id: str) -> dict[str, int]:
     """Return a project's limits for a service: resource → limit.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         type_: type of the service.
         project_id: id of the project. Its own limits take precedence over the registered ones.
     """
@@ -86,14 +87,14 @@ def of_project(work: Work, type_: str, project_id: str) -> dict[str, int]:
         .where(services.c.type == type_)
         .order_by(registered_limits.c.region_id)  # limits for a region take precedence
     )
-    return {row[0]: row[1] for row in work.connection.execute(statement)}
+    return {row[0]: row[1] for row in tx.connection.execute(statement)}
 
 
-def set_of_project(work: Work, type_: str, project_id: str, quotas: Mapping[str, int]) -> None:
+def set_of_project(tx: Transaction, type_: str, project_id: str, quotas: Mapping[str, int]) -> None:
     """Set a project's own limits.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         type_: type of the service that declares the limits.
         project_id: id of the project.
         quotas: resource → limit.
@@ -102,31 +103,29 @@ def set_of_project(work: Work, type_: str, project_id: str, quotas: Mapping[str,
         InvalidError: there is no such project.
         ForbiddenError: the service declares no such limit.
     """
-    service_id = SERVICES.list(work, where(type=type_))[0]["id"]
+    service_id = SERVICES.list(tx, where(type=type_))[0]["id"]
     for name, limit in quotas.items():
-        _drop(work, service_id, project_id, name)
+        _drop(tx, service_id, project_id, name)
         ref = {"service_id": service_id, "project_id": project_id, "resource_name": name}
-        _create(work, {**ref, "resource_limit": limit})
+        _create(tx, {**ref, "resource_limit": limit})
 
 
-def reset_project(work: Work, type_: str, project_id: str) -> None:
+def reset_project(tx: Transaction, type_: str, project_id: str) -> None:
     """Delete a project's own limits for a service, so that the registered ones are valid again."""
-    service_id = SERVICES.list(work, where(type=type_))[0]["id"]
-    for registered in REGISTERED_LIMITS.list(work, where(service_id=service_id)):
-        _drop(work, service_id, project_id, registered["resource_name"])
+    service_id = SERVICES.list(tx, where(type=type_))[0]["id"]
+    for registered in REGISTERED_LIMITS.list(tx, where(service_id=service_id)):
+        _drop(tx, service_id, project_id, registered["resource_name"])
 
 
-def _drop(work: Work, service_id: str, project_id: str, name: str) -> None:
+def _drop(tx: Transaction, service_id: str, project_id: str, name: str) -> None:
     """Delete a project's own limit, if it has one."""
-    for registered in REGISTERED_LIMITS.list(
-        work, where(service_id=service_id, resource_name=name)
-    ):
+    for registered in REGISTERED_LIMITS.list(tx, where(service_id=service_id, resource_name=name)):
         own = where(registered_limit_id=registered["id"], project_id=project_id)
-        for limit in LIMITS.list(work, own):
-            LIMITS.delete(work, limit["id"])
+        for limit in LIMITS.list(tx, own):
+            LIMITS.delete(tx, limit["id"])
 
 
-def update_registered(work: Work, limit_id: str, changes: Ref) -> Ref:
+def update_registered(tx: Transaction, limit_id: str, changes: Json) -> Json:
     """Change a registered limit.
 
     Raises:
@@ -134,22 +133,22 @@ def update_registered(work: Work, limit_id: str, changes: Ref) -> Ref:
         ForbiddenError: limits of projects depend on it.
         InvalidError: there is no such service or region.
     """
-    old = REGISTERED_LIMITS.get(work, limit_id)
+    old = REGISTERED_LIMITS.get(tx, limit_id)
     new = {**old, **changes}
     if _resource(new) != _resource(old):
-        _check_unused(work, limit_id)
-        _check_place(work, new)
-    return REGISTERED_LIMITS.change(work, old, changes)
+        _check_unused(tx, limit_id)
+        _check_place(tx, new)
+    return REGISTERED_LIMITS.change(tx, old, changes)
 
 
-def delete_registered(work: Work, limit_id: str) -> None:
+def delete_registered(tx: Transaction, limit_id: str) -> None:
     """Delete a registered limit; raises the errors of `update_registered`."""
-    REGISTERED_LIMITS.get(work, limit_id)
-    _check_unused(work, limit_id)
-    REGISTERED_LIMITS.delete(work, limit_id)
+    REGISTERED_LIMITS.get(tx, limit_id)
+    _check_unused(tx, limit_id)
+    REGISTERED_LIMITS.delete(tx, limit_id)
 
 
-def create(work: Work, refs: Sequence[Ref]) -> list[Ref]:
+def create(tx: Transaction, refs: Sequence[Json]) -> list[Json]:
     """Create limits of projects and domains, all or none.
 
     Raises:
@@ -157,56 +156,56 @@ def create(work: Work, refs: Sequence[Ref]) -> list[Ref]:
         InvalidError: a limit is for a project and a domain, or for neither.
         ConflictError: there already is one.
     """
-    return [_create(work, ref) for ref in refs]
+    return [_create(tx, ref) for ref in refs]
 
 
-def _create(work: Work, ref: Ref) -> Ref:
+def _create(tx: Transaction, ref: Json) -> Json:
     project_id, domain_id = ref.get("project_id"), ref.get("domain_id")
     if bool(project_id) == bool(domain_id):
         raise InvalidError("Specify a project or a domain, and not both.")
     try:
         if domain_id:
-            projects.get_domain(work, domain_id)
-        elif projects.get(work, str(project_id))["is_domain"]:
+            projects.get_domain(tx, domain_id)
+        elif projects.get(tx, str(project_id))["is_domain"]:
             raise InvalidError(f"{project_id} is a domain; say so by domain_id.")
     except MissingError as error:
         raise InvalidError(str(error)) from error
-    registered = REGISTERED_LIMITS.list(work, where(**_resource(ref)))
+    registered = REGISTERED_LIMITS.list(tx, where(**_resource(ref)))
     if not registered:
         raise ForbiddenError("Unable to create a limit that has no corresponding registered limit.")
     row = {
-        "id": work.new_id(),
+        "id": tx.new_id(),
         "registered_limit_id": registered[0]["id"],
         "project_id": project_id or domain_id,
         "resource_limit": ref["resource_limit"],
         "description": ref.get("description"),
     }
-    return _show(work, LIMITS.create(work, row))
+    return _show(tx, LIMITS.create(tx, row))
 
 
-def list_all(work: Work) -> list[Ref]:
+def list_all(tx: Transaction) -> list[Json]:
     """Return all limits."""
-    return [_show(work, one) for one in LIMITS.list(work)]
+    return [_show(tx, one) for one in LIMITS.list(tx)]
 
 
-def get(work: Work, limit_id: str) -> Ref:
+def get(tx: Transaction, limit_id: str) -> Json:
     """Return a limit.
 
     Raises:
         MissingError: there is none.
     """
-    return _show(work, LIMITS.get(work, limit_id))
+    return _show(tx, LIMITS.get(tx, limit_id))
 
 
-def update(work: Work, limit_id: str, changes: Ref) -> Ref:
+def update(tx: Transaction, limit_id: str, changes: Json) -> Json:
     """Change a limit; raises MissingError if there is none."""
-    return _show(work, LIMITS.change(work, LIMITS.get(work, limit_id), changes))
+    return _show(tx, LIMITS.change(tx, LIMITS.get(tx, limit_id), changes))
 
 
-def _show(work: Work, limit: Ref) -> Ref:
+def _show(tx: Transaction, limit: Json) -> Json:
     """Return a limit together with the service, region and resource of its registered limit."""
-    registered = REGISTERED_LIMITS.get(work, limit["registered_limit_id"])
-    owner = projects.get(work, limit["project_id"])
+    registered = REGISTERED_LIMITS.get(tx, limit["registered_limit_id"])
+    owner = projects.get(tx, limit["project_id"])
     names = ("service_id", "region_id", "resource_name")
     return {
         "id": limit["id"],
@@ -218,22 +217,22 @@ def _show(work: Work, limit: Ref) -> Ref:
     }
 
 
-def _resource(ref: Ref) -> dict[str, str]:
+def _resource(ref: Json) -> dict[str, str]:
     return {name: ref.get(name) or "" for name in ("service_id", "region_id", "resource_name")}
 
 
-def _check_place(work: Work, ref: Ref) -> None:
+def _check_place(tx: Transaction, ref: Json) -> None:
     try:
-        SERVICES.get(work, ref["service_id"])
+        SERVICES.get(tx, ref["service_id"])
         if ref.get("region_id"):
-            REGIONS.get(work, ref["region_id"])
+            REGIONS.get(tx, ref["region_id"])
     except MissingError as error:
         raise InvalidError(str(error)) from error
 
 
-def _check_unused(work: Work, limit_id: str) -> None:
+def _check_unused(tx: Transaction, limit_id: str) -> None:
     in_use = select(limits.c.id).where(limits.c.registered_limit_id == limit_id)
-    if work.connection.execute(in_use).first() is not None:
+    if tx.connection.execute(in_use).first() is not None:
         raise ForbiddenError(
             f"Unable to update or delete registered limit {limit_id} because there are project "
             "limits associated with it."

@@ -11,14 +11,14 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from identity.errors import MoreMethodsError, UnknownCallerError, expected
-from identity.roles import RECEIPT
+from identity.facade import Identity
+from identity.rbac.roles import RECEIPT
 from identity.roster.bearer import Bearer, RefusedBearerError, bearer_of_claim, find_user
 from identity.service import trusts, users
-from identity.service.identity import Identity
 from identity.service.methods import METHODS, Proof
 from identity.service.options import MFA_ENABLED, MFA_RULES
 from identity.service.scopes import Scope, find_scope
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 from identity.tokens.claim import Claim
 
 AUDIT_ID_SIZE_BYTES = 16
@@ -149,15 +149,15 @@ def _together(proofs: Sequence[Proof]) -> Proof:
     return first._replace(methods=tuple(methods), expires_s=min(ends, default=0))
 
 
-def _admit(work: Work, proof: Proof, wanted: object) -> Scope:
+def _admit(tx: Transaction, proof: Proof, wanted: object) -> Scope:
     """Return the scope, if the user has used all required methods.
 
     Rules that contain only unknown methods are ignored, because they would lock users out.
     """
-    options = users.find(work, proof.user_id).options
+    options = users.find(tx, proof.user_id).options
     rules = [rule for rule in options.get(MFA_RULES) or () if METHODS.keys() & set(rule)]
     is_bound = options.get(MFA_ENABLED, True) and not proof.application_credential_id
     used = set(proof.methods)
     if is_bound and rules and not any(METHODS.keys() & set(rule) <= used for rule in rules):
         raise MoreMethodsError(proof.user_id, proof.methods, rules)
-    return find_scope(work, proof, wanted)
+    return find_scope(tx, proof, wanted)

@@ -9,18 +9,18 @@ from typing import Any, NamedTuple, TypeAlias
 
 from sqlalchemy import select
 
+from identity.credentials.passwords import is_secret
+from identity.credentials.totp import is_passcode
 from identity.driver.interface import ReadOnlyError, User
 from identity.driver.remote import Question
 from identity.errors import ForbiddenError, MissingError, UnknownCallerError, expected
+from identity.facade import Identity
 from identity.model.delegation import application_credentials, credentials
-from identity.passwords import is_secret
-from identity.roles import SYSTEM
+from identity.rbac.roles import SYSTEM
 from identity.roster.bearer import RefusedBearerError
 from identity.roster.entries import Kind as Letter
 from identity.service import access_keys, projects, users
-from identity.service.identity import Identity
-from identity.service.work import Work
-from identity.totp import is_passcode
+from identity.service.transaction import Transaction
 
 NOBODY = "$scrypt$ln=14,r=8,p=5$AAAAAAAAAAAAAAAAAAAAAA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
 """The passwords of unknown users are compared with this hash, so that the time is the same."""
@@ -82,7 +82,6 @@ async def check_password(
         identity: the identity service.
         wanted: "id", or "name" and "domain".
         password: the password from the client.
-        address: of the client.
 
     Raises:
         UnknownCallerError: user or password is wrong, or the user may not log in now.
@@ -212,83 +211,83 @@ def _user_part(data: Mapping[str, Any], method: str) -> Mapping[str, Any]:
     return user
 
 
-def _find_user(work: Work, wanted: Mapping[str, Any]) -> User | None:
+def _find_user(tx: Transaction, wanted: Mapping[str, Any]) -> User | None:
     """Return a user in the current state, if the user's domain is enabled."""
     user_id = str(wanted.get("id") or "")
     if user_id:
-        known = work.directory.known_user(user_id)
+        known = tx.directory.known_user(user_id)
         domain_id = "" if known is None else known.domain_id
     else:
-        domain_id = domain_id_of(work, wanted["domain"])
-    if not domain_id or not projects.get_domain(work, domain_id)["enabled"]:
+        domain_id = domain_id_of(tx, wanted["domain"])
+    if not domain_id or not projects.get_domain(tx, domain_id)["enabled"]:
         return None
     if user_id:
-        return work.directory.user(user_id)
-    return work.directory.user_named(domain_id, str(wanted["name"]))
+        return tx.directory.user(user_id)
+    return tx.directory.user_named(domain_id, str(wanted["name"]))
 
 
-def _whose_guess(work: Work, wanted: Mapping[str, Any], user: User | None) -> str:
+def _whose_guess(tx: Transaction, wanted: Mapping[str, Any], user: User | None) -> str:
     """Return the key for counting guesses. It is the same however a client names the user."""
     if user is not None:
         whose = (user.domain_id, user.name)
     elif wanted.get("id"):
         whose = ("", str(wanted["id"]))
     else:
-        whose = (domain_id_of(work, wanted["domain"]), str(wanted["name"]))
+        whose = (domain_id_of(tx, wanted["domain"]), str(wanted["name"]))
     return "/".join(whose)[:_WHOSE_LENGTH_MAX]
 
 
-def domain_id_of(work: Work, wanted: Mapping[str, Any]) -> str:
+def domain_id_of(tx: Transaction, wanted: Mapping[str, Any]) -> str:
     """Return the id of a domain given by "id" or "name"; empty if there is none."""
     try:
         if wanted.get("id"):
-            return str(projects.get_domain(work, str(wanted["id"]))["id"])
-        return str(projects.domain_named(work, str(wanted.get("name")))["id"])
+            return str(projects.get_domain(tx, str(wanted["id"]))["id"])
+        return str(projects.domain_named(tx, str(wanted.get("name")))["id"])
     except MissingError:
         return ""
 
 
-def _find_person(work: Work, wanted: Mapping[str, Any]) -> tuple[str, User | None, bool]:
+def _find_person(tx: Transaction, wanted: Mapping[str, Any]) -> tuple[str, User | None, bool]:
     """Return the key for guesses, the user, and whether another server checks the password."""
-    user = _find_user(work, wanted)
-    is_outsider = user is not None and work.directory.outsider(user.id) is not None
-    return _whose_guess(work, wanted, user), user, is_outsider
+    user = _find_user(tx, wanted)
+    is_outsider = user is not None and tx.directory.outsider(user.id) is not None
+    return _whose_guess(tx, wanted, user), user, is_outsider
 
 
-def _note_failure(work: Work, user_id: str) -> None:
-    user = users.find(work, user_id)
+def _note_failure(tx: Transaction, user_id: str) -> None:
+    user = users.find(tx, user_id)
     with suppress(ReadOnlyError):  # a read-only directory counts logins itself
-        work.directory.put_user(user._replace(failures=user.failures + 1, failed_s=work.now_s))
+        tx.directory.put_user(user._replace(failures=user.failures + 1, failed_s=tx.now_s))
 
 
-def _note_success(work: Work, user_id: str) -> None:
+def _note_success(tx: Transaction, user_id: str) -> None:
     """Record a login, and update the user's entry in the roster."""
-    if work.directory.note_login(users.find(work, user_id), work.now_s):
-        work.stale.add(Letter.USER + user_id)
+    if tx.directory.note_login(users.find(tx, user_id), tx.now_s):
+        tx.stale.add(Letter.USER + user_id)
 
 
-def _find_application_credential(work: Work, wanted: Mapping[str, Any]) -> tuple[str, Any]:
+def _find_application_credential(tx: Transaction, wanted: Mapping[str, Any]) -> tuple[str, Any]:
     table = application_credentials.c
     if wanted.get("id"):
         whose = str(wanted["id"])[:_WHOSE_LENGTH_MAX]
         condition = table.id == str(wanted["id"])
     elif wanted.get("name"):
         owner = _user_part(wanted, "application_credential")
-        user = _find_user(work, owner)
-        whose = _whose_guess(work, owner, user)
+        user = _find_user(tx, owner)
+        whose = _whose_guess(tx, owner, user)
         if user is None:
             return whose, None
         condition = (table.user_id == user.id) & (table.name == str(wanted["name"]))
     else:
         raise expected("id or name", "application credential")
-    row = work.connection.execute(select(application_credentials).where(condition)).first()
+    row = tx.connection.execute(select(application_credentials).where(condition)).first()
     return whose, row
 
 
-def _find_totp(work: Work, wanted: Mapping[str, Any]) -> tuple[str, User | None, list[str]]:
-    user = _find_user(work, wanted)
-    whose = _whose_guess(work, wanted, user)
-    if user is None or not users.is_usable(user, work.settings, work.now_s):
+def _find_totp(tx: Transaction, wanted: Mapping[str, Any]) -> tuple[str, User | None, list[str]]:
+    user = _find_user(tx, wanted)
+    whose = _whose_guess(tx, wanted, user)
+    if user is None or not users.is_usable(user, tx.settings, tx.now_s):
         return whose, None, []
     condition = (credentials.c.user_id == user.id) & (credentials.c.type == "totp")
-    return whose, user, [one["blob"] for one in access_keys.find(work, condition)]
+    return whose, user, [one["blob"] for one in access_keys.find(tx, condition)]

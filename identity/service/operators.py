@@ -8,75 +8,76 @@ from __future__ import annotations
 from pathlib import Path
 
 from atoll.errors import OperatorError
-from identity.errors import InvalidError, MissingError
-from identity.names import (
+from atoll.json_types import Json
+from identity.credentials.passwords import FOR_MACHINES, FOR_PEOPLE, Cost, hash_secret
+from identity.defaults import (
     ADMIN,
     DEFAULT_DOMAIN_ID,
     DEMO,
     NAME_LENGTH_MAX,
     SHORT_NAME_LENGTH_MAX,
 )
-from identity.passwords import FOR_MACHINES, FOR_PEOPLE, Cost, hash_secret
-from identity.query import Ref, where
-from identity.roles import PROJECT, SYSTEM
+from identity.driver.query import where
+from identity.errors import InvalidError, MissingError
+from identity.rbac.roles import PROJECT, SYSTEM
 from identity.service import grants, projects, tokens, users
 from identity.service.kinds import ROLES
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 
-def check_started(work: Work, data: Path) -> None:
+def check_started(tx: Transaction, data: Path) -> None:
     """Check that identity has run here at least once.
 
     Raises:
         OperatorError: it has not.
     """
-    if not tokens.keys(work):
+    if not tokens.keys(tx):
         raise OperatorError(f"{data}: identity never ran here; start it with: atoll up")
 
 
-def users_of_default_domain(work: Work) -> list[Ref]:
+def users_of_default_domain(tx: Transaction) -> list[Json]:
     """Return users by name."""
-    return users.list_all(work, where(domain_id=DEFAULT_DOMAIN_ID))
+    return users.list_all(tx, where(domain_id=DEFAULT_DOMAIN_ID))
 
 
-def projects_of_default_domain(work: Work) -> list[Ref]:
+def projects_of_default_domain(tx: Transaction) -> list[Json]:
     """Return projects by name."""
-    return projects.list_all(work, where(domain_id=DEFAULT_DOMAIN_ID))
+    return projects.list_all(tx, where(domain_id=DEFAULT_DOMAIN_ID))
 
 
-def create_project(work: Work, name: str) -> str:
+def create_project(tx: Transaction, name: str) -> str:
     """Create a project and return its id."""
     _check_name(name, SHORT_NAME_LENGTH_MAX)
-    return str(projects.create(work, {"name": name, "domain_id": DEFAULT_DOMAIN_ID})["id"])
+    return str(projects.create(tx, {"name": name, "domain_id": DEFAULT_DOMAIN_ID})["id"])
 
 
-def create_user(work: Work, name: str, password: str, project: str | None, role: str) -> str:
+def create_user(tx: Transaction, name: str, password: str, project: str | None, role: str) -> str:
     """Create a user, and grant a role if a project is given; return the user's id."""
     _check_name(name, NAME_LENGTH_MAX)
     ref = {"name": name, "domain_id": DEFAULT_DOMAIN_ID}
-    user_id = str(users.create(work, ref, _hash(work, password))["id"])
+    user_id = str(users.create(tx, ref, _hash(tx, password))["id"])
     if project is not None:
-        found = projects.named(work, DEFAULT_DOMAIN_ID, project)
-        _grant(work, user_id, PROJECT + found["id"], role)
+        found = projects.named(tx, DEFAULT_DOMAIN_ID, project)
+        _grant(tx, user_id, PROJECT + found["id"], role)
     return user_id
 
 
-def set_password(work: Work, name: str, password: str) -> None:
+def set_password(tx: Transaction, name: str, password: str) -> None:
     """Give a user another password."""
-    users.update(work, _user_id(work, name), {}, _hash(work, password))
+    users.update(tx, _user_id(tx, name), {}, _hash(tx, password))
 
 
-def restore_admin(work: Work, password: str) -> None:
+def restore_admin(tx: Transaction, password: str) -> None:
     """Restore the first administrator's role, and set the password."""
-    password_hash = hash_secret(password, FOR_MACHINES, work.random)
+    password_hash = hash_secret(password, FOR_MACHINES, tx.random)
     try:
-        user_id = _user_id(work, ADMIN)
+        user_id = _user_id(tx, ADMIN)
     except MissingError:
         ref = {"name": ADMIN, "domain_id": DEFAULT_DOMAIN_ID}
-        user_id = str(users.create(work, ref, password_hash)["id"])
-    users.update(work, user_id, {"enabled": True}, password_hash)
-    for target in (SYSTEM, *_targets_of(work, (ADMIN, DEMO))):
-        _grant(work, user_id, target, ADMIN)
+        user_id = str(users.create(tx, ref, password_hash)["id"])
+    users.update(tx, user_id, {"enabled": True}, password_hash)
+    for target in (SYSTEM, *_targets_of(tx, (ADMIN, DEMO))):
+        _grant(tx, user_id, target, ADMIN)
 
 
 def _check_name(name: str, length_max: int) -> None:
@@ -84,26 +85,26 @@ def _check_name(name: str, length_max: int) -> None:
         raise InvalidError(f"A name has 1 to {length_max} characters, and not spaces alone.")
 
 
-def _targets_of(work: Work, names: tuple[str, ...]) -> list[str]:
-    found = projects_of_default_domain(work)
+def _targets_of(tx: Transaction, names: tuple[str, ...]) -> list[str]:
+    found = projects_of_default_domain(tx)
     return [PROJECT + one["id"] for one in found if one["name"] in names]
 
 
-def _grant(work: Work, user_id: str, target: str, role: str) -> None:
-    found = ROLES.list(work, where(name=role))
+def _grant(tx: Transaction, user_id: str, target: str, role: str) -> None:
+    found = ROLES.list(tx, where(name=role))
     if not found:
         raise MissingError("role", role)
-    grants.grant(work, grants.Place(user_id, is_group=False, target=target), found[0]["id"])
+    grants.grant(tx, grants.Place(user_id, is_group=False, target=target), found[0]["id"])
 
 
-def _user_id(work: Work, name: str) -> str:
-    user = work.directory.user_named(DEFAULT_DOMAIN_ID, name)
+def _user_id(tx: Transaction, name: str) -> str:
+    user = tx.directory.user_named(DEFAULT_DOMAIN_ID, name)
     if user is None:
         raise MissingError("user", name)
     return user.id
 
 
-def _hash(work: Work, password: str) -> str:
-    users.check_new_password(password, work.settings)
-    cost = Cost(work.settings.password_cost_log2, FOR_PEOPLE.r, FOR_PEOPLE.p)
-    return hash_secret(password, cost, work.random)
+def _hash(tx: Transaction, password: str) -> str:
+    users.check_new_password(password, tx.settings)
+    cost = Cost(tx.settings.password_cost_log2, FOR_PEOPLE.r, FOR_PEOPLE.p)
+    return hash_secret(password, cost, tx.random)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from atoll.json_types import Json
 from identity.errors import ForbiddenError, InvalidError
-from identity.query import Ref
 
 _Check = Callable[[Any], bool]
 
@@ -65,7 +65,7 @@ def merged(
     return {name: value for name, value in {**old, **new}.items() if value is not None}
 
 
-def check_mutable(kind: str, old: Ref, new: Ref | None = None) -> None:
+def check_mutable(kind: str, old: Json, new: Json | None = None) -> None:
     """Check that a resource may be changed or deleted.
 
     Args:

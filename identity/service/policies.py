@@ -6,12 +6,13 @@ from typing import NamedTuple
 
 from sqlalchemy import ColumnElement, delete, insert, select
 
+from atoll.json_types import Json
+from identity.driver.query import where
 from identity.errors import MissingError
 from identity.model.catalog import policy_associations as table
-from identity.query import Ref, where
 from identity.service import catalog
 from identity.service.kinds import ENDPOINTS, POLICIES, REGIONS, SERVICES
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 
 class Association(NamedTuple):
@@ -28,59 +29,59 @@ class Association(NamedTuple):
     region_id: str = ""
 
 
-def associate(work: Work, policy_id: str, to: Association) -> None:
+def associate(tx: Transaction, policy_id: str, to: Association) -> None:
     """Associate a policy, replacing any other one.
 
     Raises MissingError if something does not exist.
     """
-    _check(work, policy_id, to)
-    work.connection.execute(delete(table).where(_is_for(to)))
-    work.connection.execute(insert(table).values(policy_id=policy_id, **to._asdict()))
+    _check(tx, policy_id, to)
+    tx.connection.execute(delete(table).where(_is_for(to)))
+    tx.connection.execute(insert(table).values(policy_id=policy_id, **to._asdict()))
 
 
-def check(work: Work, policy_id: str, to: Association) -> None:
+def check(tx: Transaction, policy_id: str, to: Association) -> None:
     """Check an association of a policy.
 
     Raises:
         MissingError: there is no such association.
     """
-    _check(work, policy_id, to)
+    _check(tx, policy_id, to)
     is_it = _is_for(to) & (table.c.policy_id == policy_id)
-    if work.connection.execute(select(table.c.policy_id).where(is_it)).first() is None:
+    if tx.connection.execute(select(table.c.policy_id).where(is_it)).first() is None:
         raise MissingError("policy association", "", "Could not find policy association.")
 
 
-def dissociate(work: Work, policy_id: str, to: Association) -> None:
+def dissociate(tx: Transaction, policy_id: str, to: Association) -> None:
     """Delete an association of a policy; raises the errors of `check`."""
-    check(work, policy_id, to)
+    check(tx, policy_id, to)
     is_it = _is_for(to) & (table.c.policy_id == policy_id)
-    work.connection.execute(delete(table).where(is_it))
+    tx.connection.execute(delete(table).where(is_it))
 
 
-def of_endpoint(work: Work, endpoint_id: str) -> Ref:
+def of_endpoint(tx: Transaction, endpoint_id: str) -> Json:
     """Return an endpoint's policy: its own, that of its region or a parent, or its service's."""
-    endpoint = ENDPOINTS.get(work, endpoint_id)
+    endpoint = ENDPOINTS.get(tx, endpoint_id)
     places = [Association(endpoint_id=endpoint_id)]
     region_id = endpoint["region_id"]
     while region_id:
         places.append(Association(service_id=endpoint["service_id"], region_id=region_id))
-        region_id = REGIONS.get(work, region_id)["parent_region_id"]
+        region_id = REGIONS.get(tx, region_id)["parent_region_id"]
     places.append(Association(service_id=endpoint["service_id"]))
     for place in places:
-        found = work.connection.scalar(select(table.c.policy_id).where(_is_for(place)))
+        found = tx.connection.scalar(select(table.c.policy_id).where(_is_for(place)))
         if found is not None:
-            return POLICIES.get(work, found)
+            return POLICIES.get(tx, found)
     raise MissingError("policy association", "", "Could not find policy association.")
 
 
-def endpoints_of(work: Work, policy_id: str) -> list[Ref]:
+def endpoints_of(tx: Transaction, policy_id: str) -> list[Json]:
     """Return the endpoints that a policy is associated with."""
-    POLICIES.get(work, policy_id)
-    found: dict[str, Ref] = {}
-    for row in work.connection.execute(select(table).where(table.c.policy_id == policy_id)):
+    POLICIES.get(tx, policy_id)
+    found: dict[str, Json] = {}
+    for row in tx.connection.execute(select(table).where(table.c.policy_id == policy_id)):
         wanted = {"id": row.endpoint_id, "service_id": row.service_id, "region_id": row.region_id}
         page = where(**{name: value for name, value in wanted.items() if value})
-        found |= {one["id"]: catalog.show_endpoint(one) for one in ENDPOINTS.list(work, page)}
+        found |= {one["id"]: catalog.show_endpoint(one) for one in ENDPOINTS.list(tx, page)}
     return list(found.values())
 
 
@@ -93,8 +94,8 @@ def _is_for(to: Association) -> ColumnElement[bool]:
     )
 
 
-def _check(work: Work, policy_id: str, to: Association) -> None:
-    POLICIES.get(work, policy_id)
+def _check(tx: Transaction, policy_id: str, to: Association) -> None:
+    POLICIES.get(tx, policy_id)
     for kind, resource_id in zip((ENDPOINTS, SERVICES, REGIONS), to, strict=True):
         if resource_id:
-            kind.get(work, resource_id)
+            kind.get(tx, resource_id)

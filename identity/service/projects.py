@@ -9,86 +9,87 @@ from collections.abc import Iterable
 
 from sqlalchemy import false, select, true
 
+from atoll.json_types import Json
 from atoll.listing import Page
+from identity.driver.query import ALL, where
 from identity.errors import ForbiddenError, InvalidError, MissingError
 from identity.model.people import projects
-from identity.query import ALL, Ref, where
-from identity.roles import DOMAIN, PROJECT
+from identity.rbac.roles import DOMAIN, PROJECT
 from identity.service.kinds import PROJECTS
 from identity.service.options import OF_RESOURCES, check_mutable, merged
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 _NOT_OF_DOMAINS = ("domain_id", "parent_id", "is_domain")
 
 
-def get(work: Work, project_id: str) -> Ref:
+def get(tx: Transaction, project_id: str) -> Json:
     """Return a project or domain.
 
     Raises:
         MissingError: there is none.
     """
-    return PROJECTS.get(work, project_id)
+    return PROJECTS.get(tx, project_id)
 
 
-def get_domain(work: Work, domain_id: str) -> Ref:
+def get_domain(tx: Transaction, domain_id: str) -> Json:
     """Return a domain.
 
     Raises:
         MissingError: there is none.
     """
-    found = PROJECTS.find(work, domain_id)
+    found = PROJECTS.find(tx, domain_id)
     if found is None or not found["is_domain"]:
         raise MissingError("domain", domain_id)
     return as_domain(found)
 
 
-def as_domain(project: Ref) -> Ref:
+def as_domain(project: Json) -> Json:
     """Return a domain in the API's format for domains."""
     return {name: value for name, value in project.items() if name not in _NOT_OF_DOMAINS}
 
 
-def named(work: Work, domain_id: str, name: str) -> Ref:
+def named(tx: Transaction, domain_id: str, name: str) -> Json:
     """Return the project with this name in a domain.
 
     Raises:
         MissingError: there is none.
     """
-    found = PROJECTS.list(work, where(domain_id=domain_id, name=name))
+    found = PROJECTS.list(tx, where(domain_id=domain_id, name=name))
     if not found:
         raise MissingError("project", name)
     return found[0]
 
 
-def domain_named(work: Work, name: str) -> Ref:
+def domain_named(tx: Transaction, name: str) -> Json:
     """Return the domain with this name.
 
     Raises:
         MissingError: there is none.
     """
-    found = PROJECTS.list(work, where(name=name), projects.c.is_domain == true())
+    found = PROJECTS.list(tx, where(name=name), projects.c.is_domain == true())
     if not found:
         raise MissingError("domain", name)
     return as_domain(found[0])
 
 
-def list_all(work: Work, page: Page = ALL) -> list[Ref]:
+def list_all(tx: Transaction, page: Page = ALL) -> list[Json]:
     """Return projects by name; domains only if the filters ask for them."""
     wants_domains = any(one.name == "is_domain" for one in page.filters)
     conditions = () if wants_domains else (projects.c.is_domain == false(),)
-    return PROJECTS.list(work, page, *conditions)
+    return PROJECTS.list(tx, page, *conditions)
 
 
-def list_domains(work: Work, page: Page = ALL) -> list[Ref]:
+def list_domains(tx: Transaction, page: Page = ALL) -> list[Json]:
     """Return domains by name."""
-    return [as_domain(one) for one in PROJECTS.list(work, page, projects.c.is_domain == true())]
+    return [as_domain(one) for one in PROJECTS.list(tx, page, projects.c.is_domain == true())]
 
 
-def list_some(work: Work, ids: Iterable[str]) -> list[Ref]:
+def list_some(tx: Transaction, ids: Iterable[str]) -> list[Json]:
     """Return the existing projects and domains among some ids, by name."""
-    return PROJECTS.list(work, ALL, projects.c.id.in_(list(ids)))
+    return PROJECTS.list(tx, ALL, projects.c.id.in_(list(ids)))
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Create a project, or a domain if `is_domain` is set.
 
     Raises:
@@ -97,7 +98,7 @@ def create(work: Work, ref: Ref) -> Ref:
         MissingError: its domain or parent does not exist.
         ConflictError: its name is already taken.
     """
-    new = {"id": work.new_id(), "enabled": True, "description": "", "is_domain": False, **ref}
+    new = {"id": tx.new_id(), "enabled": True, "description": "", "is_domain": False, **ref}
     new["name"] = new["name"].strip()
     new["options"] = merged({}, new.get("options", {}), OF_RESOURCES)
     new["tags"] = sorted(set(new.get("tags", ())))
@@ -106,11 +107,11 @@ def create(work: Work, ref: Ref) -> Ref:
             raise InvalidError("only root projects are allowed to act as domains.")
     else:
         new["parent_id"] = new.get("parent_id") or new["domain_id"]
-        _check_parent(work, new)
-    return PROJECTS.create(work, new)
+        _check_parent(tx, new)
+    return PROJECTS.create(tx, new)
 
 
-def create_domain(work: Work, ref: Ref) -> Ref:
+def create_domain(tx: Transaction, ref: Json) -> Json:
     """Create a domain. `explicit_domain_id` may set its id.
 
     Raises:
@@ -120,13 +121,13 @@ def create_domain(work: Work, ref: Ref) -> Ref:
     explicit_id = new.pop("explicit_domain_id", None)
     if explicit_id:
         new["id"] = explicit_id
-    return as_domain(create(work, {**new, "is_domain": True}))
+    return as_domain(create(tx, {**new, "is_domain": True}))
 
 
-def _check_parent(work: Work, new: Ref) -> None:
-    parent = get(work, new["parent_id"])
+def _check_parent(tx: Transaction, new: Json) -> None:
+    parent = get(tx, new["parent_id"])
     if new["parent_id"] != new["domain_id"] or not parent["is_domain"]:
-        get_domain(work, new["domain_id"])
+        get_domain(tx, new["domain_id"])
     if parent["is_domain"] and parent["id"] != new["domain_id"]:
         raise InvalidError(
             f"Cannot create project, the parent ({parent['id']}) is acting as a domain, but this "
@@ -137,22 +138,21 @@ def _check_parent(work: Work, new: Ref) -> None:
             f"Cannot create project, since it specifies its domain_id {new['domain_id']}, but "
             f"specifies a parent in a different domain ({parent['domain_id']})."
         )
-    above = [parent, *parents(work, parent)]
+    above = [parent, *parents(tx, parent)]
     for one in above:
         if not one["enabled"]:
             raise InvalidError(
                 f"cannot create a project in a branch containing a disabled project: {one['id']}"
             )
-    if len(above) > work.settings.project_depth_max:
+    if len(above) > tx.settings.project_depth_max:
         raise ForbiddenError(f"Max hierarchy depth reached for {parent['id']} branch.")
 
 
-def update(work: Work, project_id: str, changes: Ref, *, cascade: bool = False) -> Ref:
+def update(tx: Transaction, project_id: str, changes: Json, *, cascade: bool = False) -> Json:
     """Change a project or domain.
 
     Args:
-        work: the transaction.
-        project_id: of the project.
+        tx: the transaction.
         changes: attributes.
         cascade: whether to enable or disable all projects below it, too.
 
@@ -162,34 +162,34 @@ def update(work: Work, project_id: str, changes: Ref, *, cascade: bool = False) 
         InvalidError: the change is not possible.
         ConflictError: its name is already taken.
     """
-    old = get(work, project_id)
+    old = get(tx, project_id)
     check_mutable("domain" if old["is_domain"] else "project", old, changes)
     new = _checked_changes(old, changes)
     is_enabled = new.get("enabled", old["enabled"])
     if cascade:
         if any(new[name] != old.get(name) for name in new if name not in ("enabled", "options")):
             raise InvalidError("Cascade update is only allowed for enabled attribute.")
-        for one in subtree(work, project_id):
-            PROJECTS.change(work, one, {"enabled": is_enabled})
+        for one in subtree(tx, project_id):
+            PROJECTS.change(tx, one, {"enabled": is_enabled})
     is_revived = is_enabled and not old["enabled"]
-    if is_revived and not all(one["enabled"] for one in parents(work, old)):
+    if is_revived and not all(one["enabled"] for one in parents(tx, old)):
         raise ForbiddenError(f"Cannot enable project {project_id} since it has disabled parents")
     is_alone = old["is_domain"] or cascade  # otherwise all projects below must be disabled first
     is_blocked = old["enabled"] and not is_enabled and not is_alone
-    if is_blocked and any(one["enabled"] for one in subtree(work, project_id)):
+    if is_blocked and any(one["enabled"] for one in subtree(tx, project_id)):
         raise ForbiddenError(
             f"Cannot disable project {project_id} since its subtree contains enabled projects."
         )
-    return PROJECTS.change(work, old, new)
+    return PROJECTS.change(tx, old, new)
 
 
-def update_domain(work: Work, domain_id: str, changes: Ref) -> Ref:
+def update_domain(tx: Transaction, domain_id: str, changes: Json) -> Json:
     """Change a domain; see `update`."""
-    get_domain(work, domain_id)
-    return as_domain(update(work, domain_id, changes))
+    get_domain(tx, domain_id)
+    return as_domain(update(tx, domain_id, changes))
 
 
-def _checked_changes(old: Ref, changes: Ref) -> Ref:
+def _checked_changes(old: Json, changes: Json) -> Json:
     """Check changes, and return those to store.
 
     Raises:
@@ -214,44 +214,44 @@ def _checked_changes(old: Ref, changes: Ref) -> Ref:
     return new
 
 
-def change_tag(work: Work, project_id: str, tag: str, *, is_on: bool) -> None:
+def change_tag(tx: Transaction, project_id: str, tag: str, *, is_on: bool) -> None:
     """Add a tag to a project, or remove it."""
-    project = get(work, project_id)
+    project = get(tx, project_id)
     tags = {*project["tags"], tag} if is_on else {*project["tags"]} - {tag}
-    update(work, project_id, {"tags": list(tags)})
+    update(tx, project_id, {"tags": list(tags)})
 
 
-def parents(work: Work, project: Ref) -> list[Ref]:
+def parents(tx: Transaction, project: Json) -> list[Json]:
     """Return the ancestors of a project, the nearest first and its domain last."""
-    found: list[Ref] = []
+    found: list[Json] = []
     above = project["parent_id"]
     while above:
-        found.append(get(work, above))
+        found.append(get(tx, above))
         above = found[-1]["parent_id"]
     return found
 
 
-def subtree(work: Work, project_id: str) -> list[Ref]:
+def subtree(tx: Transaction, project_id: str) -> list[Json]:
     """Return all projects below a project or domain, each after its parent."""
-    found: list[Ref] = []
+    found: list[Json] = []
     level = [project_id]
     while level:
-        below = PROJECTS.list(work, ALL, projects.c.parent_id.in_(level))
+        below = PROJECTS.list(tx, ALL, projects.c.parent_id.in_(level))
         found += below
         level = [one["id"] for one in below]
     return found
 
 
-def targets_below(work: Work, target: str) -> list[str]:
+def targets_below(tx: Transaction, target: str) -> list[str]:
     """Return the targets of all projects below a target."""
     if target.startswith(DOMAIN):
         of_domain = select(projects.c.id).where(projects.c.domain_id == target[1:])
-        return [PROJECT + project_id for project_id in work.connection.scalars(of_domain)]
-    return [PROJECT + one["id"] for one in subtree(work, target[1:])]
+        return [PROJECT + project_id for project_id in tx.connection.scalars(of_domain)]
+    return [PROJECT + one["id"] for one in subtree(tx, target[1:])]
 
 
-def targets_above(work: Work, project: Ref) -> tuple[str, ...]:
+def targets_above(tx: Transaction, project: Json) -> tuple[str, ...]:
     """Return the targets above a project, whose grants it may inherit."""
     return tuple(
-        (DOMAIN if one["is_domain"] else PROJECT) + one["id"] for one in parents(work, project)
+        (DOMAIN if one["is_domain"] else PROJECT) + one["id"] for one in parents(tx, project)
     )

@@ -4,27 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from identity.driver.query import where
 from identity.errors import InvalidError, MissingError
-from identity.query import where
 from identity.service.kinds import ROLES
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 
-def named_roles(work: Work, wanted: Iterable[Mapping[str, str]]) -> list[str]:
+def named_roles(tx: Transaction, wanted: Iterable[Mapping[str, str]]) -> list[str]:
     """Return the ids of roles.
 
     Raises:
         MissingError: there is no such role.
         InvalidError: several roles have the name.
     """
-    return list(dict.fromkeys(_role_id(work, one) for one in wanted))
+    return list(dict.fromkeys(_role_id(tx, one) for one in wanted))
 
 
-def _role_id(work: Work, wanted: Mapping[str, str]) -> str:
+def _role_id(tx: Transaction, wanted: Mapping[str, str]) -> str:
     if wanted.get("id"):
-        return str(ROLES.get(work, wanted["id"])["id"])
+        return str(ROLES.get(tx, wanted["id"])["id"])
     name = wanted.get("name", "")
-    found = ROLES.list(work, where(name=name))
+    found = ROLES.list(tx, where(name=name))
     if not found:
         raise MissingError("role", name)
     if len(found) > 1:

@@ -6,41 +6,42 @@ from functools import partial
 
 from sqlalchemy import delete, insert, select
 
+from atoll.json_types import Json
 from atoll.listing import Page
+from identity.driver.query import ALL
 from identity.errors import ForbiddenError, InvalidError, MissingError
 from identity.model.people import implied_roles, roles
-from identity.query import ALL, Ref
-from identity.roles import with_implied
+from identity.rbac.roles import with_implied
 from identity.service import projects
 from identity.service.kinds import ROLES
 from identity.service.options import OF_RESOURCES, check_mutable, merged
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 ADMIN = "admin"
 """The administrators' role. No role may imply it, so that nobody gets it unnoticed by a chain."""
 
 
-def list_all(work: Work, page: Page = ALL) -> list[Ref]:
+def list_all(tx: Transaction, page: Page = ALL) -> list[Json]:
     """Return roles by name. Roles of domains are included only if the filters ask for a domain."""
     wants_domain = any(one.name == "domain_id" for one in page.filters)
-    return ROLES.list(work, page, *(() if wants_domain else (roles.c.domain_id == "",)))
+    return ROLES.list(tx, page, *(() if wants_domain else (roles.c.domain_id == "",)))
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Create a role.
 
     Raises:
         MissingError: its domain does not exist.
         ConflictError: its name is already taken.
     """
-    new = {"id": work.new_id(), "description": None, "domain_id": None, **ref}
+    new = {"id": tx.new_id(), "description": None, "domain_id": None, **ref}
     if new["domain_id"]:
-        projects.get_domain(work, new["domain_id"])
+        projects.get_domain(tx, new["domain_id"])
     new["options"] = merged({}, new.get("options", {}), OF_RESOURCES)
-    return ROLES.create(work, new)
+    return ROLES.create(tx, new)
 
 
-def update(work: Work, role_id: str, changes: Ref) -> Ref:
+def update(tx: Transaction, role_id: str, changes: Json) -> Json:
     """Change a role.
 
     Raises:
@@ -49,44 +50,44 @@ def update(work: Work, role_id: str, changes: Ref) -> Ref:
         InvalidError: the change would move it to another domain.
         ConflictError: its new name is taken.
     """
-    old = ROLES.get(work, role_id)
+    old = ROLES.get(tx, role_id)
     check_mutable("role", old, changes)
     if changes.get("domain_id", old["domain_id"]) != old["domain_id"]:
         raise InvalidError("Update of `domain_id` is not allowed.")
     new = dict(changes)
     if "options" in new:
         new["options"] = merged(old["options"], new["options"], OF_RESOURCES)
-    return ROLES.change(work, old, new)
+    return ROLES.change(tx, old, new)
 
 
-def implied_by(work: Work, role_id: str) -> list[str]:
+def implied_by(tx: Transaction, role_id: str) -> list[str]:
     """Return the ids of the roles that a role directly implies."""
     prior, implied = implied_roles.c.prior_role_id, implied_roles.c.implied_role_id
-    return list(work.connection.scalars(select(implied).where(prior == role_id)))
+    return list(tx.connection.scalars(select(implied).where(prior == role_id)))
 
 
-def implied_with(work: Work, role_id: str) -> tuple[Ref, list[Ref]]:
+def implied_with(tx: Transaction, role_id: str) -> tuple[Json, list[Json]]:
     """Return a role and the roles that it directly implies.
 
     Raises:
         MissingError: there is none.
     """
-    role = ROLES.get(work, role_id)
-    return role, [ROLES.get(work, one) for one in implied_by(work, role_id)]
+    role = ROLES.get(tx, role_id)
+    return role, [ROLES.get(tx, one) for one in implied_by(tx, role_id)]
 
 
-def inferences(work: Work) -> list[tuple[Ref, list[Ref]]]:
+def inferences(tx: Transaction) -> list[tuple[Json, list[Json]]]:
     """Return all roles that imply others, each with the implied roles."""
     found: dict[str, list[str]] = {}
-    for prior, implied in work.connection.execute(select(implied_roles)):
+    for prior, implied in tx.connection.execute(select(implied_roles)):
         found.setdefault(prior, []).append(implied)
     return [
-        (ROLES.get(work, prior), [ROLES.get(work, one) for one in implied])
+        (ROLES.get(tx, prior), [ROLES.get(tx, one) for one in implied])
         for prior, implied in found.items()
     ]
 
 
-def imply(work: Work, prior_id: str, implied_id: str) -> tuple[Ref, Ref]:
+def imply(tx: Transaction, prior_id: str, implied_id: str) -> tuple[Json, Json]:
     """Let a role imply another; return both.
 
     Raises:
@@ -94,37 +95,37 @@ def imply(work: Work, prior_id: str, implied_id: str) -> tuple[Ref, Ref]:
         ForbiddenError: no role may imply this one.
         InvalidError: the role would imply itself.
     """
-    prior, implied = ROLES.get(work, prior_id), ROLES.get(work, implied_id)
+    prior, implied = ROLES.get(tx, prior_id), ROLES.get(tx, implied_id)
     if implied["name"] == ADMIN:
         raise ForbiddenError(f"{implied_id} cannot be an implied roles.")
     if prior["domain_id"] is None and implied["domain_id"] is not None:
         raise ForbiddenError("Global role cannot imply a domain-specific role")
-    if prior_id in with_implied((implied_id,), partial(implied_by, work)):
+    if prior_id in with_implied((implied_id,), partial(implied_by, tx)):
         raise InvalidError(f"Role {prior_id} would imply itself by way of {implied_id}.")
-    if implied_id not in implied_by(work, prior_id):
+    if implied_id not in implied_by(tx, prior_id):
         row = {"prior_role_id": prior_id, "implied_role_id": implied_id}
-        work.connection.execute(insert(implied_roles).values(row))
-        ROLES.touch(work, prior_id)
+        tx.connection.execute(insert(implied_roles).values(row))
+        ROLES.touch(tx, prior_id)
     return prior, implied
 
 
-def check_implied(work: Work, prior_id: str, implied_id: str) -> tuple[Ref, Ref]:
+def check_implied(tx: Transaction, prior_id: str, implied_id: str) -> tuple[Json, Json]:
     """Return a role and another one that it directly implies.
 
     Raises:
         MissingError: it does not imply the other one.
     """
-    prior, implied = ROLES.get(work, prior_id), ROLES.get(work, implied_id)
-    if implied_id not in implied_by(work, prior_id):
+    prior, implied = ROLES.get(tx, prior_id), ROLES.get(tx, implied_id)
+    if implied_id not in implied_by(tx, prior_id):
         raise MissingError("implied role", implied_id, f"{prior_id} does not imply {implied_id}.")
     return prior, implied
 
 
-def no_longer_imply(work: Work, prior_id: str, implied_id: str) -> None:
+def no_longer_imply(tx: Transaction, prior_id: str, implied_id: str) -> None:
     """Delete an implication; raises the errors of `check_implied`."""
-    check_implied(work, prior_id, implied_id)
+    check_implied(tx, prior_id, implied_id)
     is_it = (implied_roles.c.prior_role_id == prior_id) & (
         implied_roles.c.implied_role_id == implied_id
     )
-    work.connection.execute(delete(implied_roles).where(is_it))
-    ROLES.touch(work, prior_id)
+    tx.connection.execute(delete(implied_roles).where(is_it))
+    ROLES.touch(tx, prior_id)

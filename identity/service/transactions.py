@@ -1,4 +1,4 @@
-"""Runs functions in transactions (`identity.service.work`) on identity's database.
+"""Runs functions in transactions (`identity.service.transaction`) on identity's database.
 
 No transaction is open while another server is asked. A transaction that needs its answer is rolled
 back, and is run again once the answer is there.
@@ -16,15 +16,15 @@ from atoll.sealer import Sealer
 from atoll.sql import Database
 from atoll.sql.transaction import SYSTEM
 from atoll.world import World, wall_s
-from identity.driver.opening import Directories, read_config
+from identity.driver.loader import Directories, read_config
 from identity.driver.options import LDAP
-from identity.driver.outsiders import Outsider, Outsiders
 from identity.driver.remote import Question, UnansweredError, translated
+from identity.driver.shadow_users import Outsider, Outsiders
 from identity.roster.entries import SECRETS_CONTEXT
 from identity.roster.entries import Kind as Letter
 from identity.service.kinds import PROJECTS
-from identity.service.publishing import note_changes
-from identity.service.work import Work
+from identity.service.publisher import note_changes
+from identity.service.transaction import Transaction
 from identity.settings import IdentitySettings
 
 P = ParamSpec("P")
@@ -67,18 +67,18 @@ class Transactions:
         return wall_s(self.world.clock)
 
     async def read(
-        self, function: Callable[Concatenate[Work, P], T], *args: P.args, **kwargs: P.kwargs
+        self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """Run a function in a read transaction and return its result.
 
         Raises:
             DatabaseError: the database cannot answer.
         """
-        find = partial(self._find, lambda work: function(work, *args, **kwargs))
+        find = partial(self._find, lambda tx: function(tx, *args, **kwargs))
         return await self._informed(partial(self._database.read, find))
 
     async def write(
-        self, function: Callable[Concatenate[Work, P], T], *args: P.args, **kwargs: P.kwargs
+        self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """Run a function, commit its changes and return its result. Rosters are updated later.
 
@@ -87,7 +87,7 @@ class Transactions:
         Raises:
             DatabaseError: the database cannot store the changes.
         """
-        result, _ = await self._write(lambda work: function(work, *args, **kwargs))
+        result, _ = await self._write(lambda tx: function(tx, *args, **kwargs))
         return result
 
     async def ask(self, question: Question) -> Any:
@@ -105,7 +105,7 @@ class Transactions:
             await self.write(_keep, domain_id, told)
         return answer
 
-    async def _write(self, function: Callable[[Work], T]) -> tuple[T, bool]:
+    async def _write(self, function: Callable[[Transaction], T]) -> tuple[T, bool]:
         """Run a function in a transaction.
 
         Return its result, and whether rosters need an update.
@@ -122,13 +122,13 @@ class Transactions:
             except UnansweredError as error:
                 answers[error.question] = await self.ask(error.question)
 
-    def _work(self, connection: Connection, answers: Answers) -> Work:
+    def _work(self, connection: Connection, answers: Answers) -> Transaction:
         def tell(question: Question) -> Any:
             if question not in answers:
                 raise UnansweredError(question)
             return answers[question]
 
-        return Work(
+        return Transaction(
             connection=connection,
             directory=self.directories.open(connection, self._sealer, tell),
             settings=self.settings,
@@ -138,23 +138,25 @@ class Transactions:
             caller=SYSTEM,
         )
 
-    def _find(self, function: Callable[[Work], T], connection: Connection, answers: Answers) -> T:
+    def _find(
+        self, function: Callable[[Transaction], T], connection: Connection, answers: Answers
+    ) -> T:
         return function(self._work(connection, answers))
 
     def _change(
-        self, function: Callable[[Work], T], connection: Connection, answers: Answers
+        self, function: Callable[[Transaction], T], connection: Connection, answers: Answers
     ) -> tuple[T, bool]:
-        work = self._work(connection, answers)
-        result = function(work)
-        note_changes(work)
-        return result, bool(work.stale)
+        tx = self._work(connection, answers)
+        result = function(tx)
+        note_changes(tx)
+        return result, bool(tx.stale)
 
 
-def _keep(work: Work, domain_id: str, told: Sequence[Outsider]) -> None:
+def _keep(tx: Transaction, domain_id: str, told: Sequence[Outsider]) -> None:
     """Store users and groups from a server's answer; update the roster for those with tokens."""
-    if PROJECTS.find(work, domain_id) is None:  # the domain was deleted meanwhile
+    if PROJECTS.find(tx, domain_id) is None:  # the domain was deleted meanwhile
         return
-    known = Outsiders(work.connection)
+    known = Outsiders(tx.connection)
     news = known.news(told)
     known.keep(news)
-    work.stale.update(Letter.USER + one.id for one in news if one.group_ids is not None)
+    tx.stale.update(Letter.USER + one.id for one in news if one.group_ids is not None)

@@ -6,26 +6,26 @@ from typing import Any
 
 from sqlalchemy import ColumnElement, insert, select, true, update
 
+from atoll.json_types import Json
 from atoll.times import TimeFormat, format_time, parse_time
 from identity.errors import ForbiddenError, InvalidError, MissingError, UnknownCallerError
 from identity.model.delegation import trusts
-from identity.query import Ref
-from identity.roles import PROJECT
+from identity.rbac.roles import PROJECT
 from identity.roster.entries import Kind as Letter
 from identity.service import users
 from identity.service.kinds import ROLES
 from identity.service.role_assignments import roles_on
 from identity.service.role_names import named_roles
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 
 _OWN_FIELDS = frozenset(trusts.c.keys()) | {"roles", "expires_at", "allow_redelegation"}
 
 
-def create(work: Work, ref: Ref, source_id: str) -> Ref:
+def create(tx: Transaction, ref: Json, source_id: str) -> Json:
     """Create a trust.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         ref: attributes.
         source_id: the trust that is delegated further, if any.
 
@@ -35,77 +35,77 @@ def create(work: Work, ref: Ref, source_id: str) -> Ref:
         ForbiddenError: the trust that is delegated further does not allow it.
         InvalidError: the attributes are inconsistent.
     """
-    users.find(work, ref["trustee_user_id"])
-    role_ids = named_roles(work, ref.get("roles") or ())
+    users.find(tx, ref["trustee_user_id"])
+    role_ids = named_roles(tx, ref.get("roles") or ())
     project_id = ref.get("project_id")
     if project_id and not role_ids:
         raise ForbiddenError
-    source = get(work, source_id) if source_id else None
-    owner_id = _first_trustor(work, source) if source else ref["trustor_user_id"]
-    held = roles_on(work, owner_id, PROJECT + project_id) if project_id else frozenset()
+    source = get(tx, source_id) if source_id else None
+    owner_id = _first_trustor(tx, source) if source else ref["trustor_user_id"]
+    held = roles_on(tx, owner_id, PROJECT + project_id) if project_id else frozenset()
     for role_id in role_ids:
         if role_id not in held:
             raise MissingError("role", role_id)
     row = {
-        "id": work.new_id(),
+        "id": tx.new_id(),
         "trustor_user_id": ref["trustor_user_id"],
         "trustee_user_id": ref["trustee_user_id"],
         "project_id": project_id,
         "impersonation": ref["impersonation"],
         "role_ids": " ".join(role_ids),
-        "expires_s": _expiry(ref.get("expires_at"), work.now_s),
+        "expires_s": _expiry(ref.get("expires_at"), tx.now_s),
         "remaining_uses": ref.get("remaining_uses"),
-        "redelegation_count": _depth(work, ref),
+        "redelegation_count": _depth(tx, ref),
         "extra": {name: ref[name] for name in ref if name not in _OWN_FIELDS},
     }
     if source is not None:
         row |= _handed_on(row, source, ref)
-    work.connection.execute(insert(trusts).values(row))
-    work.stale.add(Letter.DELEGATION + row["id"])
-    return get(work, row["id"])
+    tx.connection.execute(insert(trusts).values(row))
+    tx.stale.add(Letter.DELEGATION + row["id"])
+    return get(tx, row["id"])
 
 
-def get(work: Work, trust_id: str) -> Ref:
+def get(tx: Transaction, trust_id: str) -> Json:
     """Return a trust.
 
     Raises:
         MissingError: there is none, or it has expired.
     """
-    found = find(work, trusts.c.id == trust_id)
+    found = find(tx, trusts.c.id == trust_id)
     if not found:
         raise MissingError("trust", trust_id)
     return found[0]
 
 
-def find(work: Work, condition: ColumnElement[bool] | None = None) -> list[Ref]:
+def find(tx: Transaction, condition: ColumnElement[bool] | None = None) -> list[Json]:
     """Return the valid trusts among those whose rows match a condition."""
     wanted = true() if condition is None else condition
     statement = select(trusts).where(wanted, trusts.c.deleted_s.is_(None)).order_by(trusts.c.id)
     return [
-        _show(work, row)
-        for row in work.connection.execute(statement)
-        if (row.expires_s is None or row.expires_s > work.now_s) and row.remaining_uses != 0
+        _show(tx, row)
+        for row in tx.connection.execute(statement)
+        if (row.expires_s is None or row.expires_s > tx.now_s) and row.remaining_uses != 0
     ]
 
 
-def delete(work: Work, trust_id: str) -> None:
+def delete(tx: Transaction, trust_id: str) -> None:
     """Delete a trust, and all trusts that were derived from it.
 
     Raises:
         MissingError: there is none.
     """
-    get(work, trust_id)
+    get(tx, trust_id)
     waiting = [trust_id]
     while waiting:
         one = waiting.pop()
         further = select(trusts.c.id).where(trusts.c.redelegated_trust_id == one)
-        waiting += work.connection.scalars(further)
+        waiting += tx.connection.scalars(further)
         is_it = trusts.c.id == one
-        work.connection.execute(update(trusts).where(is_it).values(deleted_s=work.now_s))
-        work.stale.add(Letter.DELEGATION + one)
+        tx.connection.execute(update(trusts).where(is_it).values(deleted_s=tx.now_s))
+        tx.stale.add(Letter.DELEGATION + one)
 
 
-def to_be_used(work: Work, trust_id: str, user_id: str) -> Ref:
+def to_be_used(tx: Transaction, trust_id: str, user_id: str) -> Json:
     """Return a trust, if a user may get a token for it.
 
     Raises:
@@ -113,7 +113,7 @@ def to_be_used(work: Work, trust_id: str, user_id: str) -> Ref:
         ForbiddenError: the user is not its trustee.
     """
     try:
-        trust = get(work, trust_id)
+        trust = get(tx, trust_id)
     except MissingError as error:
         raise UnknownCallerError(str(error)) from error
     if trust["trustee_user_id"] != user_id or not trust["project_id"]:
@@ -121,7 +121,7 @@ def to_be_used(work: Work, trust_id: str, user_id: str) -> Ref:
     return trust
 
 
-def note_use(work: Work, trust_id: str) -> None:
+def note_use(tx: Transaction, trust_id: str) -> None:
     """Count a use of a trust whose number of uses is limited.
 
     Raises:
@@ -129,14 +129,14 @@ def note_use(work: Work, trust_id: str) -> None:
     """
     left = trusts.c.remaining_uses
     is_open = (trusts.c.id == trust_id) & (left > 0)
-    if not work.connection.execute(
+    if not tx.connection.execute(
         update(trusts).where(is_open).values(remaining_uses=left - 1)
     ).rowcount:
         raise ForbiddenError
 
 
-def _show(work: Work, row: Any) -> Ref:
-    found = [ROLES.find(work, role_id) for role_id in row.role_ids.split()]
+def _show(tx: Transaction, row: Any) -> Json:
+    found = [ROLES.find(tx, role_id) for role_id in row.role_ids.split()]
     return {
         **row.extra,
         "id": row.id,
@@ -174,9 +174,9 @@ def _expiry(text: str | None, now_s: float) -> float | None:
     return expires_s
 
 
-def _depth(work: Work, ref: Ref) -> int:
+def _depth(tx: Transaction, ref: Json) -> int:
     """Return how often a new trust may be delegated further."""
-    limit, wanted = work.settings.redelegations_max, ref.get("redelegation_count")
+    limit, wanted = tx.settings.redelegations_max, ref.get("redelegation_count")
     if not ref.get("allow_redelegation") or wanted == 0:
         return 0
     if wanted is not None and wanted > limit:
@@ -186,13 +186,13 @@ def _depth(work: Work, ref: Ref) -> int:
     return limit if wanted is None else int(wanted)
 
 
-def _first_trustor(work: Work, trust: Ref) -> str:
+def _first_trustor(tx: Transaction, trust: Json) -> str:
     while trust["redelegated_trust_id"]:
-        trust = get(work, trust["redelegated_trust_id"])
+        trust = get(tx, trust["redelegated_trust_id"])
     return str(trust["trustor_user_id"])
 
 
-def _handed_on(row: Ref, source: Ref, ref: Ref) -> Ref:
+def _handed_on(row: Json, source: Json, ref: Json) -> Json:
     """Return the attributes that a trust takes over from the one that it is derived from.
 
     Raises:

@@ -8,12 +8,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.times import TimeFormat, format_time
+from identity.credentials.passwords import SECRET_SIZE_BYTES_MAX, is_secret
 from identity.driver.interface import NameTakenError, Password, ReadOnlyError, User
+from identity.driver.query import ALL, Cut
 from identity.errors import ForbiddenError, InvalidError, MissingError, duplicate
-from identity.passwords import SECRET_SIZE_BYTES_MAX, is_secret
-from identity.query import ALL, Cut, Ref
 from identity.roster.entries import Kind as Letter
 from identity.service import projects
 from identity.service.options import (
@@ -25,14 +26,14 @@ from identity.service.options import (
     OF_USERS,
     merged,
 )
-from identity.service.work import Work
+from identity.service.transaction import Transaction
 from identity.settings import IdentitySettings
 
 DAY_S = 86_400
 _OWN_FIELDS = frozenset(("id", "name", "domain_id", "enabled", "default_project_id", "options"))
 
 
-def show(user: User) -> Ref:
+def show(user: User) -> Json:
     """Return a user as the API shows it."""
     expires_s = user.passwords[-1].expires_s if user.passwords else None
     ref = {
@@ -51,43 +52,43 @@ def show(user: User) -> Ref:
     return ref
 
 
-def find(work: Work, user_id: str) -> User:
+def find(tx: Transaction, user_id: str) -> User:
     """Return a user as last known here, without asking another server.
 
     Raises:
         MissingError: there is none.
     """
-    found = work.directory.known_user(user_id)
+    found = tx.directory.known_user(user_id)
     if found is None:
         raise MissingError("user", user_id)
     return found
 
 
-def get(work: Work, user_id: str) -> Ref:
+def get(tx: Transaction, user_id: str) -> Json:
     """Return a user as the API shows it.
 
     Raises:
         MissingError: there is none.
         DirectoryError: the server that keeps the user cannot answer.
     """
-    found = work.directory.user(user_id)
+    found = tx.directory.user(user_id)
     if found is None:
         raise MissingError("user", user_id)
     return show(found)
 
 
-def list_all(work: Work, page: Page = ALL) -> list[Ref]:
+def list_all(tx: Transaction, page: Page = ALL) -> list[Json]:
     """Return users by name."""
-    found = work.directory.users(page)
+    found = tx.directory.users(page)
     shown = [show(user) for user in found]
     return Cut(shown) if isinstance(found, Cut) else shown
 
 
-def create(work: Work, ref: Ref, password_hash: str | None) -> Ref:
+def create(tx: Transaction, ref: Json, password_hash: str | None) -> Json:
     """Create a user.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         ref: attributes, without "password".
         password_hash: hash of the first password, if there is one.
 
@@ -95,25 +96,25 @@ def create(work: Work, ref: Ref, password_hash: str | None) -> Ref:
         MissingError: the domain or default project does not exist.
         ConflictError: the name is taken.
     """
-    projects.get_domain(work, ref["domain_id"])
+    projects.get_domain(tx, ref["domain_id"])
     user = User(
-        id=ref.get("id") or work.new_id(),
+        id=ref.get("id") or tx.new_id(),
         name=ref["name"].strip(),
         domain_id=ref["domain_id"],
         enabled=ref.get("enabled", True),
-        default_project_id=_default_project(work, ref.get("default_project_id")),
+        default_project_id=_default_project(tx, ref.get("default_project_id")),
         options=merged({}, ref.get("options", {}), OF_USERS),
         extra=_extra(ref),
-        created_s=work.now_s,
-        active_s=work.now_s,
+        created_s=tx.now_s,
+        active_s=tx.now_s,
     )
     if password_hash is not None:
-        user = with_password(user, password_hash, work.settings, work.now_s, is_own_choice=False)
-    put(work, user)
+        user = with_password(user, password_hash, tx.settings, tx.now_s, is_own_choice=False)
+    put(tx, user)
     return show(user)
 
 
-def update(work: Work, user_id: str, changes: Ref, password_hash: str | None) -> Ref:
+def update(tx: Transaction, user_id: str, changes: Json, password_hash: str | None) -> Json:
     """Change a user. Disabling the user or setting a password invalidates the user's tokens.
 
     Raises:
@@ -121,7 +122,7 @@ def update(work: Work, user_id: str, changes: Ref, password_hash: str | None) ->
         InvalidError: the change is not possible.
         ConflictError: the new name is taken.
     """
-    old = find(work, user_id)
+    old = find(tx, user_id)
     if changes.get("domain_id", old.domain_id) != old.domain_id:
         raise InvalidError("Cannot change Domain ID")
     if changes.get("id", old.id) != old.id:
@@ -133,33 +134,33 @@ def update(work: Work, user_id: str, changes: Ref, password_hash: str | None) ->
         extra={**old.extra, **_extra(changes)},
     )
     if "default_project_id" in changes:
-        project_id = _default_project(work, changes["default_project_id"])
+        project_id = _default_project(tx, changes["default_project_id"])
         user = user._replace(default_project_id=project_id)
     if user.enabled and not old.enabled:
-        user = user._replace(active_s=work.now_s)
+        user = user._replace(active_s=tx.now_s)
     if old.enabled and not user.enabled:
-        user = user._replace(valid_from_s=_from_now(work))
+        user = user._replace(valid_from_s=_from_now(tx))
     if password_hash is not None:
-        user = with_password(user, password_hash, work.settings, work.now_s, is_own_choice=False)
-        user = user._replace(valid_from_s=_from_now(work), failures=0)
-    put(work, user)
+        user = with_password(user, password_hash, tx.settings, tx.now_s, is_own_choice=False)
+        user = user._replace(valid_from_s=_from_now(tx), failures=0)
+    put(tx, user)
     return show(user)
 
 
-def set_own_password(work: Work, user_id: str, password_hash: str) -> None:
+def set_own_password(tx: Transaction, user_id: str, password_hash: str) -> None:
     """Set a password that the user chose. This invalidates the user's tokens."""
-    user = find(work, user_id)
-    user = with_password(user, password_hash, work.settings, work.now_s, is_own_choice=True)
-    put(work, user._replace(valid_from_s=_from_now(work), failures=0))
+    user = find(tx, user_id)
+    user = with_password(user, password_hash, tx.settings, tx.now_s, is_own_choice=True)
+    put(tx, user._replace(valid_from_s=_from_now(tx), failures=0))
 
 
-def void_tokens(work: Work, user_id: str) -> None:
+def void_tokens(tx: Transaction, user_id: str) -> None:
     """Invalidate all tokens of a user."""
-    work.directory.void_tokens(find(work, user_id), _from_now(work))
-    work.stale.add(Letter.USER + user_id)
+    tx.directory.void_tokens(find(tx, user_id), _from_now(tx))
+    tx.stale.add(Letter.USER + user_id)
 
 
-def put(work: Work, user: User) -> None:
+def put(tx: Transaction, user: User) -> None:
     """Store a user.
 
     Raises:
@@ -167,29 +168,29 @@ def put(work: Work, user: User) -> None:
         ForbiddenError: the directory is read-only.
     """
     try:
-        work.directory.put_user(user)
+        tx.directory.put_user(user)
     except NameTakenError as error:
         raise duplicate("user", user.name, user.domain_id) from error
     except ReadOnlyError as error:
         raise ForbiddenError from error
-    work.stale.add(Letter.USER + user.id)
+    tx.stale.add(Letter.USER + user.id)
 
 
-def _from_now(work: Work) -> int:
+def _from_now(tx: Transaction) -> int:
     """Return the time that invalidates all existing tokens.
 
     It includes the current second, because tokens only store full seconds.
     """
-    return int(work.now_s) + 1
+    return int(tx.now_s) + 1
 
 
-def _extra(ref: Ref) -> Ref:
+def _extra(ref: Json) -> Json:
     hidden = _OWN_FIELDS | {"password", "password_expires_at", "links"}
     return {name: value for name, value in ref.items() if name not in hidden}
 
 
-def _default_project(work: Work, project_id: str | None) -> str | None:
-    if project_id and projects.get(work, project_id)["is_domain"]:
+def _default_project(tx: Transaction, project_id: str | None) -> str | None:
+    if project_id and projects.get(tx, project_id)["is_domain"]:
         raise InvalidError(f"User's default project ID cannot be a domain ID: {project_id}")
     return project_id or None
 
@@ -282,6 +283,6 @@ def is_usable(user: User, settings: IdentitySettings, now_s: float) -> bool:
     return user.enabled and (not is_away or bool(user.options.get(IGNORE_INACTIVITY)))
 
 
-def groups_and_user(work: Work, user_id: str) -> tuple[str, ...]:
+def groups_and_user(tx: Transaction, user_id: str) -> tuple[str, ...]:
     """Return the ids through which a user may have roles: the user's and the groups'."""
-    return (user_id, *work.directory.group_ids(user_id))
+    return (user_id, *tx.directory.group_ids(user_id))

@@ -39,7 +39,7 @@ class Claim(NamedTuple):
     Attributes:
         user_id: the token's user.
         methods: the methods of `METHODS` by which the user logged in.
-        target: the scope, in the format of `identity.roles`; empty for none.
+        target: the scope, in the format of `identity.rbac.roles`; empty for none.
         issued_s: when it was issued, in seconds since 1970.
         expires_s: when it expires, in seconds since 1970.
         audit_ids: its own audit id, and that of the first token of its chain, if that is another

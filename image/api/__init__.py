@@ -1,5 +1,5 @@
 """Glance's API (Images v2): handlers, their routes, and what the service declares."""
 
-from image.api.service import SERVICE
+from image.declaration import SERVICE
 
 __all__ = ["SERVICE"]

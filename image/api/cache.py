@@ -6,9 +6,9 @@ from typing import Final
 
 from atoll.failures import InvalidError
 from atoll.times import parse_time
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from image.api.calls import own_image
-from image.asking import Images
+from image.facade import Images
 from image.service import ACTIVE, cache, locations
 from image.service.locations import State
 
@@ -16,7 +16,7 @@ _QUEUED: Final = (State.WANTED, State.WRITING)
 _TARGETS: Final = {"": (*_QUEUED, State.READY), "queue": _QUEUED, "cache": (State.READY,)}
 
 
-async def list_cache(images: Images, _call: Call[None]) -> Json:
+async def list_cache(images: Images, _call: Call[None]) -> ResponseBody:
     """List what is cached, and what is to be."""
     held = await images.database.read(locations.of_cache, images.data.host)
     cached = [
@@ -59,12 +59,12 @@ async def clear_cache(images: Images, call: Call[None]) -> None:
     await images.data.remove()
 
 
-async def clean_cache(images: Images, _call: Call[None]) -> Json:
+async def clean_cache(images: Images, _call: Call[None]) -> ResponseBody:
     """Remove what transfers that died have left."""
     return await images.data.clean()
 
 
-async def prune_cache(images: Images, _call: Call[None]) -> Json:
+async def prune_cache(images: Images, _call: Call[None]) -> ResponseBody:
     """Remove the least recently used images until the cache is within its limit."""
     limit = images.settings.cache_bytes_max
     gone = await images.database.write(cache.prune, images.data.host, limit)

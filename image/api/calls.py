@@ -7,12 +7,12 @@ from typing import Any, Final
 from urllib.parse import urlencode
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.listing import next_query
 from atoll.policy.caller import ADMIN
-from atoll.sql import Ref
 from atoll.sql.transaction import Caller
 from atoll.web import Call, HttpError
-from image.asking import Images
+from image.facade import Images
 from image.service import get_own
 from image.service.protections import Protections
 
@@ -30,7 +30,7 @@ def protections_of(images: Images, call: Call[Any]) -> Protections:
     return Protections(images.settings.property_rules, call.caller.roles)
 
 
-async def own_image(images: Images, call: Call[Any]) -> Ref:
+async def own_image(images: Images, call: Call[Any]) -> Json:
     """Return the image in the path, if the caller may change it."""
     return await images.database.read(get_own, asker_of(call), call.path["image_id"])
 
@@ -51,7 +51,7 @@ def stores_of(images: Images, call: Call[Any], named: Sequence[str] = ()) -> lis
     return stores
 
 
-def page_links(call: Call[Any], path: str, found: Sequence[Ref], limit: int) -> dict[str, str]:
+def page_links(call: Call[Any], path: str, found: Sequence[Json], limit: int) -> dict[str, str]:
     """Return the links to the first page of a listing, and to the next if this one is full."""
     query = [one for one in call.request.query_params.multi_items() if one[0] != "marker"]
     links = {"first": f"{path}?{urlencode(query)}" if query else path}

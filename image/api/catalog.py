@@ -6,16 +6,16 @@ from pydantic import BaseModel, ConfigDict
 from sqlalchemy import Connection
 
 from atoll.failures import InvalidError, NotFoundError, UnavailableError
-from atoll.sql import Ref
-from atoll.web import Call, Json, Route
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route
 from image.api.calls import asker_of, protections_of, stores_of
 from image.api.imports import IMPORT, new_task
-from image.asking import Images
-from image.attributes import Visibility
-from image.catalog import Entry, read_catalog
-from image.checksums import read_checksum
+from image.content.checksums import read_checksum
+from image.facade import Images
 from image.service import ACTIVE, IMPORTING, QUEUED, builds, remove, tasks
-from image.web import check_url
+from image.service.attributes import Visibility
+from image.service.catalog import Entry, read_catalog
+from image.stores.downloader import check_url
 
 
 class Refresh(BaseModel):
@@ -26,13 +26,13 @@ class Refresh(BaseModel):
     entry: Entry | None = None
 
 
-async def list_entries(images: Images, _call: Call[None]) -> Json:
+async def list_entries(images: Images, _call: Call[None]) -> ResponseBody:
     """List the distributions that can be imported by name."""
     entries = await _entries(images)
     return {"entries": [{"name": name, **one.model_dump()} for name, one in entries.items()]}
 
 
-async def refresh_entry(images: Images, call: Call[Refresh]) -> Json:
+async def refresh_entry(images: Images, call: Call[Refresh]) -> ResponseBody:
     """Import the newest build of a distribution, unless the project has it; hide older ones."""
     asker, name = asker_of(call), call.path["name"]
     entry = call.body.entry or (await _entries(images)).get(name)
@@ -47,8 +47,8 @@ async def refresh_entry(images: Images, call: Call[Refresh]) -> Json:
     plan = tasks.Plan(method=tasks.WEB, stores=stores, url=url, expected=expected, is_build=True)
     limits = await images.data.limits(asker.project_id)
 
-    def work(connection: Connection) -> Ref:
-        told: Ref = {**entry.properties, "name": name, builds.ENTRY: name}
+    def run(connection: Connection) -> Json:
+        told: Json = {**entry.properties, "name": name, builds.ENTRY: name}
         for build in builds.of_entry(connection, asker.project_id, name):
             if build["status"] == QUEUED:  # it failed
                 remove(connection, asker, build["id"])
@@ -64,7 +64,7 @@ async def refresh_entry(images: Images, call: Call[Refresh]) -> Json:
         tasks.begin(connection, asker, task, plan, limits)
         return {"image_id": image["id"], "is_current": False}
 
-    answer = await images.database.write(work)
+    answer = await images.database.write(run)
     images.importer.wake()
     return answer
 

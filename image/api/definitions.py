@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 from pydantic import BaseModel, ConfigDict, Field, StringConstraints, model_validator
 
-from atoll.sql import Ref
+from atoll.json_types import Json
 
 Name: TypeAlias = Annotated[
     str, StringConstraints(min_length=1, max_length=80, pattern=r"^[^\x00-\x1f]*$")
@@ -27,7 +27,7 @@ class Body(BaseModel):
             return told
         return {name: one for name, one in told.items() if name not in _ECHOED and one is not None}
 
-    def kept(self) -> Ref:
+    def kept(self) -> Json:
         """Return it as it is stored."""
         return self.model_dump(exclude_none=True, by_alias=True)
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 from typing import Final
 from urllib.parse import urlsplit
 
+from atoll.json_types import Json
 from atoll.quotas import limit_of
-from atoll.sql import Ref
-from atoll.web import Call, Json, Route
-from image.asking import Images
+from atoll.web import Call, ResponseBody, Route
+from image.facade import Images
 from image.service import quotas, tasks
 
 MINOR_VERSION: Final = 17
 
 
-async def list_versions(_images: Images, call: Call[None]) -> Json:
+async def list_versions(_images: Images, call: Call[None]) -> ResponseBody:
     """List the versions of the API."""
     links = [{"rel": "self", "href": call.url("/v2/")}]
     older = reversed(range(MINOR_VERSION))
@@ -23,18 +23,18 @@ async def list_versions(_images: Images, call: Call[None]) -> Json:
     return {"versions": versions}
 
 
-async def list_import_methods(_images: Images, _call: Call[None]) -> Json:
+async def list_import_methods(_images: Images, _call: Call[None]) -> ResponseBody:
     """List the ways to import an image."""
     methods = {"description": "Import methods available.", "type": "array", "value": tasks.METHODS}
     return {"import-methods": methods}
 
 
-async def list_stores(images: Images, _call: Call[None]) -> Json:
+async def list_stores(images: Images, _call: Call[None]) -> ResponseBody:
     """List where images can be kept, the preferred store first."""
     return {"stores": [_show(images, name) for name in images.settings.all_stores]}
 
 
-async def list_stores_in_full(images: Images, _call: Call[None]) -> Json:
+async def list_stores_in_full(images: Images, _call: Call[None]) -> ResponseBody:
     """List the stores with their kinds and places."""
     shown = []
     for name, store in images.settings.all_stores.items():
@@ -46,14 +46,14 @@ async def list_stores_in_full(images: Images, _call: Call[None]) -> Json:
     return {"stores": shown}
 
 
-def _show(images: Images, name: str) -> Ref:
+def _show(images: Images, name: str) -> Json:
     store = images.settings.all_stores[name]
     flags = {"default": name == images.settings.default_store, "read-only": store.kind == "http"}
     shown = {"id": name, "description": store.description, "weight": store.weight}
     return shown | {flag: "true" for flag, is_set in flags.items() if is_set}
 
 
-async def get_usage(images: Images, call: Call[None]) -> Json:
+async def get_usage(images: Images, call: Call[None]) -> ResponseBody:
     """Show the project's quotas, and what it uses of them."""
     limits = await images.data.limits(call.own_project())
     used = await images.database.read(quotas.usage, call.own_project())

@@ -13,28 +13,28 @@ from starlette.responses import Response
 
 from atoll.failures import NotFoundError
 from atoll.json_input import parse_json
-from atoll.sql import Ref
-from atoll.web import Call, Json, Route
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route
 from atoll.web.app import read_body
 from image.api.calls import IMAGE, asker_of, check_media_type, own_image, page_links, protections_of
 from image.api.listing import read_query
-from image.asking import Images
-from image.attributes import settable_of
+from image.facade import Images
 from image.service import images as records
 from image.service import locations, patch, tasks
+from image.service.attributes import settable_of
 
 PATCH_SIZE_BYTES_MAX: Final = 1024 * 1024
 
 
 class NewImage(BaseModel):
-    """A new image: any attributes; `image.attributes` judges them."""
+    """A new image: any attributes; `image.service.attributes` judges them."""
 
     model_config = ConfigDict(extra="allow")
 
 
 def _show(
-    connection: Connection, images: Images, call: Call[Any], found: Sequence[Ref]
-) -> list[Ref]:
+    connection: Connection, images: Images, call: Call[Any], found: Sequence[Json]
+) -> list[Json]:
     """Return images as the caller sees them."""
     stores, protections = defaultdict(list), protections_of(images, call)
     for one in images.data.preferred(locations.ready(connection, [one["id"] for one in found])):
@@ -58,10 +58,10 @@ async def create_image(images: Images, call: Call[NewImage]) -> Response:
     protections_of(images, call).check_change({}, told)
     limits = await images.data.limits(str(told.get("owner") or asker.project_id))
 
-    def work(connection: Connection) -> Ref:
+    def run(connection: Connection) -> Json:
         return _show(connection, images, call, [images.add(connection, asker, told, limits)])[0]
 
-    made = await images.database.write(work)
+    made = await images.database.write(run)
     headers = {
         "location": call.url(made["self"]),
         "openstack-image-import-methods": ",".join(tasks.METHODS),
@@ -70,7 +70,7 @@ async def create_image(images: Images, call: Call[NewImage]) -> Response:
     return Response(to_json(made), 201, headers, "application/json")
 
 
-async def list_images(images: Images, call: Call[None]) -> Json:
+async def list_images(images: Images, call: Call[None]) -> ResponseBody:
     """List the images that the caller sees."""
     if call.request.scope["path"].endswith("/"):
         await refuse_empty_id(images, call)
@@ -78,10 +78,10 @@ async def list_images(images: Images, call: Call[None]) -> Json:
     for name in query.properties:
         protections_of(images, call).check("read", name)
 
-    def work(connection: Connection) -> list[Ref]:
+    def run(connection: Connection) -> list[Json]:
         return _show(connection, images, call, records.find(connection, asker, page, query))
 
-    found = await images.database.read(work)
+    found = await images.database.read(run)
     links = page_links(call, "/v2/images", found, page.limit)
     return {"images": found, "schema": "/v2/schemas/images", **links}
 
@@ -91,24 +91,24 @@ async def refuse_empty_id(_images: Images, _call: Call[None]) -> NoReturn:
     raise NotFoundError("image", "its id is empty")
 
 
-async def get_image(images: Images, call: Call[None]) -> Json:
+async def get_image(images: Images, call: Call[None]) -> ResponseBody:
     """Show an image."""
 
-    def work(connection: Connection) -> Ref:
+    def run(connection: Connection) -> Json:
         image = records.get(connection, asker_of(call), call.path["image_id"])
         return _show(connection, images, call, [image])[0]
 
-    return await images.database.read(work)
+    return await images.database.read(run)
 
 
-async def update_image(images: Images, call: Call[None]) -> Json:
+async def update_image(images: Images, call: Call[None]) -> ResponseBody:
     """Change an image by a JSON patch."""
     asker, protections = asker_of(call), protections_of(images, call)
     await own_image(images, call)
     check_media_type(call, *patch.MEDIA_TYPES)
     changes = parse_json(await read_body(call.request, PATCH_SIZE_BYTES_MAX))
 
-    def work(connection: Connection) -> Ref:
+    def run(connection: Connection) -> Json:
         image = records.get_own(connection, asker, call.path["image_id"])
         seen, unseen = protections.split(settable_of(image))
         wanted = patch.apply(seen, changes)
@@ -116,7 +116,7 @@ async def update_image(images: Images, call: Call[None]) -> Json:
         changed = records.change(connection, asker, image, wanted | unseen, images.now())
         return _show(connection, images, call, [changed])[0]
 
-    return await images.database.write(work)
+    return await images.database.write(run)
 
 
 async def delete_image(images: Images, call: Call[None]) -> None:

@@ -10,20 +10,20 @@ from pydantic import BaseModel, ConfigDict, Field
 from sqlalchemy import Connection
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.listing import where
-from atoll.sql import Ref
 from atoll.times import earlier
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from image.api.calls import IMAGE, asker_of, own_image, page_links, protections_of, stores_of
 from image.api.listing import read_page
-from image.asking import Images
-from image.attributes import ID_PATTERN
-from image.checksums import read_checksum
-from image.regions import Original
+from image.content.checksums import read_checksum
+from image.facade import Images
 from image.service import locations, tasks, uploads
+from image.service.attributes import ID_PATTERN
 from image.service.images import owns
+from image.service.regions import Original
 from image.service.tasks import TASKS, Plan
-from image.web import check_url
+from image.stores.downloader import check_url
 
 IMAGE_IMPORT, LOCATION_IMPORT, IMPORT = TYPES = ("api_image_import", "location_import", "import")
 _INTERNAL: Final = ("plan", "attempts", "number")
@@ -79,7 +79,7 @@ class NewTask(BaseModel):
     input: TaskInput
 
 
-def new_task(images: Images, call: Call[Any], image_id: str, kind: str, told: Ref) -> Ref:
+def new_task(images: Images, call: Call[Any], image_id: str, kind: str, told: Json) -> Json:
     """Return who asks for a task, when, and in which words."""
     who = {"user_id": call.caller.user_id, "request_id": call.request_id}
     what = {"type": kind, "image_id": image_id, "input": told}
@@ -130,7 +130,7 @@ def _original(images: Images, call: Call[Import]) -> Original:
     )
 
 
-async def add_location(images: Images, call: Call[NewLocation]) -> Json:
+async def add_location(images: Images, call: Call[NewLocation]) -> ResponseBody:
     """Give an image bytes that stay on a web server. They are hashed and inspected first."""
     image, settings = await own_image(images, call), images.settings
     stores = [name for name, store in settings.all_stores.items() if store.kind == "http"]
@@ -156,7 +156,7 @@ async def add_location(images: Images, call: Call[NewLocation]) -> Json:
     return {**told, "metadata": {"store": stores[0]}}
 
 
-async def _begin(images: Images, call: Call[Any], image: Ref, task: Ref, plan: Plan) -> None:
+async def _begin(images: Images, call: Call[Any], image: Json, task: Json, plan: Plan) -> None:
     limits = await images.data.limits(image["owner"])
     await images.database.write(tasks.begin, asker_of(call), task, plan, limits)
     images.importer.wake()
@@ -178,7 +178,7 @@ async def delete_copy(images: Images, call: Call[None]) -> None:
     await images.data.remove(image_id)
 
 
-async def create_task(images: Images, call: Call[NewTask]) -> Json:
+async def create_task(images: Images, call: Call[NewTask]) -> ResponseBody:
     """Create an image, and import it from a URL."""
     asker, told = asker_of(call), call.body.input
     check_url(told.import_from, images.settings)
@@ -187,17 +187,17 @@ async def create_task(images: Images, call: Call[NewTask]) -> Json:
     plan = Plan(method=tasks.WEB, stores=stores_of(images, call), url=told.import_from)
     limits = await images.data.limits(str(attributes.get("owner") or asker.project_id))
 
-    def work(connection: Connection) -> Ref:
+    def run(connection: Connection) -> Json:
         image = images.add(connection, asker, attributes, limits)
         task = new_task(images, call, image["id"], IMPORT, told.model_dump())
         return tasks.begin(connection, asker, task, plan, limits)
 
-    made = await images.database.write(work)
+    made = await images.database.write(run)
     images.importer.wake()
     return _show(made)
 
 
-async def list_tasks(images: Images, call: Call[None]) -> Json:
+async def list_tasks(images: Images, call: Call[None]) -> ResponseBody:
     """List the tasks of the caller's project; for administrators, all."""
     asker, query = asker_of(call), call.request.query_params
     filters = {name: query[name] for name in ("type", "status") if name in query}
@@ -212,7 +212,7 @@ async def list_tasks(images: Images, call: Call[None]) -> Json:
     return {"tasks": [_show(task) for task in found], "schema": "/v2/schemas/tasks", **links}
 
 
-async def get_task(images: Images, call: Call[None]) -> Json:
+async def get_task(images: Images, call: Call[None]) -> ResponseBody:
     """Show a task."""
     task = await images.database.read(TASKS.get, call.path["task_id"])
     if not owns(asker_of(call), task):
@@ -220,13 +220,13 @@ async def get_task(images: Images, call: Call[None]) -> Json:
     return _show(task)
 
 
-async def list_tasks_of_image(images: Images, call: Call[None]) -> Json:
+async def list_tasks_of_image(images: Images, call: Call[None]) -> ResponseBody:
     """List the imports of an image, and why they failed."""
     found = await images.database.read(tasks.of_image, (await own_image(images, call))["id"])
     return {"tasks": [_show(task) for task in found]}
 
 
-def _show(task: Ref) -> Ref:
+def _show(task: Json) -> Json:
     is_over = task["status"] in (tasks.SUCCESS, tasks.FAILURE)
     return {
         **{name: value for name, value in task.items() if name not in _INTERNAL},

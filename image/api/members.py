@@ -6,10 +6,10 @@ from typing import Any, Final
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from atoll.sql import Ref
-from atoll.web import Call, Json, Route
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route
 from image.api.calls import asker_of
-from image.asking import Images
+from image.facade import Images
 from image.service.members import add, answer, find, get_member, remove
 
 
@@ -27,18 +27,18 @@ class Answer(BaseModel):
     status: str
 
 
-def show(member: Ref) -> dict[str, Any]:
+def show(member: Json) -> dict[str, Any]:
     """Return a member as clients see it."""
     return {**member, "schema": "/v2/schemas/member"}
 
 
-async def list_members(images: Images, call: Call[None]) -> Json:
+async def list_members(images: Images, call: Call[None]) -> ResponseBody:
     """List the projects that an image is shared with."""
     found = await images.database.read(find, asker_of(call), call.path["image_id"])
     return {"members": [show(one) for one in found], "schema": "/v2/schemas/members"}
 
 
-async def show_member(images: Images, call: Call[None]) -> Json:
+async def show_member(images: Images, call: Call[None]) -> ResponseBody:
     """Show a project that an image is shared with."""
     path = call.path
     return show(
@@ -46,20 +46,20 @@ async def show_member(images: Images, call: Call[None]) -> Json:
     )
 
 
-async def create_member(images: Images, call: Call[NewMember]) -> Json:
+async def create_member(images: Images, call: Call[NewMember]) -> ResponseBody:
     """Share an image with a project."""
     asker, image_id = asker_of(call), call.path["image_id"]
     return show(await images.database.write(add, asker, image_id, call.body.member, images.now()))
 
 
-async def update_member(images: Images, call: Call[Answer]) -> Json:
+async def update_member(images: Images, call: Call[Answer]) -> ResponseBody:
     """Accept an image, or reject it."""
     ids = call.path["image_id"], call.path["member_id"]
     asker, status = asker_of(call), call.body.status
     return show(await images.database.write(answer, asker, *ids, status, images.now()))
 
 
-async def delete_member(images: Images, call: Call[None]) -> Json:
+async def delete_member(images: Images, call: Call[None]) -> ResponseBody:
     """Share an image with a project no more."""
     ids = call.path["image_id"], call.path["member_id"]
     await images.database.write(remove, asker_of(call), *ids)

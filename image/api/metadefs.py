@@ -10,13 +10,13 @@ from urllib.parse import quote
 from sqlalchemy import Connection
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.listing import ALL, where
-from atoll.sql import Ref
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from image.api.calls import asker_of, page_links
 from image.api.definitions import Association, Body, Namespace, Object, Property, Tag, Tags
 from image.api.listing import read_page
-from image.asking import Images
+from image.facade import Images
 from image.service import metadefs
 from image.service.metadefs import OBJECTS, PROPERTIES, TAGS, TYPES, definition
 
@@ -27,23 +27,23 @@ _READ, _CHANGE = "image:get_metadef", "image:change_metadef"
 _TIMES: Final = ("created_at", "updated_at")
 
 
-def _without(entry: Ref, *names: str) -> Ref:
+def _without(entry: Json, *names: str) -> Json:
     return {name: value for name, value in entry.items() if name not in names}
 
 
-def _prefix(namespace: Ref, call: Call[Any]) -> str:
+def _prefix(namespace: Json, call: Call[Any]) -> str:
     """Return what keys begin with for the type of resource that a query names."""
     asked = call.request.query_params.get("resource_type")
     return "".join(one.get("prefix", "") for one in namespace[TYPES] if one["name"] == asked)
 
 
-def _summary(namespace: Ref) -> Ref:
+def _summary(namespace: Json) -> Json:
     path = f"{_ALL}/{quote(namespace['id'], safe=':')}"
     links = {"namespace": namespace["id"], "self": path, "schema": f"{_SCHEMAS}/namespace"}
     return _without(namespace, "id", PROPERTIES, OBJECTS, TAGS) | links
 
 
-def _show(namespace: Ref, prefix: str = "") -> Ref:
+def _show(namespace: Json, prefix: str = "") -> Json:
     keys = {prefix + one["name"]: _without(one, "name", *_TIMES) for one in namespace[PROPERTIES]}
     objects = [
         one
@@ -54,11 +54,11 @@ def _show(namespace: Ref, prefix: str = "") -> Ref:
     return _summary(namespace) | {PROPERTIES: keys, OBJECTS: objects, TAGS: namespace[TAGS]}
 
 
-async def _get(images: Images, call: Call[Any]) -> Ref:
+async def _get(images: Images, call: Call[Any]) -> Json:
     return await images.database.read(metadefs.get, asker_of(call), call.path["namespace"])
 
 
-async def list_namespaces(images: Images, call: Call[None]) -> Json:
+async def list_namespaces(images: Images, call: Call[None]) -> ResponseBody:
     """List the namespaces of metadata definitions."""
     query = call.request.query_params
     page = read_page(query, "namespace")
@@ -74,19 +74,19 @@ async def list_namespaces(images: Images, call: Call[None]) -> Json:
     return {"namespaces": list(map(_summary, found)), "schema": f"{_SCHEMAS}/namespaces", **links}
 
 
-async def create_namespace(images: Images, call: Call[Namespace]) -> Json:
+async def create_namespace(images: Images, call: Call[Namespace]) -> ResponseBody:
     """Create a namespace."""
     told = call.body.kept()
     return _show(await images.database.write(metadefs.create, asker_of(call), told, images.now()))
 
 
-async def get_namespace(images: Images, call: Call[None]) -> Json:
+async def get_namespace(images: Images, call: Call[None]) -> ResponseBody:
     """Show a namespace with its definitions."""
     found = await _get(images, call)
     return _show(found, _prefix(found, call))
 
 
-async def update_namespace(images: Images, call: Call[Namespace]) -> Json:
+async def update_namespace(images: Images, call: Call[Namespace]) -> ResponseBody:
     """Replace the attributes of a namespace."""
     asker, name, told = asker_of(call), call.path["namespace"], call.body.kept()
     return _show(await images.database.write(metadefs.change, asker, name, told, images.now()))
@@ -97,7 +97,7 @@ async def delete_namespace(images: Images, call: Call[None]) -> None:
     await images.database.write(metadefs.remove, asker_of(call), call.path["namespace"])
 
 
-async def list_resource_types(images: Images, call: Call[None]) -> Json:
+async def list_resource_types(images: Images, call: Call[None]) -> ResponseBody:
     """List the types of resources that namespaces are for."""
     found = await images.database.read(metadefs.find, asker_of(call), ALL)
     types = {one["name"]: one for namespace in found for one in namespace[TYPES]}
@@ -127,7 +127,7 @@ class _Kind:
             yield Route("DELETE", every, self.clear, _CHANGE, status=204)
         yield Route("DELETE", one, self.delete, _CHANGE, status=204)
 
-    async def find(self, images: Images, call: Call[None]) -> Json:
+    async def find(self, images: Images, call: Call[None]) -> ResponseBody:
         """List these definitions of a namespace."""
         namespace = await _get(images, call)
         if self.name == PROPERTIES:
@@ -139,17 +139,17 @@ class _Kind:
             found = found[found.index(definition(namespace, self.name, page.marker)) + 1 :]
         return {self.name: found[: page.limit] if "limit" in call.request.query_params else found}
 
-    async def get(self, images: Images, call: Call[None]) -> Json:
+    async def get(self, images: Images, call: Call[None]) -> ResponseBody:
         """Show a definition."""
         namespace = await _get(images, call)
         name = call.path["name"].removeprefix(_prefix(namespace, call))
         return self._show(definition(namespace, self.name, name))
 
-    async def create(self, images: Images, call: Call[Any]) -> Json:
+    async def create(self, images: Images, call: Call[Any]) -> ResponseBody:
         """Add a definition."""
         return (await self._set(images, call, lambda old: [*old[self.name], call.body.kept()]))[-1]
 
-    async def create_tag(self, images: Images, call: Call[None]) -> Json:
+    async def create_tag(self, images: Images, call: Call[None]) -> ResponseBody:
         """Add a tag."""
         try:
             tag = Tag(name=call.path["name"]).kept()
@@ -157,17 +157,17 @@ class _Kind:
             raise InvalidError("The name of the tag is too long.") from error
         return (await self._set(images, call, lambda old: [*old[TAGS], tag]))[-1]
 
-    async def create_tags(self, images: Images, call: Call[Tags]) -> Json:
+    async def create_tags(self, images: Images, call: Call[Tags]) -> ResponseBody:
         """Replace all tags; with `X-Openstack-Append: true`, add some."""
         appends = call.request.headers.get("x-openstack-append", "").lower() == "true"
         new = call.body.kept()[TAGS]
         await self._set(images, call, lambda old: old[TAGS] + new if appends else new)
         return {TAGS: new}
 
-    async def update(self, images: Images, call: Call[Any]) -> Json:
+    async def update(self, images: Images, call: Call[Any]) -> ResponseBody:
         """Replace a definition, its name too."""
 
-        def change(namespace: Ref) -> list[Ref]:
+        def change(namespace: Json) -> list[Json]:
             since = definition(namespace, self.name, call.path["name"])["created_at"]
             return [*self._others(namespace, call), call.body.kept() | {"created_at": since}]
 
@@ -181,23 +181,23 @@ class _Kind:
         """Delete all these definitions of a namespace."""
         await self._set(images, call, lambda _old: [])
 
-    def _others(self, namespace: Ref, call: Call[Any]) -> list[Ref]:
+    def _others(self, namespace: Json, call: Call[Any]) -> list[Json]:
         named = definition(namespace, self.name, call.path["name"])
         return [one for one in namespace[self.name] if one is not named]
 
-    def _show(self, entry: Ref) -> Ref:
+    def _show(self, entry: Json) -> Json:
         return _without(entry, *_TIMES) if self.name == PROPERTIES else entry
 
     async def _set(
-        self, images: Images, call: Call[Any], change: Callable[[Ref], list[Ref]]
-    ) -> list[Ref]:
+        self, images: Images, call: Call[Any], change: Callable[[Json], list[Json]]
+    ) -> list[Json]:
         asker, deletes = asker_of(call), call.request.method == "DELETE"
 
-        def work(connection: Connection) -> list[Ref]:
+        def run(connection: Connection) -> list[Json]:
             old = metadefs.get_own(connection, asker, call.path["namespace"], deletes=deletes)
             return metadefs.define(connection, old, self.name, change(old), images.now())
 
-        return [self._show(one) for one in await images.database.write(work)]
+        return [self._show(one) for one in await images.database.write(run)]
 
 
 ROUTES = (

@@ -8,20 +8,20 @@ from typing import Any, Final
 from pydantic import BaseModel
 
 from atoll.failures import NotFoundError
-from atoll.sql import Ref
-from atoll.web import Call, Json, Route
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route
 from image.api.definitions import Association, Namespace, Object, Property, Tag
 from image.api.imports import TYPES
-from image.asking import Images
-from image.attributes import READ_ONLY, Attributes
+from image.facade import Images
 from image.service import members, tasks
+from image.service.attributes import READ_ONLY, Attributes
 
 _TEXT: Final = {"type": "string"}
 _OURS: Final = {"type": ["null", "string"], "readOnly": True}
 _USUAL: Final = dict.fromkeys(("created_at", "updated_at", "self", "schema"), _OURS)
 
 
-async def get_schema(_images: Images, call: Call[None]) -> Json:
+async def get_schema(_images: Images, call: Call[None]) -> ResponseBody:
     """Show the JSON schema of a kind of resource, or of a list of them."""
     name = call.request.scope["path"].partition("/schemas/")[2].rstrip("/")
     if name not in _schemas():
@@ -30,7 +30,7 @@ async def get_schema(_images: Images, call: Call[None]) -> Json:
 
 
 @cache
-def _schemas() -> dict[str, Ref]:
+def _schemas() -> dict[str, Json]:
     own = dict.fromkeys(
         (name for name in READ_ONLY if name not in ("locations", "direct_url")), _OURS
     )
@@ -43,7 +43,7 @@ def _schemas() -> dict[str, Ref]:
         "status": {**_TEXT, "enum": tasks.STATUSES},
         "expires_at": _OURS,
     }
-    schemas: dict[str, Ref] = {}
+    schemas: dict[str, Json] = {}
     for path, name, properties in (
         ("image", "image", _properties(Attributes) | own),
         ("member", "member", member),
@@ -70,7 +70,7 @@ def _plural(name: str) -> str:
     return f"{name[:-1]}ies" if name.endswith("y") else f"{name}s"
 
 
-def _properties(model: type[BaseModel]) -> Ref:
+def _properties(model: type[BaseModel]) -> Json:
     """Return the properties of a model without references and `anyOf`, which clients lack."""
     root = model.model_json_schema()
 

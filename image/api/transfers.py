@@ -22,16 +22,16 @@ from atoll.failures import Failure, ForbiddenError, InvalidError
 from atoll.http import ClientDisconnectedError
 from atoll.http.loan import LEND, Loan
 from atoll.jobs.job import Order
+from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.object_store import BINARY, PART_SIZE_BYTES_MIN
-from atoll.sql import Ref
-from atoll.web import Call, HttpError, Json, Limits, Route
+from atoll.web import Call, HttpError, Limits, ResponseBody, Route
 from image import service
 from image.api.calls import IMAGE, asker_of, check_media_type, own_image, stores_of
-from image.asking import Images
-from image.data import Carry
+from image.facade import Images
+from image.service.transfers import Carry
 from image.service.uploads import GoneError
-from image.stores.own import PART_SIZE_BYTES_MAX
+from image.stores.object_store import PART_SIZE_BYTES_MAX
 from storage.swift import ranges
 
 DEADLINE_S: Final = 24 * 3600.0
@@ -65,14 +65,14 @@ async def stage_image(images: Images, call: Call[None]) -> None:
         raise HttpError(410, str(error)) from error
 
 
-async def begin_parts(images: Images, call: Call[NewParts]) -> Json:
+async def begin_parts(images: Images, call: Call[NewParts]) -> ResponseBody:
     """Begin to stage an image in parts, or go on with it."""
     image = await own_image(images, call)
     await images.parts.begin(image, call.body.size, call.body.part_size)
     return await images.parts.show(image)
 
 
-async def list_parts(images: Images, call: Call[None]) -> Json:
+async def list_parts(images: Images, call: Call[None]) -> ResponseBody:
     """List the parts that have come, and those that are missing."""
     return await images.parts.show(await own_image(images, call))
 
@@ -115,7 +115,7 @@ async def _drop(_data: bytes | memoryview) -> None:
 class _Download(Response):
     """The bytes of an image. If they fail, the connection is reset."""
 
-    def __init__(self, images: Images, image: Ref, span: ranges.Span | None) -> None:
+    def __init__(self, images: Images, image: Json, span: ranges.Span | None) -> None:
         self._images = images
         self._image = image
         self._start, self._stop = span or (0, int(image["size"]))

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import Any, TypeAlias
 
 from atoll.client.session import CloudError
-from image.attributes import settable_of
 from image.client.glance import Glance
-from image.client.uploading import send_parts
+from image.client.upload import send_parts
+from image.service.attributes import settable_of
 
 Image: TypeAlias = Mapping[str, Any]
 

@@ -6,7 +6,7 @@ with rights would hand these out. Such an image is refused before anything opens
 
 from image.content.disks import HEAD_SIZE_BYTES, examine, examine_file, look_into
 from image.content.sample import Content, Sample, UnsafeImageError
-from image.content.wrappings import is_wrapped, unwrap
+from image.content.unpack import is_wrapped, unwrap
 
 __all__ = [
     "HEAD_SIZE_BYTES",

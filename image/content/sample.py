@@ -44,7 +44,6 @@ class Sample:
     Attributes:
         head: the first ones.
         tail: the last ones.
-        size_bytes: of the image.
         is_whole: whether tail and size are known.
     """
 

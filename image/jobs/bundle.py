@@ -22,8 +22,8 @@ from atoll.failures import InvalidError, NotFoundError
 from atoll.jobs.job import Sink
 from atoll.object_store import Account
 from atoll.world import Threads
-from image.content.wrappings import Readable
-from image.jobs.intake import Blocking, Intake
+from image.content.unpack import Readable
+from image.jobs.ingest import Blocking, Intake
 from image.stores.interface import PIECE_SIZE_BYTES, Chunks, Splitter
 
 OVERHEAD_BYTES_MAX: Final = 4 * 2**20
@@ -38,7 +38,6 @@ class Bundle:
     """What a manifest says.
 
     Attributes:
-        size_bytes: of the disk.
         sha1: of the tar archive, in hexadecimal.
         parts: in their order: the name of an object, and its SHA-1.
         key: of AES, in hexadecimal.

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from atoll.failures import InvalidError
 from atoll.http.form import FormError, FormReader, PartBegins, PartData, form_boundary
 from atoll.jobs.job import Sink
-from image.jobs.intake import Source
+from image.jobs.ingest import Source
 
 
 @dataclass(slots=True)
@@ -16,7 +16,6 @@ class Form:
 
     Attributes:
         content_type: of the request, with the boundary.
-        body: of the request.
         file_name: on the user's machine, once the file has begun.
     """
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from sqlalchemy import Connection
 
-from atoll.sql import Ref
+from atoll.json_types import Json
 from image.service import locations
 from image.service.locations import State
 
 
-def want(connection: Connection, entry: Ref, now: str) -> None:
+def want(connection: Connection, entry: Json, now: str) -> None:
     """Have a cache fetch an image, unless it has it."""
     held = locations.of_image(connection, entry["image_id"])
     if held and not any(one["host"] == entry["host"] for one in held):
@@ -34,7 +34,7 @@ def clear(connection: Connection, host: str, *states: State) -> None:
     locations.discard(connection, [one for one in held if one["state"] in states])
 
 
-def prune(connection: Connection, host: str, size_bytes_max: int) -> list[Ref]:
+def prune(connection: Connection, host: str, size_bytes_max: int) -> list[Json]:
     """Drop the least recently used entries until the rest fits; return them."""
     held = [one for one in locations.of_cache(connection, host) if one["state"] == State.READY]
     size_bytes, going = sum(one["size"] for one in held), []
@@ -45,7 +45,7 @@ def prune(connection: Connection, host: str, size_bytes_max: int) -> list[Ref]:
     return going
 
 
-def take(connection: Connection, host: str, size_bytes_max: int, now: str) -> Ref | None:
+def take(connection: Connection, host: str, size_bytes_max: int, now: str) -> Json | None:
     """Return the next entry to fetch, for which there is room now; the caller is its writer."""
     for entry in locations.of_cache(connection, host):
         if entry["size"] > size_bytes_max:

@@ -9,14 +9,15 @@ from typing import Any, Final
 from sqlalchemy import ColumnElement, Connection, delete, insert, or_, select, update
 
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError
+from atoll.json_types import Json
 from atoll.listing import Page, where
-from atoll.sql import Ref, TableResource, notify
+from atoll.sql import TableResource, notify
 from atoll.sql.transaction import Caller
 from atoll.times import parse_time_ms
 from atoll.usage import Usage, tell_usage
-from image.attributes import check
 from image.model import deleted_images, images, members, tags, tasks
 from image.service import locations
+from image.service.attributes import check
 
 QUEUED: Final = "queued"
 SAVING: Final = "saving"
@@ -29,7 +30,7 @@ PUBLIC: Final = ("public", "community")
 IMAGES = TableResource("image", images)
 
 
-def owns(caller: Caller, image: Ref) -> bool:
+def owns(caller: Caller, image: Json) -> bool:
     """Return whether a caller may change an image, or anything else with an `owner`."""
     return caller.is_admin or (bool(caller.project_id) and image["owner"] == caller.project_id)
 
@@ -51,7 +52,7 @@ class Query:
     properties: Mapping[str, str] = field(default_factory=dict)
 
 
-def create(connection: Connection, asker: Caller, told: Mapping[str, Any], now: str) -> Ref:
+def create(connection: Connection, asker: Caller, told: Mapping[str, Any], now: str) -> Json:
     """Make an image without bytes.
 
     Raises:
@@ -71,7 +72,7 @@ def create(connection: Connection, asker: Caller, told: Mapping[str, Any], now: 
     return {**made, "tags": labels}
 
 
-def get(connection: Connection, asker: Caller, image_id: str) -> Ref:
+def get(connection: Connection, asker: Caller, image_id: str) -> Json:
     """Return an image that the asker may see.
 
     Raises:
@@ -83,7 +84,7 @@ def get(connection: Connection, asker: Caller, image_id: str) -> Ref:
     return _with_tags(connection, [image])[0]
 
 
-def get_own(connection: Connection, asker: Caller, image_id: str) -> Ref:
+def get_own(connection: Connection, asker: Caller, image_id: str) -> Json:
     """Return an image that the asker may change.
 
     Raises:
@@ -96,7 +97,7 @@ def get_own(connection: Connection, asker: Caller, image_id: str) -> Ref:
     return image
 
 
-def find(connection: Connection, asker: Caller, page: Page, query: Query) -> list[Ref]:
+def find(connection: Connection, asker: Caller, page: Page, query: Query) -> list[Json]:
     """Return a page of the images that the asker sees."""
     marked = IMAGES.find(connection, page.marker) if page.marker else None
     if marked and not _is_visible(connection, asker, marked):
@@ -111,12 +112,11 @@ def find(connection: Connection, asker: Caller, page: Page, query: Query) -> lis
 
 
 def change(
-    connection: Connection, asker: Caller, image: Ref, wanted: Mapping[str, Any], now: str
-) -> Ref:
+    connection: Connection, asker: Caller, image: Json, wanted: Mapping[str, Any], now: str
+) -> Json:
     """Change what a client may set of an image.
 
     Args:
-        connection: of the transaction.
         asker: who asks.
         image: as it is.
         wanted: all that a client may set, as it shall be.
@@ -154,7 +154,7 @@ def put(connection: Connection, image_id: str, **columns: object) -> None:
 
 
 def remove(connection: Connection, asker: Caller, image_id: str) -> str:
-    """Forget an image; return its id, by which `image.data.Data.remove` removes its bytes.
+    """Delete an image's rows, and return the id under which its data is to be removed.
 
     Raises:
         ForbiddenError: it is protected, or another project's.
@@ -175,7 +175,7 @@ def purge(connection: Connection, project_id: str) -> list[str]:
     return [image["id"] for image in found]
 
 
-def _forget(connection: Connection, image: Ref) -> None:
+def _forget(connection: Connection, image: Json) -> None:
     IMAGES.delete(connection, image["id"])
     connection.execute(insert(deleted_images).values(id=image["id"]))
     connection.execute(delete(tasks).where(tasks.c.image_id == image["id"]))
@@ -226,7 +226,7 @@ def list_usage(connection: Connection) -> list[Usage]:
     return [usage_of(dict(row)) for row in connection.execute(stored).mappings()]
 
 
-def usage_of(image: Ref, *, is_gone: bool = False) -> Usage:
+def usage_of(image: Json, *, is_gone: bool = False) -> Usage:
     """Return what an image uses: the room of its bytes."""
     return Usage(
         kind="image",
@@ -255,7 +255,7 @@ def _seen_by(asker: Caller, query: Query) -> ColumnElement[bool]:
     return or_(mine, public, from_others, asker.is_admin)  # type: ignore[arg-type]
 
 
-def _is_visible(connection: Connection, asker: Caller, image: Ref) -> bool:
+def _is_visible(connection: Connection, asker: Caller, image: Json) -> bool:
     if owns(asker, image) or image["visibility"] in PUBLIC:
         return True
     is_member = (members.c.image_id == image["id"]) & (members.c.member_id == asker.project_id)
@@ -264,7 +264,7 @@ def _is_visible(connection: Connection, asker: Caller, image: Ref) -> bool:
     )
 
 
-def _check_owner(asker: Caller, new: Ref, old: Ref) -> None:
+def _check_owner(asker: Caller, new: Json, old: Json) -> None:
     """Refuse what only administrators may do: public images, and those of other projects."""
     if asker.is_admin:
         return
@@ -281,7 +281,7 @@ def _label(connection: Connection, image_id: str, labels: Sequence[str]) -> None
         connection.execute(insert(tags), rows)
 
 
-def _with_tags(connection: Connection, found: list[Ref]) -> list[Ref]:
+def _with_tags(connection: Connection, found: list[Json]) -> list[Json]:
     """Return images with their tags, which one query brings for all."""
     wanted = tags.c.image_id.in_([one["id"] for one in found])
     by_image: dict[str, list[str]] = {}

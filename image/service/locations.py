@@ -11,8 +11,9 @@ from enum import StrEnum
 
 from sqlalchemy import Connection, delete, update
 
+from atoll.json_types import Json
 from atoll.listing import ALL, Page
-from atoll.sql import Ref, TableResource
+from atoll.sql import TableResource
 from image.model import locations
 from image.settings import CACHE
 
@@ -38,37 +39,37 @@ LOCATIONS = TableResource("location", locations)
 _LIVE = locations.c.state.not_in((State.CANCELLED.value, State.GARBAGE.value))
 
 
-def add(connection: Connection, location: Ref, now: str) -> Ref:
+def add(connection: Connection, location: Json, now: str) -> Json:
     """Have a location, given its id, image and store; by default it is being written."""
     state = str(location.get("state", State.WRITING))
     new = {"size": 0, "created_at": now, "touched_at": now, **location, "state": state}
     return LOCATIONS.create(connection, new)
 
 
-def of_image(connection: Connection, image_id: str) -> list[Ref]:
+def of_image(connection: Connection, image_id: str) -> list[Json]:
     """Return the locations of an image that are not on their way out."""
     return LOCATIONS.list(connection, ALL, locations.c.image_id == image_id, _LIVE)
 
 
-def of_cache(connection: Connection, host: str) -> list[Ref]:
+def of_cache(connection: Connection, host: str) -> list[Json]:
     """Return what a host's cache has or is to get, the least recently used first."""
     page = Page(sort=(("touched_at", False),), limit=ALL.limit)
     return LOCATIONS.list(connection, page, locations.c.host == host, _LIVE)
 
 
-def ready(connection: Connection, image_ids: Iterable[str]) -> list[Ref]:
+def ready(connection: Connection, image_ids: Iterable[str]) -> list[Json]:
     """Return the locations of some images in stores."""
     is_ready = (locations.c.state == State.READY.value) & (locations.c.store != CACHE)
     return LOCATIONS.list(connection, ALL, is_ready, locations.c.image_id.in_(list(image_ids)))
 
 
-def untouched(connection: Connection, before: str, *states: State) -> list[Ref]:
+def untouched(connection: Connection, before: str, *states: State) -> list[Json]:
     """Return locations that nothing has been heard of since some time."""
     is_in_state = locations.c.state.in_([state.value for state in states])
     return LOCATIONS.list(connection, ALL, is_in_state, locations.c.touched_at < before)
 
 
-def garbage(connection: Connection, host: str, image_id: str) -> list[Ref]:
+def garbage(connection: Connection, host: str, image_id: str) -> list[Json]:
     """Return what a host can remove: of one image, or of all if none is named."""
     is_in_reach = locations.c.host.is_(None) | (locations.c.host == host)
     conditions = [is_in_reach, locations.c.state == State.GARBAGE.value]
@@ -89,7 +90,7 @@ def put(connection: Connection, location_id: str, **columns: object) -> None:
     connection.execute(update(locations).where(locations.c.id == location_id).values(columns))
 
 
-def discard(connection: Connection, found: Iterable[Ref]) -> None:
+def discard(connection: Connection, found: Iterable[Json]) -> None:
     """Have locations removed. Whoever writes one stops."""
     for one in found:
         state = State.CANCELLED if one["state"] == State.WRITING else State.GARBAGE

@@ -7,7 +7,7 @@ from typing import Final
 from sqlalchemy import Connection, delete, func, insert, select, update
 
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError, TooLargeError
-from atoll.sql import Ref
+from atoll.json_types import Json
 from atoll.sql.transaction import Caller
 from image.model import members
 from image.service.images import get, owns
@@ -16,7 +16,7 @@ STATUSES: Final = ("pending", "accepted", "rejected")
 MEMBERS_MAX: Final = 128
 
 
-def find(connection: Connection, asker: Caller, image_id: str) -> list[Ref]:
+def find(connection: Connection, asker: Caller, image_id: str) -> list[Json]:
     """Return the members of an image: all to its owner, else the asker alone."""
     image = get(connection, asker, image_id)
     query = select(members).where(members.c.image_id == image_id).order_by(members.c.member_id)
@@ -25,7 +25,7 @@ def find(connection: Connection, asker: Caller, image_id: str) -> list[Ref]:
     return [dict(row) for row in connection.execute(query).mappings()]
 
 
-def get_member(connection: Connection, asker: Caller, image_id: str, member_id: str) -> Ref:
+def get_member(connection: Connection, asker: Caller, image_id: str, member_id: str) -> Json:
     """Return one member.
 
     Raises:
@@ -37,7 +37,7 @@ def get_member(connection: Connection, asker: Caller, image_id: str, member_id: 
     raise NotFoundError("image member", member_id)
 
 
-def add(connection: Connection, asker: Caller, image_id: str, member_id: str, now: str) -> Ref:
+def add(connection: Connection, asker: Caller, image_id: str, member_id: str, now: str) -> Json:
     """Share an image with a project, which has to accept it.
 
     Raises:
@@ -61,7 +61,7 @@ def add(connection: Connection, asker: Caller, image_id: str, member_id: str, no
 
 def answer(
     connection: Connection, asker: Caller, image_id: str, member_id: str, status: str, now: str
-) -> Ref:
+) -> Json:
     """Have a project accept an image, or reject it.
 
     Raises:

@@ -15,8 +15,9 @@ from pydantic_core import to_json
 from sqlalchemy import Connection, insert, select
 
 from atoll.failures import ConflictError, ForbiddenError, NotFoundError, TooLargeError
+from atoll.json_types import Json
 from atoll.listing import Page
-from atoll.sql import Ref, TableResource
+from atoll.sql import TableResource
 from atoll.sql.transaction import Caller
 from image.model import namespaces
 from image.service.images import owns
@@ -45,19 +46,19 @@ def load_shipped(connection: Connection, now: str) -> None:
     connection.execute(insert(namespaces), rows)
 
 
-def create(connection: Connection, asker: Caller, told: Ref, now: str) -> Ref:
+def create(connection: Connection, asker: Caller, told: Json, now: str) -> Json:
     """Make a namespace, with its definitions; raises ConflictError."""
     new = {"owner": asker.project_id, **told, **_definitions(told, now), **_times(now)}
     return NAMESPACES.create(connection, {"id": new.pop("namespace"), **new})
 
 
-def find(connection: Connection, asker: Caller, page: Page) -> list[Ref]:
+def find(connection: Connection, asker: Caller, page: Page) -> list[Json]:
     """Return the namespaces that the asker sees."""
     is_seen = (namespaces.c.visibility == "public") | (namespaces.c.owner == asker.project_id)
     return NAMESPACES.list(connection, page, is_seen | asker.is_admin)
 
 
-def get(connection: Connection, asker: Caller, name: str) -> Ref:
+def get(connection: Connection, asker: Caller, name: str) -> Json:
     """Return a namespace that the asker sees; raises NotFoundError."""
     found = NAMESPACES.get(connection, name)
     if found["visibility"] != "public" and not owns(asker, found):
@@ -65,7 +66,7 @@ def get(connection: Connection, asker: Caller, name: str) -> Ref:
     return found
 
 
-def get_own(connection: Connection, asker: Caller, name: str, *, deletes: bool = False) -> Ref:
+def get_own(connection: Connection, asker: Caller, name: str, *, deletes: bool = False) -> Json:
     """Return a namespace that the asker may change, or delete from; raises ForbiddenError."""
     found = get(connection, asker, name)
     if not owns(asker, found):
@@ -75,7 +76,7 @@ def get_own(connection: Connection, asker: Caller, name: str, *, deletes: bool =
     return found
 
 
-def change(connection: Connection, asker: Caller, name: str, told: Ref, now: str) -> Ref:
+def change(connection: Connection, asker: Caller, name: str, told: Json, now: str) -> Json:
     """Replace the attributes of a namespace, its name too; its definitions stay."""
     old = get_own(connection, asker, name)
     NAMESPACES.delete(connection, name)
@@ -88,17 +89,17 @@ def remove(connection: Connection, asker: Caller, name: str) -> None:
     NAMESPACES.delete(connection, get_own(connection, asker, name, deletes=True)["id"])
 
 
-def definition(namespace: Ref, kind: str, name: str) -> Ref:
+def definition(namespace: Json, kind: str, name: str) -> Json:
     """Return one definition; raises NotFoundError."""
-    found: list[Ref] = [one for one in namespace[kind] if one["name"] == name]
+    found: list[Json] = [one for one in namespace[kind] if one["name"] == name]
     if not found:
         raise NotFoundError(f"among the {kind} of {namespace['id']}", name[:80])
     return found[0]
 
 
 def define(
-    connection: Connection, namespace: Ref, kind: str, entries: Sequence[Ref], now: str
-) -> list[Ref]:
+    connection: Connection, namespace: Json, kind: str, entries: Sequence[Json], now: str
+) -> list[Json]:
     """Set all definitions of a kind, and return them.
 
     Raises:
@@ -112,13 +113,13 @@ def define(
     return dated
 
 
-def _definitions(told: Ref, now: str) -> Ref:
+def _definitions(told: Json, now: str) -> Json:
     listed = [{**one, "name": name} for name, one in told.get(PROPERTIES, {}).items()]
     return {kind: _dated({**told, PROPERTIES: listed}.get(kind, ()), now) for kind in KINDS}
 
 
-def _dated(entries: Sequence[Ref], now: str) -> list[Ref]:
-    by_name: dict[str, Ref] = {}
+def _dated(entries: Sequence[Json], now: str) -> list[Json]:
+    by_name: dict[str, Json] = {}
     for entry in entries:
         if entry["name"] in by_name:
             raise ConflictError(f"The namespace has {entry['name']} already.")
@@ -126,5 +127,5 @@ def _dated(entries: Sequence[Ref], now: str) -> list[Ref]:
     return list(by_name.values())
 
 
-def _times(now: str) -> Ref:
+def _times(now: str) -> Json:
     return {"created_at": now, "updated_at": now}

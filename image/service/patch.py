@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from atoll.failures import ConflictError, ForbiddenError, InvalidError
-from image.attributes import Attributes, check_names
+from image.service.attributes import Attributes, check_names
 
 MEDIA_TYPES: Final = (
     "application/openstack-images-v2.1-json-patch",

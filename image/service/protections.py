@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from typing import Any, Literal, TypeAlias
 
 from atoll.failures import ForbiddenError
-from image.attributes import properties_of
+from image.service.attributes import properties_of
 from image.settings import PropertyRule
 
 Operation: TypeAlias = Literal["create", "read", "update", "delete"]

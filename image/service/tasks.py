@@ -13,9 +13,10 @@ from typing import Any, Final
 from sqlalchemy import ColumnElement, Connection, delete, update
 
 from atoll.failures import ConflictError, InvalidError
+from atoll.json_types import Json
 from atoll.listing import ALL, Page, where
 from atoll.quotas import Limits
-from atoll.sql import Ref, TableResource
+from atoll.sql import TableResource
 from atoll.sql.transaction import Caller
 from atoll.times import earlier
 from image.model import tasks
@@ -51,7 +52,7 @@ class Plan:
         expected: algorithm → hash that it must have.
         algorithm: of its `os_hash_value`, if not the cloud's.
         is_build: whether it replaces older builds of its entry in the catalogue.
-        original: the `image.regions.Original` that it copies.
+        original: the `image.service.regions.Original` that it copies.
     """
 
     method: str
@@ -64,7 +65,7 @@ class Plan:
     original: Mapping[str, Any] | None = None
 
 
-def begin(connection: Connection, asker: Caller, task: Ref, plan: Plan, limits: Limits) -> Ref:
+def begin(connection: Connection, asker: Caller, task: Json, plan: Plan, limits: Limits) -> Json:
     """Have an image imported; `task` has the columns that tell who asked for what, and when.
 
     Raises:
@@ -92,7 +93,7 @@ def begin(connection: Connection, asker: Caller, task: Ref, plan: Plan, limits: 
     return TASKS.create(connection, {**task, **new, "owner": image["owner"], "plan": asdict(plan)})
 
 
-def of_image(connection: Connection, image_id: str) -> list[Ref]:
+def of_image(connection: Connection, image_id: str) -> list[Json]:
     """Return the tasks of an image, the oldest first."""
     return sorted(TASKS.list(connection, where(ALL, image_id=image_id)), key=lambda t: t["number"])
 
@@ -106,7 +107,7 @@ def poll(connection: Connection, running: Collection[str], count: int, now: str)
     return [task["id"] for task in TASKS.list(connection, page, is_waiting)]
 
 
-def take(connection: Connection, task_id: str, now: str) -> Ref | None:
+def take(connection: Connection, task_id: str, now: str) -> Json | None:
     """Lease a task unless somebody holds it, and discard what earlier attempts wrote."""
     for task in TASKS.list(connection, where(ALL, id=task_id), _is_available(now)):
         _discard(connection, task["image_id"], keeps_staged=True)
@@ -120,7 +121,7 @@ def _is_available(now: str) -> ColumnElement[bool]:
     return (tasks.c.status == PENDING) | ((tasks.c.status == PROCESSING) & has_expired)
 
 
-def hold(connection: Connection, task: Ref, now: str, **columns: str) -> bool:
+def hold(connection: Connection, task: Json, now: str, **columns: str) -> bool:
     """Say that a task goes on, or how it ends; tell whether the caller still held it."""
     is_held = (tasks.c.attempts == task["attempts"]) & (tasks.c.status == PROCESSING)
     change = update(tasks).where(tasks.c.id == task["id"], is_held)
@@ -128,7 +129,7 @@ def hold(connection: Connection, task: Ref, now: str, **columns: str) -> bool:
 
 
 def succeed(
-    connection: Connection, task: Ref, kept: Sequence[str], failed: Mapping[str, str], now: str
+    connection: Connection, task: Json, kept: Sequence[str], failed: Mapping[str, str], now: str
 ) -> None:
     """End a task, given the staged locations that become ready, and why some stores have none.
 
@@ -143,7 +144,7 @@ def succeed(
     _tell(connection, task["image_id"], (), list(failed), now)
 
 
-def fail(connection: Connection, task: Ref, message: str, keeps_staged: bool, now: str) -> None:
+def fail(connection: Connection, task: Json, message: str, keeps_staged: bool, now: str) -> None:
     """End a task that the caller holds. What a client staged may stay for another import."""
     if not hold(connection, task, now, status=FAILURE, message=message[:MESSAGE_LENGTH_MAX]):
         return

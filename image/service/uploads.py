@@ -12,14 +12,15 @@ from typing import Any, Final
 from sqlalchemy import Connection
 
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError, TooLargeError
+from atoll.json_types import Json
 from atoll.quotas import Limits
-from atoll.sql import Ref, notify
+from atoll.sql import notify
 from atoll.sql.transaction import Caller
 from atoll.times import earlier
 from atoll.usage import tell_usage
-from image.attributes import PROPERTIES_MAX, properties_of
 from image.content import Content
 from image.service import images, locations, quotas
+from image.service.attributes import PROPERTIES_MAX, properties_of
 from image.service.images import ACTIVE, IMAGES, IMPORTING, QUEUED, SAVING, UPLOADING
 from image.service.locations import LOCATIONS, State
 
@@ -36,12 +37,12 @@ class GoneError(ConflictError):
         super().__init__("The image was deleted, or its upload given up, while its data came.")
 
 
-def is_disk(image: Ref) -> bool:
+def is_disk(image: Json) -> bool:
     """Tell whether an image is meant to be a disk in a format that is known by its bytes."""
     return image["disk_format"] not in _OPAQUE and image["container_format"] != "docker"
 
 
-def _refuse_signed(image: Ref) -> None:
+def _refuse_signed(image: Json) -> None:
     """Whoever signs an image takes its being active for proof that the signature is right."""
     if image.get("img_signature"):
         raise InvalidError(
@@ -50,7 +51,7 @@ def _refuse_signed(image: Ref) -> None:
         )
 
 
-def claim(connection: Connection, location: Ref, status: str, limits: Limits, now: str) -> int:
+def claim(connection: Connection, location: Json, status: str, limits: Limits, now: str) -> int:
     """Have the bytes of an image come to a new location; return how many the quota allows.
 
     Raises:
@@ -79,7 +80,7 @@ def written(connection: Connection, location_id: str, state: State, size: int, n
     locations.put(connection, location_id, size=size)
 
 
-def judge(image: Ref, taken: Mapping[str, Any], algorithm: str, size_bytes_max: int) -> Ref:
+def judge(image: Json, taken: Mapping[str, Any], algorithm: str, size_bytes_max: int) -> Json:
     """Return the columns that an image gets from its bytes, given the result of taking them in.
 
     Raises:
@@ -116,14 +117,14 @@ def judge(image: Ref, taken: Mapping[str, Any], algorithm: str, size_bytes_max: 
     }
 
 
-def activate(connection: Connection, image_id: str, columns: Ref, now: str) -> None:
+def activate(connection: Connection, image_id: str, columns: Json, now: str) -> None:
     """Make an image active, with the columns from `judge`."""
     images.put(connection, image_id, **columns, status=ACTIVE, updated_at=now)
     notify(connection, "image.upload", {"id": image_id})
     tell_usage(connection, images.usage_of(IMAGES.get(connection, image_id)))
 
 
-def abandon(connection: Connection, location: Ref, now: str) -> None:
+def abandon(connection: Connection, location: Json, now: str) -> None:
     """Give up a location that nobody writes any more. An image that waited for it is queued."""
     held = LOCATIONS.find(connection, location["id"]) or locations.add(connection, location, now)
     if held["state"] == State.READY:  # a commit that seemed to fail did not
@@ -145,7 +146,7 @@ def expire(connection: Connection, staged_keep_s: float, now: str) -> int:
     return len(found)
 
 
-def staged(connection: Connection, asker: Caller, image_id: str) -> Ref:
+def staged(connection: Connection, asker: Caller, image_id: str) -> Json:
     """Return the location with an image's staged bytes or parts.
 
     Raises:

@@ -6,8 +6,8 @@ import trio
 
 from atoll.failures import ForbiddenError, UnavailableError
 from atoll.jobs.job import Sink
+from image.stores.downloader import RefusedAddressError, Web
 from image.stores.interface import Chunks
-from image.web import RefusedAddressError, Web
 
 
 class HttpStore:

@@ -12,7 +12,7 @@ from atoll.jobs.job import Sink
 from atoll.world import World
 from image.stores.interface import Chunks, Splitter
 from storage.s3 import xml
-from storage.s3.events.errand import ErrandFailedError
+from storage.s3.events.task import ErrandFailedError
 from storage.s3.replication.remote import RemoteBucket
 
 TIMEOUT_S: Final = 60.0

@@ -10,16 +10,17 @@ from pydantic import BaseModel, ConfigDict
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.web import Call, Route
 from metering.api.calls import caller_of, json
 from metering.api.measures import period_of
 from metering.api.resources import expression_of
-from metering.budget import Budget
-from metering.metering import Metering
-from metering.operations import AGGREGATED, Grid, parse, references_of
+from metering.facade import Metering
+from metering.measures.budget import Budget
+from metering.measures.expressions import AGGREGATED, Grid, parse, references_of
 from metering.service import aggregates, metrics
 from metering.service.aggregates import Filling, Named
-from metering.service.work import Ref, Work
+from metering.service.transaction import Transaction
 
 GROUPED: Final = ("id", "type", "project_id", "user_id", "original_resource_id")
 """What any resource can be grouped by, besides the attributes of its type."""
@@ -43,14 +44,14 @@ async def compute_aggregates(metering: Metering, call: Call[Aggregates]) -> Resp
     is_detailed = call.request.query_params.get("details", "").lower() == "true"
     budget = Budget()
 
-    def told(work: Work, named: Sequence[Named]) -> Ref:
-        grids = aggregates.compute(work, tree, named, period_of(work, call), _filling(call), budget)
-        found: Ref = {"measures": aggregates.tree_of(grids)}
+    def told(tx: Transaction, named: Sequence[Named]) -> Json:
+        grids = aggregates.compute(tx, tree, named, period_of(tx, call), _filling(call), budget)
+        found: Json = {"measures": aggregates.tree_of(grids)}
         if is_detailed:
-            found["references"] = metrics.show(work, [one.metric for one in named])
+            found["references"] = metrics.show(tx, [one.metric for one in named])
         return found
 
-    def work(transaction: Work) -> object:
+    def run(transaction: Transaction) -> object:
         search = call.body.search
         if search is None:
             return told(transaction, aggregates.by_id(transaction, asked))
@@ -59,7 +60,7 @@ async def compute_aggregates(metering: Metering, call: Call[Aggregates]) -> Resp
             return told(transaction, [one for _, named in groups for one in named])
         return [{"group": group, "measures": told(transaction, named)} for group, named in groups]
 
-    return json(await metering.read(caller_of(call), work))
+    return json(await metering.read(caller_of(call), run))
 
 
 async def aggregate_metrics(metering: Metering, call: Call[None]) -> Response:
@@ -69,11 +70,11 @@ async def aggregate_metrics(metering: Metering, call: Call[None]) -> Response:
         raise InvalidError("At least one metric must be given.")
     method, tree = _older(call, ids)
 
-    def work(transaction: Work) -> list[Any]:
+    def run(transaction: Transaction) -> list[Any]:
         named = aggregates.by_id(transaction, [(id_, method) for id_ in ids])
         return _points(transaction, call, tree, named, Budget())
 
-    return json(await metering.read(caller_of(call), work))
+    return json(await metering.read(caller_of(call), run))
 
 
 async def aggregate_resources(metering: Metering, call: Call[None]) -> Response:
@@ -82,7 +83,7 @@ async def aggregate_resources(metering: Metering, call: Call[None]) -> Response:
     method, tree = _older(call, [name])
     expression, budget = await expression_of(call), Budget()
 
-    def work(transaction: Work) -> list[Any]:
+    def run(transaction: Transaction) -> list[Any]:
         groups = _groups(transaction, call, type_, expression, [(name, method)])
         if not _group_names(call):
             found = [one for _, named in groups for one in named]
@@ -92,7 +93,7 @@ async def aggregate_resources(metering: Metering, call: Call[None]) -> Response:
             for group, named in groups
         ]
 
-    return json(await metering.read(caller_of(call), work))
+    return json(await metering.read(caller_of(call), run))
 
 
 def _older(call: Call[None], names: Sequence[str]) -> tuple[str, Any]:
@@ -104,7 +105,7 @@ def _older(call: Call[None], names: Sequence[str]) -> tuple[str, Any]:
 
 
 def _points(
-    transaction: Work, call: Call[None], tree: Any, named: Sequence[Named], budget: Budget
+    transaction: Transaction, call: Call[None], tree: Any, named: Sequence[Named], budget: Budget
 ) -> list[Any]:
     period, filling = period_of(transaction, call), _filling(call)
     grids: list[Grid] = aggregates.compute(transaction, tree, named, period, filling, budget)
@@ -113,7 +114,7 @@ def _points(
 
 
 def _groups(
-    transaction: Work,
+    transaction: Transaction,
     call: Call[Any],
     type_: str,
     expression: object,
@@ -131,7 +132,7 @@ def _group_names(call: Call[Any]) -> list[str]:
     return list(dict.fromkeys(call.request.query_params.getlist("groupby")))
 
 
-def _attribute(row: Ref, name: str) -> Any:
+def _attribute(row: Json, name: str) -> Any:
     if name in GROUPED:
         return row[name]
     if name not in row["attributes"]:

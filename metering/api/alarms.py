@@ -13,14 +13,15 @@ from starlette.responses import Response
 
 from atoll.failures import InvalidError
 from atoll.json_input import parse_json
+from atoll.json_types import Json
 from atoll.listing import Listing, Page
 from atoll.quotas import limit_of
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from metering.api.calls import caller_of, json, maker_of, page_of
-from metering.metering import Metering
-from metering.service import alarms, searching
+from metering.facade import Metering
+from metering.service import alarms, search
 from metering.service.alarms import ACTIONS, ALARMS, CHANGES
-from metering.service.work import Ref, Work
+from metering.service.transaction import Transaction
 
 PATH: Final = "/v2/alarms"
 ONE: Final = f"{PATH}/{{alarm_id}}"
@@ -50,7 +51,7 @@ class AlarmBody(BaseModel):
     insufficient_data_actions: list[str] | None = None
     time_constraints: list[Any] | None = None
 
-    def attributes(self) -> Ref:
+    def attributes(self) -> Json:
         """Return what `metering.service.alarms` keeps.
 
         Raises:
@@ -91,13 +92,13 @@ async def list_alarms(metering: Metering, call: Call[None]) -> Response:
     caller = caller_of(call)
     page = page_of(call, LISTING, id_name="alarm_id")
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         wanted = [_equals(ALARMS, name, value) for name, value in filters.items()]
         if not is_all:
             wanted.append(ALARMS.c.project_id == caller.project_id)
         return [show(dict(row)) for row in alarms.find(transaction, ALARMS, page, *wanted).entries]
 
-    return json(await metering.read(caller, work))
+    return json(await metering.read(caller, run))
 
 
 async def search_alarms(metering: Metering, call: Call[Search]) -> Response:
@@ -106,25 +107,25 @@ async def search_alarms(metering: Metering, call: Call[Search]) -> Response:
     return json([show(row) for row in rows])
 
 
-async def create_alarm(metering: Metering, call: Call[AlarmBody]) -> Json:
+async def create_alarm(metering: Metering, call: Call[AlarmBody]) -> ResponseBody:
     """Create an alarm."""
     told, hosts = call.body.attributes(), metering.settings.alarm_hosts
     return show(await metering.write(await maker_of(metering, call), alarms.create, told, hosts))
 
 
-async def get_alarm(metering: Metering, call: Call[None]) -> Json:
+async def get_alarm(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show an alarm."""
     return show(await metering.read(caller_of(call), alarms.get, call.path["alarm_id"]))
 
 
-async def update_alarm(metering: Metering, call: Call[AlarmBody]) -> Json:
+async def update_alarm(metering: Metering, call: Call[AlarmBody]) -> ResponseBody:
     """Replace an alarm."""
     told, hosts = call.body.attributes(), metering.settings.alarm_hosts
     words = (call.path["alarm_id"], told, hosts)
     return show(await metering.write(caller_of(call), alarms.change, *words))
 
 
-async def delete_alarm(metering: Metering, call: Call[None]) -> Json:
+async def delete_alarm(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete an alarm."""
     await metering.write(caller_of(call), alarms.remove, call.path["alarm_id"])
     return None
@@ -149,14 +150,14 @@ async def get_history(metering: Metering, call: Call[None]) -> Response:
     if not call.request.query_params.get("sort"):
         page = replace(page, sort=(("timestamp", True),))
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         is_its = CHANGES.c.alarm_id == call.path["alarm_id"]
         rows = alarms.find(transaction, CHANGES, page, is_its).entries
         if not rows:
             alarms.get(transaction, call.path["alarm_id"])
         return [_show_change(dict(row)) for row in rows]
 
-    return json(await metering.read(caller_of(call), work))
+    return json(await metering.read(caller_of(call), run))
 
 
 async def search_history(metering: Metering, call: Call[Search]) -> Response:
@@ -164,7 +165,7 @@ async def search_history(metering: Metering, call: Call[Search]) -> Response:
     return json([_show_change(row) for row in await _search(metering, call, CHANGES)])
 
 
-async def get_capabilities(_metering: Metering, call: Call[None]) -> Json:
+async def get_capabilities(_metering: Metering, call: Call[None]) -> ResponseBody:
     """Tell which features are on."""
     call.allow()
     there = {"alarms:query:simple": True, "alarms:query:complex": True}
@@ -172,7 +173,7 @@ async def get_capabilities(_metering: Metering, call: Call[None]) -> Json:
     return {"api": {**there, **history}, "alarm_storage": {"storage:production_ready": True}}
 
 
-async def get_quotas(metering: Metering, call: Call[None]) -> Json:
+async def get_quotas(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show how many alarms the caller's project may have, or another one."""
     project_id = call.request.query_params.get("project_id") or call.caller.project_id
     call.allow(project=project_id)
@@ -180,7 +181,7 @@ async def get_quotas(metering: Metering, call: Call[None]) -> Json:
     return {"project_id": project_id, "quotas": [{"resource": "alarms", "limit": limit}]}
 
 
-def show(alarm: Ref) -> Ref:
+def show(alarm: Json) -> Json:
     """Return an alarm as Aodh shows it."""
     plain = ("name", "type", "description", "severity", "enabled", "repeat_actions", "state")
     more = ("state_reason", "state_timestamp", "timestamp", "project_id", "user_id")
@@ -193,7 +194,7 @@ def show(alarm: Ref) -> Ref:
     }
 
 
-def _show_change(change: Ref) -> Ref:
+def _show_change(change: Json) -> Json:
     detail = to_json(change["detail"]).decode()
     rest = {name: value for name, value in change.items() if name not in ("id", "detail")}
     return {
@@ -204,15 +205,15 @@ def _show_change(change: Ref) -> Ref:
     }
 
 
-async def _search(metering: Metering, call: Call[Search], table: Table) -> list[Ref]:
+async def _search(metering: Metering, call: Call[Search], table: Table) -> list[Json]:
     told = parse_json(call.body.filter or "{}", "The filter")
     page = Page(sort=(("timestamp", True),), limit=call.body.limit)
 
-    def work(transaction: Work) -> list[Ref]:
-        wanted = searching.condition(transaction, told, partial(_sides, table))
+    def run(transaction: Transaction) -> list[Json]:
+        wanted = search.condition(transaction, told, partial(_sides, table))
         return [dict(row) for row in alarms.find(transaction, table, page, wanted).entries]
 
-    return await metering.read(caller_of(call), work)
+    return await metering.read(caller_of(call), run)
 
 
 def _sides(table: Table, name: str, value: Any) -> tuple[ColumnElement[Any], Any]:

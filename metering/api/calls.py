@@ -11,9 +11,9 @@ from starlette.responses import Response
 from atoll.failures import ForbiddenError
 from atoll.listing import Listing, Page
 from atoll.policy.caller import ADMIN
+from atoll.sql.transaction import Caller
 from atoll.web import Call
-from metering.metering import Metering
-from metering.service.work import Caller
+from metering.facade import Metering
 
 
 def caller_of(call: Call[Any], quotas: Mapping[str, int] | None = None) -> Caller:

@@ -19,16 +19,17 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, Limits, Route
+from atoll.json_types import Json
+from atoll.web import Call, Limits, ResponseBody, Route
 from atoll.web.errors import explain
 from metering.api.calls import caller_of, json, maker_of
 from metering.api.metrics import NAMED, ONE, find_named
-from metering.metering import Metering
+from metering.facade import Metering
+from metering.measures.times import read_duration_s, read_time_s, show_time
 from metering.service import metrics, resources, series
 from metering.service.rollups import Measure
 from metering.service.series import Period
-from metering.service.work import Ref, Work
-from metering.times import read_duration_s, read_time_s, show_time
+from metering.service.transaction import Transaction
 
 MEASURES_MAX = 100_000
 """In one request."""
@@ -73,42 +74,48 @@ class MeasuresOfResources(RootModel[dict[str, dict[str, PostedList | WithPolicy]
     """Measures by the id of their resource, and the name of their metric there."""
 
 
-async def post_measures(metering: Metering, call: Call[Measures]) -> Json:
+async def post_measures(metering: Metering, call: Call[Measures]) -> ResponseBody:
     """Post measures to a metric."""
-    await _post(metering, call, lambda work: metrics.get(work, call.path["metric_id"]))
+    await _post(metering, call, lambda tx: metrics.get(tx, call.path["metric_id"]))
     return None
 
 
-async def post_measures_of_resource(metering: Metering, call: Call[Measures]) -> Json:
+async def post_measures_of_resource(metering: Metering, call: Call[Measures]) -> ResponseBody:
     """Post measures to a metric of a resource."""
-    await _post(metering, call, lambda work: find_named(work, call))
+    await _post(metering, call, lambda tx: find_named(tx, call))
     return None
 
 
-async def _post(metering: Metering, call: Call[Measures], find: Callable[[Work], Ref]) -> None:
-    def work(transaction: Work) -> None:
+async def _post(
+    metering: Metering, call: Call[Measures], find: Callable[[Transaction], Json]
+) -> None:
+    def run(transaction: Transaction) -> None:
         metric = find(transaction)
         _add(transaction, [(metric, call.body.root)])
 
-    await metering.write(caller_of(call), work)
+    await metering.write(caller_of(call), run)
 
 
-async def post_measures_of_metrics(metering: Metering, call: Call[MeasuresOfMetrics]) -> Json:
+async def post_measures_of_metrics(
+    metering: Metering, call: Call[MeasuresOfMetrics]
+) -> ResponseBody:
     """Post measures to many metrics; either all are taken, or none."""
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         found = metrics.get_many(transaction, list(call.body.root))
         _add(transaction, [(metric, call.body.root[metric["id"]]) for metric in found])
 
-    await metering.write(caller_of(call), work)
+    await metering.write(caller_of(call), run)
     return None
 
 
-async def post_measures_of_resources(metering: Metering, call: Call[MeasuresOfResources]) -> Json:
+async def post_measures_of_resources(
+    metering: Metering, call: Call[MeasuresOfResources]
+) -> ResponseBody:
     """Post measures to metrics of many resources, which can be made with it (`create_metrics`)."""
     is_creating = call.request.query_params.get("create_metrics", "").lower() == "true"
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         added = []
         for resource_name, named in call.body.root.items():
             owner = resources.get(transaction, "generic", resource_name)
@@ -124,11 +131,11 @@ async def post_measures_of_resources(metering: Metering, call: Call[MeasuresOfRe
                 added.append((metric, one.measures))
         _add(transaction, added)
 
-    await metering.write(await maker_of(metering, call), work)
+    await metering.write(await maker_of(metering, call), run)
     return None
 
 
-def _add(transaction: Work, told: Sequence[tuple[Ref, Sequence[Posted]]]) -> None:
+def _add(transaction: Transaction, told: Sequence[tuple[Json, Sequence[Posted]]]) -> None:
     if sum(len(posted) for _, posted in told) > MEASURES_MAX:
         raise InvalidError(f"One request has at most {MEASURES_MAX} measures.")
     now_s = transaction.moment.wall_ms / 1000
@@ -155,25 +162,27 @@ def _measure(metric_id: str, posted: Posted, now_s: float) -> Measure:
 
 async def get_measures(metering: Metering, call: Call[None]) -> Response:
     """Read the measures of a metric."""
-    return await _get(metering, call, lambda work: metrics.get(work, call.path["metric_id"]))
+    return await _get(metering, call, lambda tx: metrics.get(tx, call.path["metric_id"]))
 
 
 async def get_measures_of_resource(metering: Metering, call: Call[None]) -> Response:
     """Read the measures of a metric of a resource."""
-    return await _get(metering, call, lambda work: find_named(work, call))
+    return await _get(metering, call, lambda tx: find_named(tx, call))
 
 
-async def _get(metering: Metering, call: Call[None], find: Callable[[Work], Ref]) -> Response:
+async def _get(
+    metering: Metering, call: Call[None], find: Callable[[Transaction], Json]
+) -> Response:
     method = call.request.query_params.get("aggregation") or "mean"
 
-    def work(transaction: Work) -> list[tuple[str, float, float]]:
+    def run(transaction: Transaction) -> list[tuple[str, float, float]]:
         found = series.read(transaction, find(transaction), method, period_of(transaction, call))
         return [(show_time(at_s), float(length_s), value) for at_s, length_s, value in found]
 
-    return json(await metering.read(caller_of(call), work))
+    return json(await metering.read(caller_of(call), run))
 
 
-def period_of(transaction: Work, call: Call[Any]) -> Period:
+def period_of(transaction: Transaction, call: Call[Any]) -> Period:
     """Return what of a series a query asks for.
 
     Raises:

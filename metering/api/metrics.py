@@ -8,13 +8,14 @@ from pydantic import BaseModel, ConfigDict, Field, RootModel
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.listing import Listing
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from metering.api.calls import caller_of, json, maker_of, page_of, paged
 from metering.api.resources import ONE as RESOURCE
-from metering.metering import Metering
+from metering.facade import Metering
 from metering.service import metrics, resources
-from metering.service.work import Ref, Work
+from metering.service.transaction import Transaction
 
 PATH = "/v1/metric"
 ONE = f"{PATH}/{{metric_id}}"
@@ -47,18 +48,18 @@ async def list_metrics(metering: Metering, call: Call[None]) -> Response:
     """List metrics."""
     page = page_of(call, LISTING)
 
-    def work(transaction: Work) -> tuple[list[Ref], str]:
+    def run(transaction: Transaction) -> tuple[list[Json], str]:
         rows = metrics.find(transaction, page)
         return metrics.show(transaction, map(dict, rows.entries)), rows.next_marker
 
-    return paged(call, *await metering.read(caller_of(call), work))
+    return paged(call, *await metering.read(caller_of(call), run))
 
 
-async def create_metric(metering: Metering, call: Call[NewMetric]) -> Json:
+async def create_metric(metering: Metering, call: Call[NewMetric]) -> ResponseBody:
     """Create a metric."""
     told = call.body.model_dump()
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         owner = told.pop("resource_id")
         if owner is None:
             return metrics.create(transaction, told)
@@ -66,45 +67,45 @@ async def create_metric(metering: Metering, call: Call[NewMetric]) -> Json:
             raise InvalidError("Invalid input: a metric of a resource needs a name.")
         return _create(transaction, resources.get(transaction, "generic", owner), told)
 
-    made = await metering.write(await maker_of(metering, call), work)
+    made = await metering.write(await maker_of(metering, call), run)
     own = ("id", "name", "unit", "resource_id", "archive_policy_name")
     return {name: made[name] for name in own} | metrics.creator(made)
 
 
-async def get_metric(metering: Metering, call: Call[None]) -> Json:
+async def get_metric(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show a metric, with its resource."""
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         return _show(transaction, metrics.get(transaction, call.path["metric_id"]))
 
-    return await metering.read(caller_of(call), work)
+    return await metering.read(caller_of(call), run)
 
 
-async def delete_metric(metering: Metering, call: Call[None]) -> Json:
+async def delete_metric(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete a metric with its measures."""
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         metrics.remove(transaction, metrics.get(transaction, call.path["metric_id"]))
 
-    await metering.write(caller_of(call), work)
+    await metering.write(caller_of(call), run)
     return None
 
 
 async def list_metrics_of_resource(metering: Metering, call: Call[None]) -> Response:
     """List the metrics of a resource."""
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         owner = find_resource(transaction, call)
         named = metrics.names_of(transaction, [owner["id"]])[owner["id"]]
         return metrics.show(transaction, metrics.get_many(transaction, sorted(named.values())))
 
-    return json(await metering.read(caller_of(call), work))
+    return json(await metering.read(caller_of(call), run))
 
 
 async def add_metrics_to_resource(metering: Metering, call: Call[NamedMetrics]) -> Response:
     """Create metrics in a resource."""
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         owner = find_resource(transaction, call)
         wanted = call.body.root.items()
         made = [
@@ -112,45 +113,45 @@ async def add_metrics_to_resource(metering: Metering, call: Call[NamedMetrics]) 
         ]
         return metrics.show(transaction, made)
 
-    return json(await metering.write(await maker_of(metering, call), work))
+    return json(await metering.write(await maker_of(metering, call), run))
 
 
-async def get_metric_of_resource(metering: Metering, call: Call[None]) -> Json:
+async def get_metric_of_resource(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show a metric of a resource."""
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         return _show(transaction, find_named(transaction, call))
 
-    return await metering.read(caller_of(call), work)
+    return await metering.read(caller_of(call), run)
 
 
-async def delete_metric_of_resource(metering: Metering, call: Call[None]) -> Json:
+async def delete_metric_of_resource(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete a metric of a resource."""
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         metrics.remove(transaction, find_named(transaction, call))
 
-    await metering.write(caller_of(call), work)
+    await metering.write(caller_of(call), run)
     return None
 
 
-def find_resource(transaction: Work, call: Call[Any]) -> Ref:
+def find_resource(transaction: Transaction, call: Call[Any]) -> Json:
     """Return the resource that a path names."""
     path = call.path
     return resources.get(transaction, path["resource_type"], path["resource_id"])
 
 
-def find_named(transaction: Work, call: Call[Any]) -> Ref:
+def find_named(transaction: Transaction, call: Call[Any]) -> Json:
     """Return the metric of a resource that a path names."""
     return metrics.get_named(transaction, find_resource(transaction, call), call.path["name"])
 
 
-def _create(transaction: Work, owner: Ref, told: Ref) -> Ref:
+def _create(transaction: Transaction, owner: Json, told: Json) -> Json:
     resources.check_change(transaction, owner)
     return metrics.create(transaction, told, owner["id"])
 
 
-def _show(transaction: Work, metric: Ref) -> Ref:
+def _show(transaction: Transaction, metric: Json) -> Json:
     """Return a metric with its resource in place of that one's id."""
     (shown,) = metrics.show(transaction, [metric])
     owner_id = shown.pop("resource_id")

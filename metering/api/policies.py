@@ -7,9 +7,9 @@ from typing import Any
 from pydantic import BaseModel, ConfigDict, Field
 from starlette.responses import Response
 
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from metering.api.calls import anybody_of, caller_of, json
-from metering.metering import Metering
+from metering.facade import Metering
 from metering.service import policies
 
 POLICIES = "/v1/archive_policy"
@@ -65,25 +65,25 @@ async def list_policies(metering: Metering, call: Call[None]) -> Response:
     return json([policies.show(one) for one in found])
 
 
-async def get_policy(metering: Metering, call: Call[None]) -> Json:
+async def get_policy(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show an archive policy."""
     return policies.show(await metering.read(anybody_of(call), policies.get, call.path["name"]))
 
 
-async def create_policy(metering: Metering, call: Call[NewPolicy]) -> Json:
+async def create_policy(metering: Metering, call: Call[NewPolicy]) -> ResponseBody:
     """Create an archive policy."""
     told = call.body.model_dump()
     return policies.show(await metering.write(caller_of(call), policies.create, told))
 
 
-async def update_policy(metering: Metering, call: Call[PolicyChange]) -> Json:
+async def update_policy(metering: Metering, call: Call[PolicyChange]) -> ResponseBody:
     """Change how long an archive policy keeps its rollups."""
     definition: list[dict[str, Any]] = call.body.model_dump()["definition"]
     caller, name = caller_of(call), call.path["name"]
     return policies.show(await metering.write(caller, policies.change, name, definition))
 
 
-async def delete_policy(metering: Metering, call: Call[None]) -> Json:
+async def delete_policy(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete an archive policy that no metric has."""
     await metering.write(caller_of(call), policies.remove, call.path["name"])
     return None
@@ -94,23 +94,23 @@ async def list_rules(metering: Metering, call: Call[None]) -> Response:
     return json(await metering.read(anybody_of(call), policies.list_rules))
 
 
-async def get_rule(metering: Metering, call: Call[None]) -> Json:
+async def get_rule(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show an archive policy rule."""
     return await metering.read(anybody_of(call), policies.get_rule, call.path["name"])
 
 
-async def create_rule(metering: Metering, call: Call[NewRule]) -> Json:
+async def create_rule(metering: Metering, call: Call[NewRule]) -> ResponseBody:
     """Create an archive policy rule."""
     return await metering.write(caller_of(call), policies.create_rule, call.body.model_dump())
 
 
-async def update_rule(metering: Metering, call: Call[RuleChange]) -> Json:
+async def update_rule(metering: Metering, call: Call[RuleChange]) -> ResponseBody:
     """Rename an archive policy rule."""
     names = (call.path["name"], call.body.name)
     return await metering.write(caller_of(call), policies.rename_rule, *names)
 
 
-async def delete_rule(metering: Metering, call: Call[None]) -> Json:
+async def delete_rule(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete an archive policy rule."""
     await metering.write(caller_of(call), policies.remove_rule, call.path["name"])
     return None

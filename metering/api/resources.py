@@ -10,13 +10,14 @@ from starlette.responses import Response
 
 from atoll.failures import InvalidError
 from atoll.json_input import parse_json
+from atoll.json_types import Json
 from atoll.listing import Listing, Page
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from atoll.web.app import read_body
 from metering.api.calls import anybody_of, caller_of, json, maker_of, page_of, paged
-from metering.metering import Metering
-from metering.service import resources, searching, types
-from metering.service.work import Ref, Work, creator_of, resource_id_of
+from metering.facade import Metering
+from metering.service import resources, search, types
+from metering.service.transaction import Transaction, creator_of, resource_id_of
 
 PATH = "/v1/resource/{resource_type}"
 ONE = f"{PATH}/{{resource_id}}"
@@ -34,7 +35,7 @@ class ResourceBody(BaseModel):
     model_config = ConfigDict(extra="allow")
 
 
-async def list_kinds(metering: Metering, call: Call[None]) -> Json:
+async def list_kinds(metering: Metering, call: Call[None]) -> ResponseBody:
     """List where the resources of each type are."""
     found = await metering.read(anybody_of(call), types.find)
     return {one["name"]: call.url(f"/v1/resource/{one['name']}") for one in found}
@@ -59,8 +60,8 @@ async def _find(metering: Metering, call: Call[None], expression: object) -> Res
     asked = call.request.query_params
     shown_type = "" if asked.get("details", "").lower() == "true" else type_
 
-    def work(transaction: Work) -> tuple[list[Ref], str]:
-        wanted = searching.condition(transaction, expression)
+    def run(transaction: Transaction) -> tuple[list[Json], str]:
+        wanted = search.condition(transaction, expression)
         rows = resources.find(transaction, type_, page, wanted)
         entries = [dict(row) for row in rows.entries]
         if asked.get("history", "").lower() == "true":
@@ -69,7 +70,7 @@ async def _find(metering: Metering, call: Call[None], expression: object) -> Res
             found = resources.show(transaction, entries, shown_type)
         return found, rows.next_marker
 
-    return paged(call, *await metering.read(caller, work))
+    return paged(call, *await metering.read(caller, run))
 
 
 async def expression_of(call: Call[None]) -> object:
@@ -83,72 +84,72 @@ async def create_resource(metering: Metering, call: Call[ResourceBody]) -> Respo
     """Create a resource, maybe with metrics."""
     caller, type_ = await maker_of(metering, call), call.path["resource_type"]
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         made = resources.create(transaction, type_, call.body.model_dump())
         return resources.show(transaction, [made], type_)[0]
 
-    made = await metering.write(caller, work)
+    made = await metering.write(caller, run)
     return json(made, 201, {"location": call.url(f"/v1/resource/{type_}/{made['id']}")})
 
 
-async def get_resource(metering: Metering, call: Call[None]) -> Json:
+async def get_resource(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show a resource."""
     type_ = call.path["resource_type"]
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         return resources.show(transaction, [_get(transaction, call)], type_)[0]
 
-    return await metering.read(caller_of(call), work)
+    return await metering.read(caller_of(call), run)
 
 
-async def update_resource(metering: Metering, call: Call[ResourceBody]) -> Json:
+async def update_resource(metering: Metering, call: Call[ResourceBody]) -> ResponseBody:
     """Change a resource; what it was is kept in its history."""
     type_ = call.path["resource_type"]
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         told = call.body.model_dump()
         changed = resources.change(transaction, _get(transaction, call), told)
         return resources.show(transaction, [changed], type_)[0]
 
-    return await metering.write(await maker_of(metering, call), work)
+    return await metering.write(await maker_of(metering, call), run)
 
 
-async def delete_resource(metering: Metering, call: Call[None]) -> Json:
+async def delete_resource(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete a resource with its metrics."""
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         resources.remove(transaction, _get(transaction, call))
 
-    await metering.write(caller_of(call), work)
+    await metering.write(caller_of(call), run)
     return None
 
 
-async def delete_resources(metering: Metering, call: Call[None]) -> Json:
+async def delete_resources(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete the resources that match an expression, which must be given."""
     caller, type_ = caller_of(call), call.path["resource_type"]
     expression = await expression_of(call)
     if not expression:
         raise InvalidError("This deletes what matches a search, and there is none.")
 
-    def work(transaction: Work) -> int:
-        wanted = searching.condition(transaction, expression)
+    def run(transaction: Transaction) -> int:
+        wanted = search.condition(transaction, expression)
         page = Page(sort=(("id", False),), limit=DELETED_MAX)
         rows = resources.find(transaction, type_, page, wanted)
         return resources.delete_many(transaction, [dict(row) for row in rows.entries])
 
-    return {"deleted": await metering.write(caller, work)}
+    return {"deleted": await metering.write(caller, run)}
 
 
 async def get_history(metering: Metering, call: Call[None]) -> Response:
     """List what a resource was, oldest first, and what it is."""
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         return resources.history(transaction, _get(transaction, call))
 
-    return json(await metering.read(caller_of(call), work))
+    return json(await metering.read(caller_of(call), run))
 
 
-def _get(transaction: Work, call: Call[Any]) -> Ref:
+def _get(transaction: Transaction, call: Call[Any]) -> Json:
     path = call.path
     return resources.get(transaction, path["resource_type"], path["resource_id"])
 

@@ -8,9 +8,9 @@ from pydantic import BaseModel, ConfigDict, Field, RootModel
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from metering.api.calls import anybody_of, caller_of, json, maker_of
-from metering.metering import Metering
+from metering.facade import Metering
 from metering.service import types
 
 PATH = "/v1/resource_type"
@@ -44,18 +44,18 @@ async def list_types(metering: Metering, call: Call[None]) -> Response:
     return json([types.show(one) for one in found])
 
 
-async def get_type(metering: Metering, call: Call[None]) -> Json:
+async def get_type(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show a resource type."""
     return types.show(await metering.read(anybody_of(call), types.get, call.path["name"]))
 
 
-async def create_type(metering: Metering, call: Call[NewType]) -> Json:
+async def create_type(metering: Metering, call: Call[NewType]) -> ResponseBody:
     """Create a resource type."""
     told = (call.body.name, call.body.attributes)
     return types.show(await metering.write(await maker_of(metering, call), types.create, *told))
 
 
-async def update_type(metering: Metering, call: Call[Patch]) -> Json:
+async def update_type(metering: Metering, call: Call[Patch]) -> ResponseBody:
     """Add attributes to a resource type, or drop some."""
     added: dict[str, dict[str, Any]] = {}
     dropped = []
@@ -71,7 +71,7 @@ async def update_type(metering: Metering, call: Call[Patch]) -> Json:
     return types.show(await metering.write(caller, types.change, name, added, dropped))
 
 
-async def delete_type(metering: Metering, call: Call[None]) -> Json:
+async def delete_type(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete a resource type that no resource has."""
     await metering.write(caller_of(call), types.remove, call.path["name"])
     return None

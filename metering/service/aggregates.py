@@ -8,13 +8,14 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.listing import Page
-from metering.budget import Budget
-from metering.operations import Grid, Reference, evaluate
-from metering.service import metrics, policies, resources, searching, series
+from metering.measures.budget import Budget
+from metering.measures.expressions import Grid, Reference, evaluate
+from metering.measures.times import show_time
+from metering.service import metrics, policies, resources, search, series
 from metering.service.series import Period
-from metering.service.work import Ref, Work
-from metering.times import show_time
+from metering.service.transaction import Transaction
 
 SERIES_MAX: Final = 5000
 QUERY_STEPS: Final = 500
@@ -31,7 +32,7 @@ class Named:
         reference: what the series is called in the answer.
     """
 
-    metric: Ref
+    metric: Json
     asked: tuple[str, str]
     reference: Reference
 
@@ -50,7 +51,12 @@ class Filling:
 
 
 def compute(
-    work: Work, tree: Any, named: Sequence[Named], period: Period, filling: Filling, budget: Budget
+    tx: Transaction,
+    tree: Any,
+    named: Sequence[Named],
+    period: Period,
+    filling: Filling,
+    budget: Budget,
 ) -> list[Grid]:
     """Return what an expression yields, for each granularity that all of its metrics have.
 
@@ -59,7 +65,7 @@ def compute(
         MissingError: a metric does not keep what is asked for.
     """
     _check_count(len(named))
-    by_name = {policy["name"]: policy for policy in policies.list_all(work)}
+    by_name = {policy["name"]: policy for policy in policies.list_all(tx)}
     for one in named:
         policy = by_name[one.metric["archive_policy_name"]]
         series.check_method(one.metric, policy, one.asked[1], period.granularity_s)
@@ -77,7 +83,7 @@ def compute(
     found = []
     for length_s in sorted(lengths, reverse=True):
         budget.compute(QUERY_STEPS)
-        values = _read(work, named, length_s, period, budget)
+        values = _read(tx, named, length_s, period, budget)
         grid = _align(values, named, length_s, period, filling, budget)
         result = evaluate(tree, grid, columns, budget)
         if not isinstance(result, Grid):
@@ -87,14 +93,14 @@ def compute(
     return found
 
 
-def by_id(work: Work, asked: Sequence[tuple[str, str]]) -> list[Named]:
+def by_id(tx: Transaction, asked: Sequence[tuple[str, str]]) -> list[Named]:
     """Return series that are named by the ids of their metrics.
 
     Raises:
         MissingError: the caller does not see one.
     """
     unique = list(dict.fromkeys(asked))
-    found = metrics.get_many(work, [name for name, _ in unique])
+    found = metrics.get_many(tx, [name for name, _ in unique])
     return [
         Named(metric=metric, asked=one, reference=one)
         for metric, one in zip(found, unique, strict=True)
@@ -102,38 +108,37 @@ def by_id(work: Work, asked: Sequence[tuple[str, str]]) -> list[Named]:
 
 
 def by_search(
-    work: Work, type_: str, expression: object, asked: Sequence[tuple[str, str]]
-) -> list[tuple[Ref, Named]]:
+    tx: Transaction, type_: str, expression: object, asked: Sequence[tuple[str, str]]
+) -> list[tuple[Json, Named]]:
     """Return the series of all resources that match an expression, each with its resource.
 
     Args:
-        work: the transaction.
-        type_: of the resources.
-        expression: see `metering.service.searching`.
+        tx: the transaction.
+        expression: see `metering.service.search`.
         asked: names of metrics, with aggregation methods.
     """
-    wanted = searching.condition(work, expression)
+    wanted = search.condition(tx, expression)
     page = Page(sort=(("id", False),), limit=SERIES_MAX + 1)
-    rows = [dict(row) for row in resources.find(work, type_, page, wanted).entries]
-    ids = metrics.names_of(work, [row["id"] for row in rows])
+    rows = [dict(row) for row in resources.find(tx, type_, page, wanted).entries]
+    ids = metrics.names_of(tx, [row["id"] for row in rows])
     by_name: dict[str, list[tuple[str, str]]] = {}
     for one in dict.fromkeys(asked):
         by_name.setdefault(one[0], []).append(one)
-    pairs: list[tuple[Ref, tuple[str, str]]] = []
+    pairs: list[tuple[Json, tuple[str, str]]] = []
     for row in rows:
         own = ids[row["id"]]
         pairs += [(row, one) for name, some in by_name.items() if name in own for one in some]
         _check_count(len(pairs))
-    found = metrics.get_many(work, [ids[row["id"]][name] for row, (name, _) in pairs])
+    found = metrics.get_many(tx, [ids[row["id"]][name] for row, (name, _) in pairs])
     return [
         (row, Named(metric=metric, asked=one, reference=(row["id"], *one)))
         for metric, (row, one) in zip(found, pairs, strict=True)
     ]
 
 
-def tree_of(grids: Sequence[Grid]) -> Ref:
+def tree_of(grids: Sequence[Grid]) -> Json:
     """Return grids as Gnocchi shows them: by reference, each value with time and granularity."""
-    found: Ref = {}
+    found: Json = {}
     for grid in grids:
         for index, reference in enumerate(grid.references):
             place = found
@@ -154,10 +159,10 @@ def _check_count(count: int) -> None:
 
 
 def _read(
-    work: Work, named: Sequence[Named], length_s: int, period: Period, budget: Budget
+    tx: Transaction, named: Sequence[Named], length_s: int, period: Period, budget: Budget
 ) -> list[Mapping[int, float]]:
     metrics = {one.metric["id"]: one.metric for one in named}
-    kept = series.read_rollups(work, list(metrics.values()), length_s, period, budget)
+    kept = series.read_rollups(tx, list(metrics.values()), length_s, period, budget)
     if period.resample_s:
         kept = {id_: series.resample(one, period.resample_s) for id_, one in kept.items()}
     budget.compute(sum(len(kept[one.metric["id"]]) for one in named))

@@ -10,11 +10,17 @@ from urllib.parse import urlsplit
 from sqlalchemy import ColumnElement, Table, delete, insert, select, true, update
 
 from atoll.failures import Failure, ForbiddenError, InvalidError
+from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.log import get_logger
 from atoll.sql.paging import Rows, read_page
+from atoll.sql.transaction import Caller
 from metering import model
-from metering.alarm_rules import (
+from metering.errors import AlarmMissingError
+from metering.measures.budget import Budget
+from metering.service import aggregates, metrics, resources, series
+from metering.service.aggregates import Filling, Named
+from metering.service.alarm_rules import (
     RULES,
     UNKNOWN,
     OfMetrics,
@@ -26,12 +32,8 @@ from metering.alarm_rules import (
     judge,
     leaves,
 )
-from metering.budget import Budget
-from metering.errors import AlarmMissingError
-from metering.service import aggregates, metrics, resources, series
-from metering.service.aggregates import Filling, Named
 from metering.service.series import Period
-from metering.service.work import Caller, Ref, Work
+from metering.service.transaction import Transaction
 
 ALARMS, CHANGES, CALLS = model.alarms, model.alarm_changes, model.alarm_calls
 CHANGES_MAX: Final = 200
@@ -47,34 +49,34 @@ LOG: Final = "log"
 log = get_logger()
 
 
-def seen(work: Work, table: Table) -> ColumnElement[bool]:
+def seen(tx: Transaction, table: Table) -> ColumnElement[bool]:
     """Return the condition of the alarms, or changes of them, that the caller sees."""
-    return true() if work.caller.is_admin else table.c.project_id == work.caller.project_id
+    return true() if tx.caller.is_admin else table.c.project_id == tx.caller.project_id
 
 
-def get(work: Work, alarm_id: str) -> Ref:
+def get(tx: Transaction, alarm_id: str) -> Json:
     """Return an alarm.
 
     Raises:
         AlarmMissingError: there is none that the caller sees.
     """
-    found = work.row(select(ALARMS).where(ALARMS.c.id == alarm_id, seen(work, ALARMS)))
+    found = tx.row(select(ALARMS).where(ALARMS.c.id == alarm_id, seen(tx, ALARMS)))
     if found is None:
         raise AlarmMissingError(alarm_id)
     return found
 
 
-def find(work: Work, table: Table, page: Page, *conditions: ColumnElement[bool]) -> Rows:
+def find(tx: Transaction, table: Table, page: Page, *conditions: ColumnElement[bool]) -> Rows:
     """Return a page of the alarms, or changes of them, that the caller sees."""
-    wanted = select(table).where(seen(work, table), *conditions)
-    return read_page(work.connection, wanted, table, page)
+    wanted = select(table).where(seen(tx, table), *conditions)
+    return read_page(tx.connection, wanted, table, page)
 
 
-def create(work: Work, told: Mapping[str, Any], hosts: Sequence[str]) -> Ref:
+def create(tx: Transaction, told: Mapping[str, Any], hosts: Sequence[str]) -> Json:
     """Make an alarm.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         told: its attributes, with its `rule` and `actions`.
         hosts: that alarms may call.
 
@@ -82,74 +84,74 @@ def create(work: Work, told: Mapping[str, Any], hosts: Sequence[str]) -> Ref:
         InvalidError: its rule or an action cannot be.
         ForbiddenError: it would be another project's.
     """
-    work.check_quota("alarms", ALARMS, "project_id")
+    tx.check_quota("alarms", ALARMS, "project_id")
     row = {
-        **_checked(work, told, hosts),
-        "id": work.new_id(),
+        **_checked(tx, told, hosts),
+        "id": tx.new_id(),
         "state_reason": "Not evaluated yet",
-        "state_timestamp": work.now(),
+        "state_timestamp": tx.now(),
     }
-    work.connection.execute(insert(ALARMS).values(row))
-    _note(work, row, "creation", {"name": row["name"], "type": row["type"], "rule": row["rule"]})
+    tx.connection.execute(insert(ALARMS).values(row))
+    _note(tx, row, "creation", {"name": row["name"], "type": row["type"], "rule": row["rule"]})
     return row
 
 
-def change(work: Work, alarm_id: str, told: Mapping[str, Any], hosts: Sequence[str]) -> Ref:
+def change(tx: Transaction, alarm_id: str, told: Mapping[str, Any], hosts: Sequence[str]) -> Json:
     """Replace the attributes of an alarm.
 
     Raises:
         InvalidError: its rule or an action cannot be.
         ForbiddenError: it would be another project's.
     """
-    old = get(work, alarm_id)
-    new = {**old, **_checked(work, told, hosts, old)}
+    old = get(tx, alarm_id)
+    new = {**old, **_checked(tx, told, hosts, old)}
     changed = {name: value for name, value in new.items() if value != old[name]}
     changed.pop("timestamp", None)
     if changed:
         is_it = ALARMS.c.id == alarm_id
-        work.connection.execute(update(ALARMS).where(is_it).values(new))
-        _note(work, new, "rule change", changed)
+        tx.connection.execute(update(ALARMS).where(is_it).values(new))
+        _note(tx, new, "rule change", changed)
     return new
 
 
-def remove(work: Work, alarm_id: str) -> None:
+def remove(tx: Transaction, alarm_id: str) -> None:
     """Delete an alarm. Its history stays for some time."""
-    alarm = get(work, alarm_id)
-    work.connection.execute(delete(ALARMS).where(ALARMS.c.id == alarm_id))
-    _note(work, alarm, "deletion", {"name": alarm["name"], "state": alarm["state"]})
+    alarm = get(tx, alarm_id)
+    tx.connection.execute(delete(ALARMS).where(ALARMS.c.id == alarm_id))
+    _note(tx, alarm, "deletion", {"name": alarm["name"], "state": alarm["state"]})
 
 
-def set_state(work: Work, alarm_id: str, state: str) -> None:
+def set_state(tx: Transaction, alarm_id: str, state: str) -> None:
     """Put an alarm into a state by hand; nobody is called."""
-    _transit(work, get(work, alarm_id), state, "Manually set via API")
+    _transit(tx, get(tx, alarm_id), state, "Manually set via API")
 
 
-def enabled_ids(work: Work) -> list[str]:
+def enabled_ids(tx: Transaction) -> list[str]:
     """Return the ids of the alarms that are to be judged."""
-    return list(work.connection.scalars(select(ALARMS.c.id).where(ALARMS.c.enabled)))
+    return list(tx.connection.scalars(select(ALARMS.c.id).where(ALARMS.c.enabled)))
 
 
-def judge_one(work: Work, alarm_id: str) -> tuple[Ref, str, str] | None:
+def judge_one(tx: Transaction, alarm_id: str) -> tuple[Json, str, str] | None:
     """Judge an alarm by its latest values; nothing is written.
 
     Returns:
         The alarm, its new state and the reason if it is to act; otherwise None.
     """
-    alarm = work.row(select(ALARMS).where(ALARMS.c.id == alarm_id, ALARMS.c.enabled))
+    alarm = tx.row(select(ALARMS).where(ALARMS.c.id == alarm_id, ALARMS.c.enabled))
     if alarm is None:
         return None
-    state, reason = _judge(work, alarm)
+    state, reason = _judge(tx, alarm)
     is_repeated = alarm["repeat_actions"] and alarm["actions"].get(state)
     return (alarm, state, reason) if state != alarm["state"] or is_repeated else None
 
 
-def act(work: Work, alarm: Ref, state: str, reason: str, hosts: Sequence[str]) -> None:
+def act(tx: Transaction, alarm: Json, state: str, reason: str, hosts: Sequence[str]) -> None:
     """Have an alarm get into a state, and call whom it is to call then."""
-    now = work.row(select(ALARMS).where(ALARMS.c.id == alarm["id"], ALARMS.c.enabled))
+    now = tx.row(select(ALARMS).where(ALARMS.c.id == alarm["id"], ALARMS.c.enabled))
     if now is None or now["rule"] != alarm["rule"]:
         return  # it was changed meanwhile, and is judged again soon
     if state != now["state"]:
-        _transit(work, now, state, reason)
+        _transit(tx, now, state, reason)
     body = {
         "alarm_id": now["id"],
         "alarm_name": now["name"],
@@ -163,7 +165,7 @@ def act(work: Work, alarm: Ref, state: str, reason: str, hosts: Sequence[str]) -
         if urlsplit(url).scheme == LOG:
             log.info("an alarm went off", **body)
         elif is_allowed(url, hosts):
-            work.connection.execute(insert(CALLS).values(url=url, body=body, due_ms=0))
+            tx.connection.execute(insert(CALLS).values(url=url, body=body, due_ms=0))
 
 
 def is_allowed(url: str, hosts: Sequence[str]) -> bool:
@@ -178,10 +180,10 @@ def is_allowed(url: str, hosts: Sequence[str]) -> bool:
         return False
 
 
-def _judge(work: Work, alarm: Ref) -> tuple[str, str]:
+def _judge(tx: Transaction, alarm: Json) -> tuple[str, str]:
     """Return the state that an alarm is in by its values, and why."""
     owner = Caller(user_id=alarm["user_id"], project_id=alarm["project_id"], is_admin=False)
-    mine = replace(work, caller=owner)
+    mine = replace(tx, caller=owner)
     states, reasons, budget = [], [], Budget()
     for told in leaves(alarm["rule"]):
         fields = dict(told)
@@ -199,44 +201,47 @@ def _judge(work: Work, alarm: Ref) -> tuple[str, str]:
     return join(alarm["rule"], iter(states)), "; ".join(reasons)[:255]
 
 
-def _values(work: Work, rule: Threshold, budget: Budget) -> list[float]:
+def _values(tx: Transaction, rule: Threshold, budget: Budget) -> list[float]:
     """Return the values that a rule compares, oldest first.
 
     Raises:
         Failure: a metric is missing, or does not keep them.
     """
     method, length_s = rule.aggregation_method, rule.granularity
-    start_s = work.moment.wall_ms // 1000 - length_s * (rule.evaluation_periods + 1)
+    start_s = tx.moment.wall_ms // 1000 - length_s * (rule.evaluation_periods + 1)
     period = Period(start_s=start_s, granularity_s=length_s)
     if isinstance(rule, OfResource):
-        resource = resources.get(work, rule.resource_type, rule.resource_id)
-        metric = metrics.get_named(work, resource, rule.metric)
-        return [value for _, _, value in series.read(work, metric, method, period, budget)]
+        resource = resources.get(tx, rule.resource_type, rule.resource_id)
+        metric = metrics.get_named(tx, resource, rule.metric)
+        return [value for _, _, value in series.read(tx, metric, method, period, budget)]
     named: Sequence[Named] = ()
     if isinstance(rule, OfMetrics):
         asked = [(one, method) for one in rule.metrics]
-        named = aggregates.by_id(work, asked)
+        named = aggregates.by_id(tx, asked)
     elif isinstance(rule, OfResources):
         asked = [(rule.metric, method)]
-        found = aggregates.by_search(work, rule.resource_type, rule.query, asked)
+        found = aggregates.by_search(tx, rule.resource_type, rule.query, asked)
         named = [one for _, one in found]
     if not named:
         return []
     tree = ["aggregate", method, ["metric", *map(list, asked)]]
     filling = Filling(needed_overlap=0.0)
-    (grid,) = aggregates.compute(work, tree, named, period, filling, budget)
+    (grid,) = aggregates.compute(tx, tree, named, period, filling, budget)
     return [row[0] for row in grid.rows]
 
 
 def _checked(
-    work: Work, told: Mapping[str, Any], hosts: Sequence[str], old: Mapping[str, Any] | None = None
-) -> Ref:
+    tx: Transaction,
+    told: Mapping[str, Any],
+    hosts: Sequence[str],
+    old: Mapping[str, Any] | None = None,
+) -> Json:
     """Return the columns that follow from what a request says."""
     owner = {
-        name: told[name] or (old or {}).get(name) or getattr(work.caller, name)
+        name: told[name] or (old or {}).get(name) or getattr(tx.caller, name)
         for name in ("project_id", "user_id")
     }
-    if not work.caller.is_admin and owner["project_id"] != work.caller.project_id:
+    if not tx.caller.is_admin and owner["project_id"] != tx.caller.project_id:
         raise ForbiddenError("Only administrators make alarms for other projects.")
     for urls in told["actions"].values():
         _check_actions(urls, hosts)
@@ -246,7 +251,7 @@ def _checked(
         **owner,
         "actions": told["actions"],
         "rule": check_rule(told["type"], told["rule"]),
-        "timestamp": work.now(),
+        "timestamp": tx.now(),
     }
 
 
@@ -262,26 +267,26 @@ def _check_actions(urls: Sequence[str], hosts: Sequence[str]) -> None:
             )
 
 
-def _transit(work: Work, alarm: Ref, state: str, reason: str) -> None:
-    values = {"state": state, "state_reason": reason, "state_timestamp": work.now()}
-    work.connection.execute(update(ALARMS).where(ALARMS.c.id == alarm["id"]).values(values))
-    _note(work, alarm, "state transition", {"state": state, "transition_reason": reason})
+def _transit(tx: Transaction, alarm: Json, state: str, reason: str) -> None:
+    values = {"state": state, "state_reason": reason, "state_timestamp": tx.now()}
+    tx.connection.execute(update(ALARMS).where(ALARMS.c.id == alarm["id"]).values(values))
+    _note(tx, alarm, "state transition", {"state": state, "transition_reason": reason})
 
 
-def _note(work: Work, alarm: Ref, type_: str, detail: Mapping[str, Any]) -> None:
+def _note(tx: Transaction, alarm: Json, type_: str, detail: Mapping[str, Any]) -> None:
     """Keep what became of an alarm."""
     row = {
-        "id": work.new_id(),
+        "id": tx.new_id(),
         "alarm_id": alarm["id"],
         "type": type_,
         "detail": dict(detail),
         "project_id": alarm["project_id"],
-        "user_id": work.caller.user_id,
-        "timestamp": work.now(),
+        "user_id": tx.caller.user_id,
+        "timestamp": tx.now(),
     }
-    work.connection.execute(insert(CHANGES).values(row))
+    tx.connection.execute(insert(CHANGES).values(row))
     mine = CHANGES.c.alarm_id == alarm["id"]
     newest = select(CHANGES.c.timestamp).where(mine).order_by(CHANGES.c.timestamp.desc())
-    if oldest := work.row(newest.offset(CHANGES_MAX).limit(1)):
+    if oldest := tx.row(newest.offset(CHANGES_MAX).limit(1)):
         is_old = CHANGES.c.timestamp <= oldest["timestamp"]
-        work.connection.execute(delete(CHANGES).where(mine, is_old))
+        tx.connection.execute(delete(CHANGES).where(mine, is_old))

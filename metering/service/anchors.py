@@ -1,4 +1,4 @@
-"""Where each boot stands on the axis of time, as the tables keep it; see `metering.axis`."""
+"""Stores the offset of each boot in `metering.service.monotonic_time`."""
 
 from __future__ import annotations
 
@@ -6,43 +6,43 @@ from sqlalchemy import insert, select, update
 
 from atoll.world import Moment
 from metering import model
-from metering.axis import Anchor, first
-from metering.service.work import Work
+from metering.service.monotonic_time import Anchor, first
+from metering.service.transaction import Transaction
 
 ANCHORS = model.anchors
 
 
-def present(work: Work) -> Anchor:
+def present(tx: Transaction) -> Anchor:
     """Return the anchor of this transaction's moment."""
-    own, newest = _find(work, work.moment.boot)
+    own, newest = _find(tx, tx.moment.boot)
     latest = own or newest
-    return first(work.moment) if latest is None else latest.follow(work.moment)
+    return first(tx.moment) if latest is None else latest.follow(tx.moment)
 
 
-def advance(work: Work) -> Anchor:
+def advance(tx: Transaction) -> Anchor:
     """Return the anchor of this transaction's moment, and keep it."""
-    anchor = present(work)
+    anchor = present(tx)
     row = {
         "wall_ms": anchor.moment.wall_ms,
         "steady_ms": anchor.moment.steady_ms,
         "axis_ms": anchor.axis_ms,
     }
-    boot = work.moment.boot
+    boot = tx.moment.boot
     is_it = ANCHORS.c.boot == boot
-    if not work.connection.execute(update(ANCHORS).where(is_it).values(row)).rowcount:
-        work.connection.execute(insert(ANCHORS).values(boot=boot, **row))
+    if not tx.connection.execute(update(ANCHORS).where(is_it).values(row)).rowcount:
+        tx.connection.execute(insert(ANCHORS).values(boot=boot, **row))
     return anchor
 
 
-def place(work: Work, now: Anchor, moment: Moment) -> int:
+def place(tx: Transaction, now: Anchor, moment: Moment) -> int:
     """Return the place on the axis of a moment that was told; none is in the future."""
-    own, _ = _find(work, moment.boot)
+    own, _ = _find(tx, moment.boot)
     return min(now.axis_ms, (own or now).place(moment))
 
 
-def _find(work: Work, boot: str) -> tuple[Anchor | None, Anchor | None]:
+def _find(tx: Transaction, boot: str) -> tuple[Anchor | None, Anchor | None]:
     """Return the anchor of a boot, and the newest of all."""
-    rows = work.rows(select(ANCHORS).order_by(ANCHORS.c.axis_ms))
+    rows = tx.rows(select(ANCHORS).order_by(ANCHORS.c.axis_ms))
     found = {
         row["boot"]: Anchor(Moment(row["wall_ms"], row["steady_ms"], row["boot"]), row["axis_ms"])
         for row in rows

@@ -14,7 +14,7 @@ from sqlalchemy import select
 
 from atoll.usage import Usage
 from metering import model
-from metering.service.work import Work, chunks, is_counted, resource_id_of
+from metering.service.transaction import Transaction, chunks, is_counted, resource_id_of
 
 ALIAS_PREFIX: Final = "a11a5000"
 _CHOSEN_BY_USERS: Final = frozenset({"image"})
@@ -27,7 +27,7 @@ def alias_of(owner: str, name: str) -> str:
     return ALIAS_PREFIX + str(uuid5(_NAMESPACE, f"{owner}\0{name}"))[len(ALIAS_PREFIX) :]
 
 
-def counted_ids(work: Work, usages: list[Usage]) -> list[str]:
+def counted_ids(tx: Transaction, usages: list[Usage]) -> list[str]:
     """Return the id of the resource, and so of the tally, under which each thing is counted."""
     pairs = [(resource_id_of(one.id), alias_of(one.kind, one.id)) for one in usages]
     tallies, table = model.tallies, model.resources
@@ -35,9 +35,9 @@ def counted_ids(work: Work, usages: list[Usage]) -> list[str]:
     holders: dict[str, str | None] = {}  # the id in its service; None for a tenant's resource
     for ids in chunks([id_ for pair in pairs for id_ in pair]):
         found = select(tallies.c.resource_id, tallies.c.kind).where(tallies.c.resource_id.in_(ids))
-        kinds.update((row.resource_id, row.kind) for row in work.connection.execute(found))
+        kinds.update((row.resource_id, row.kind) for row in tx.connection.execute(found))
         columns = table.c["id", "original_resource_id", "created_by_user_id"]
-        for row in work.rows(select(*columns).where(table.c.id.in_(ids))):
+        for row in tx.rows(select(*columns).where(table.c.id.in_(ids))):
             holders[row["id"]] = row["original_resource_id"] if is_counted(row) else None
 
     def is_free(usage: Usage, id_: str) -> bool:

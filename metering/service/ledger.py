@@ -13,11 +13,12 @@ from typing import Any, Final, NamedTuple
 
 from sqlalchemy import Connection, delete, func, insert, select, update
 
+from atoll.json_types import Json
 from metering import model
-from metering.readings import READINGS_MAX, Batch, Reading, Signer
 from metering.service import rollups
 from metering.service.rollups import Measure
-from metering.service.work import Ref, Work, chunks, metric_id_of
+from metering.service.transaction import Transaction, chunks, metric_id_of
+from metering.usage.readings import READINGS_MAX, Batch, Reading, Signer
 
 READINGS, BATCHES, TOTALS = model.readings, model.batches, model.totals
 HOUR_MS: Final = 3_600_000
@@ -44,28 +45,28 @@ class Total(NamedTuple):
 
 
 def write(
-    work: Work, signer: Signer, entries: Sequence[Entry], granularities: Sequence[int]
+    tx: Transaction, signer: Signer, entries: Sequence[Entry], granularities: Sequence[int]
 ) -> None:
     """Keep what was counted.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         signer: seals the batches.
         entries: none of them spans two months.
         granularities: lengths of the periods for which rollups are kept, in seconds.
     """
-    previous = last_batch(work.connection)
+    previous = last_batch(tx.connection)
     for some in chunks(list(entries), READINGS_MAX):
         first = previous.last + 1 if previous else 1
         readings = [Reading(first + index, *entry) for index, entry in enumerate(some)]
-        previous = signer.seal(previous, readings, work.moment.wall_ms)
-        work.connection.execute(insert(READINGS), [_columns(one) for one in readings])
-        work.connection.execute(insert(BATCHES).values(_columns(previous)))
+        previous = signer.seal(previous, readings, tx.moment.wall_ms)
+        tx.connection.execute(insert(READINGS), [_columns(one) for one in readings])
+        tx.connection.execute(insert(BATCHES).values(_columns(previous)))
     if entries:
-        _add_totals(work.connection, sum_up(entries))
+        _add_totals(tx.connection, sum_up(entries))
         measures = list(measures_of(entries))
         kept = dict.fromkeys({one.metric_id for one in measures}, granularities)
-        rollups.add(work.connection, measures, kept)
+        rollups.add(tx.connection, measures, kept)
 
 
 def sum_up(entries: Iterable[Entry | Reading]) -> dict[Total, int]:
@@ -145,7 +146,7 @@ def _add_totals(connection: Connection, sums: Mapping[Total, int]) -> None:
         near = select(TOTALS).where(TOTALS.c.project_id.in_(projects), TOTALS.c.month.in_(months))
         old = {Total(*row[:3]): int(row.amount) for row in connection.execute(near)}
         for total in some:
-            row: Ref = {**total._asdict(), "amount": str(old.get(total, 0) + sums[total])}
+            row: Json = {**total._asdict(), "amount": str(old.get(total, 0) + sums[total])}
             if total in old:
                 is_it = [TOTALS.c[name] == value for name, value in total._asdict().items()]
                 connection.execute(update(TOTALS).where(*is_it).values(row))

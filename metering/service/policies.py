@@ -9,11 +9,12 @@ from typing import Any, Final
 from sqlalchemy import delete, insert, select, update
 
 from atoll.failures import ConflictError, InvalidError
+from atoll.json_types import Json
 from metering import model
 from metering.errors import MissingError, TakenError
-from metering.rollup import METHODS
-from metering.service.work import Ref, Work
-from metering.times import read_duration_s, show_duration
+from metering.measures.rollup import METHODS
+from metering.measures.times import read_duration_s, show_duration
+from metering.service.transaction import Transaction
 
 KIND: Final = "Archive policy"
 RULE: Final = "Archive policy rule"
@@ -33,9 +34,9 @@ DEFAULTS: Final[Mapping[str, Sequence[tuple[int, int]]]] = {
 """Name → (granularity in seconds, points) of the policies that a new cloud has."""
 
 
-def prepare(work: Work) -> None:
+def prepare(tx: Transaction) -> None:
     """Make the first policies, and the rule that lets metrics without a policy have one."""
-    there = {row["name"] for row in work.rows(select(model.policies.c.name))}
+    there = {row["name"] for row in tx.rows(select(model.policies.c.name))}
     new = [
         {
             "name": name,
@@ -47,30 +48,30 @@ def prepare(work: Work) -> None:
         if name not in there
     ]
     if new:
-        work.connection.execute(insert(model.policies), new)
+        tx.connection.execute(insert(model.policies), new)
     if not there:
         rule = {"name": "default", "metric_pattern": "*", "archive_policy_name": "low"}
-        work.connection.execute(insert(model.rules).values(rule))
+        tx.connection.execute(insert(model.rules).values(rule))
 
 
-def get(work: Work, name: str) -> Ref:
+def get(tx: Transaction, name: str) -> Json:
     """Return a policy.
 
     Raises:
         MissingError: there is none.
     """
-    found = work.row(select(model.policies).where(model.policies.c.name == name))
+    found = tx.row(select(model.policies).where(model.policies.c.name == name))
     if found is None:
         raise MissingError(KIND, name)
     return found
 
 
-def list_all(work: Work) -> list[Ref]:
+def list_all(tx: Transaction) -> list[Json]:
     """Return all policies."""
-    return work.rows(select(model.policies).order_by(model.policies.c.name))
+    return tx.rows(select(model.policies).order_by(model.policies.c.name))
 
 
-def create(work: Work, told: Mapping[str, Any]) -> Ref:
+def create(tx: Transaction, told: Mapping[str, Any]) -> Json:
     """Make a policy.
 
     Raises:
@@ -83,19 +84,19 @@ def create(work: Work, told: Mapping[str, Any]) -> Ref:
         "definition": _definition(told["definition"]),
         "aggregation_methods": _methods(told["aggregation_methods"]),
     }
-    if work.row(select(model.policies.c.name).where(model.policies.c.name == row["name"])):
+    if tx.row(select(model.policies.c.name).where(model.policies.c.name == row["name"])):
         raise TakenError(KIND, row["name"])
-    work.connection.execute(insert(model.policies).values(row))
+    tx.connection.execute(insert(model.policies).values(row))
     return row
 
 
-def change(work: Work, name: str, definition: Sequence[Mapping[str, Any]]) -> Ref:
+def change(tx: Transaction, name: str, definition: Sequence[Mapping[str, Any]]) -> Json:
     """Change how many periods a policy keeps; the periods stay as long as they are.
 
     Raises:
         InvalidError: they would not.
     """
-    policy, new = get(work, name), _definition(definition)
+    policy, new = get(tx, name), _definition(definition)
     problem = ""
     if len(new) != len(policy["definition"]):
         problem = "Cannot add or drop granularities"
@@ -105,25 +106,25 @@ def change(work: Work, name: str, definition: Sequence[Mapping[str, Any]]) -> Re
     if problem:
         raise InvalidError(f"{KIND} {name} does not support change: {problem}")
     is_it = model.policies.c.name == name
-    work.connection.execute(update(model.policies).where(is_it).values(definition=new))
+    tx.connection.execute(update(model.policies).where(is_it).values(definition=new))
     return {**policy, "definition": new}
 
 
-def remove(work: Work, name: str) -> None:
+def remove(tx: Transaction, name: str) -> None:
     """Delete a policy.
 
     Raises:
         MissingError: there is none.
         ConflictError: a metric or a rule needs it.
     """
-    get(work, name)
+    get(tx, name)
     for table in (model.metrics, model.rules):
-        if name == USAGE or work.row(select(table).where(table.c.archive_policy_name == name)):
+        if name == USAGE or tx.row(select(table).where(table.c.archive_policy_name == name)):
             raise ConflictError(f"{KIND} {name} is still in use")
-    work.connection.execute(delete(model.policies).where(model.policies.c.name == name))
+    tx.connection.execute(delete(model.policies).where(model.policies.c.name == name))
 
 
-def show(policy: Ref) -> Ref:
+def show(policy: Json) -> Json:
     """Return a policy as Gnocchi shows it."""
     definition = [
         {
@@ -136,78 +137,78 @@ def show(policy: Ref) -> Ref:
     return {**policy, "definition": definition}
 
 
-def granularities(policy: Ref) -> list[int]:
+def granularities(policy: Json) -> list[int]:
     """Return the lengths of the periods that a policy keeps, in seconds."""
     return [granularity_s for granularity_s, _ in policy["definition"]]
 
 
-def list_rules(work: Work) -> list[Ref]:
+def list_rules(tx: Transaction) -> list[Json]:
     """Return all rules, those with the longest patterns first, as they are tried."""
-    found = work.rows(select(model.rules))
+    found = tx.rows(select(model.rules))
     return sorted(found, key=lambda rule: (-len(rule["metric_pattern"]), rule["name"]))
 
 
-def get_rule(work: Work, name: str) -> Ref:
+def get_rule(tx: Transaction, name: str) -> Json:
     """Return a rule.
 
     Raises:
         MissingError: there is none.
     """
-    found = work.row(select(model.rules).where(model.rules.c.name == name))
+    found = tx.row(select(model.rules).where(model.rules.c.name == name))
     if found is None:
         raise MissingError(RULE, name)
     return found
 
 
-def create_rule(work: Work, rule: Ref) -> Ref:
+def create_rule(tx: Transaction, rule: Json) -> Json:
     """Make a rule.
 
     Raises:
         TakenError: there is one of that name.
         InvalidError: there is no such policy.
     """
-    if work.row(select(model.rules.c.name).where(model.rules.c.name == rule["name"])):
+    if tx.row(select(model.rules.c.name).where(model.rules.c.name == rule["name"])):
         raise TakenError(RULE, rule["name"])
-    _check_policy(work, rule["archive_policy_name"])
-    work.connection.execute(insert(model.rules).values(rule))
+    _check_policy(tx, rule["archive_policy_name"])
+    tx.connection.execute(insert(model.rules).values(rule))
     return rule
 
 
-def rename_rule(work: Work, name: str, new: str) -> Ref:
+def rename_rule(tx: Transaction, name: str, new: str) -> Json:
     """Give a rule another name.
 
     Raises:
         MissingError: there is none.
         InvalidError: another rule has that name.
     """
-    rule = get_rule(work, name)
-    if work.row(select(model.rules.c.name).where(model.rules.c.name == new)):
+    rule = get_rule(tx, name)
+    if tx.row(select(model.rules.c.name).where(model.rules.c.name == new)):
         reason = f"{RULE} {new} already exists."
         raise InvalidError(f"{RULE} {name} does not support change: {reason}")
-    work.connection.execute(update(model.rules).where(model.rules.c.name == name).values(name=new))
+    tx.connection.execute(update(model.rules).where(model.rules.c.name == name).values(name=new))
     return {**rule, "name": new}
 
 
-def remove_rule(work: Work, name: str) -> None:
+def remove_rule(tx: Transaction, name: str) -> None:
     """Delete a rule.
 
     Raises:
         MissingError: there is none.
     """
-    get_rule(work, name)
-    work.connection.execute(delete(model.rules).where(model.rules.c.name == name))
+    get_rule(tx, name)
+    tx.connection.execute(delete(model.rules).where(model.rules.c.name == name))
 
 
-def policy_of(work: Work, metric: str, wanted: str | None) -> str:
+def policy_of(tx: Transaction, metric: str, wanted: str | None) -> str:
     """Return the policy of a new metric: the one that is asked for, or what a rule says.
 
     Raises:
         InvalidError: there is no such policy, or no rule for such a name.
     """
     if wanted is not None:
-        _check_policy(work, wanted)
+        _check_policy(tx, wanted)
         return wanted
-    for rule in list_rules(work):
+    for rule in list_rules(tx):
         if fnmatchcase(metric, rule["metric_pattern"]):
             return str(rule["archive_policy_name"])
     raise InvalidError(
@@ -216,8 +217,8 @@ def policy_of(work: Work, metric: str, wanted: str | None) -> str:
     )
 
 
-def _check_policy(work: Work, name: str) -> None:
-    if work.row(select(model.policies.c.name).where(model.policies.c.name == name)) is None:
+def _check_policy(tx: Transaction, name: str) -> None:
+    if tx.row(select(model.policies.c.name).where(model.policies.c.name == name)) is None:
         raise InvalidError(f"{KIND} {name} does not exist")
 
 

@@ -8,14 +8,15 @@ from typing import Any, Final
 from sqlalchemy import ColumnElement, delete, insert, select, true, update
 
 from atoll.failures import ForbiddenError, InvalidError
+from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.sql.paging import Rows, read_page
 from metering import model
 from metering.errors import CountedError, MissingError, NotYoursError, TakenError
+from metering.measures.times import read_time_s, show_time_us
 from metering.service import metrics, types
 from metering.service.identifiers import ALIAS_PREFIX, alias_of
-from metering.service.work import Ref, Work, creator_of, is_counted, resource_id_of
-from metering.times import read_time_s, show_time_us
+from metering.service.transaction import Transaction, creator_of, is_counted, resource_id_of
 
 KIND: Final = "Resource"
 RESOURCES = model.resources
@@ -26,18 +27,18 @@ _OWN: Final = ("project_id", "user_id", *_TIMES)
 """What a client may say of any resource."""
 
 
-def get(work: Work, type_: str, name: str) -> Ref:
+def get(tx: Transaction, type_: str, name: str) -> Json:
     """Return a resource that the caller sees, by its id or by what its creator calls it.
 
     Raises:
         MissingError: there is none of this type.
     """
     if type_ != types.GENERIC:
-        types.get(work, type_)
-    named = resource_id_of(name, creator_of(work.caller))
+        types.get(tx, type_)
+    named = resource_id_of(name, creator_of(tx.caller))
     is_cloud_owned = RESOURCES.c.created_by_user_id == ""
     ways = (
-        RESOURCES.c.id == alias_of(work.caller.project_id, named),
+        RESOURCES.c.id == alias_of(tx.caller.project_id, named),
         RESOURCES.c.id == named,
         is_cloud_owned & (RESOURCES.c.id == resource_id_of(name)),
         is_cloud_owned
@@ -45,7 +46,7 @@ def get(work: Work, type_: str, name: str) -> Ref:
         & (RESOURCES.c.original_resource_id == name),
     )
     for is_it in ways:
-        if found := work.row(select(RESOURCES).where(is_it, of_type(type_), work.sees(RESOURCES))):
+        if found := tx.row(select(RESOURCES).where(is_it, of_type(type_), tx.sees(RESOURCES))):
             return found
     raise MissingError(KIND, named)
 
@@ -55,22 +56,22 @@ def of_type(type_: str) -> ColumnElement[bool]:
     return true() if type_ == types.GENERIC else RESOURCES.c.type == type_
 
 
-def find(work: Work, type_: str, page: Page, *conditions: ColumnElement[bool]) -> Rows:
+def find(tx: Transaction, type_: str, page: Page, *conditions: ColumnElement[bool]) -> Rows:
     """Return a page of the resources that the caller sees.
 
     Raises:
         MissingError: there is no such type.
     """
-    types.get(work, type_)
-    wanted = select(RESOURCES).where(of_type(type_), work.sees(RESOURCES), *conditions)
-    return read_page(work.connection, wanted, RESOURCES, page)
+    types.get(tx, type_)
+    wanted = select(RESOURCES).where(of_type(type_), tx.sees(RESOURCES), *conditions)
+    return read_page(tx.connection, wanted, RESOURCES, page)
 
 
-def create(work: Work, type_: str, told: Mapping[str, Any]) -> Ref:
+def create(tx: Transaction, type_: str, told: Mapping[str, Any]) -> Json:
     """Make a resource, with its metrics.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         type_: its type.
         told: its `id`, attributes, and `metrics`: name → id, or what a new one is to be.
 
@@ -79,99 +80,99 @@ def create(work: Work, type_: str, told: Mapping[str, Any]) -> Ref:
         ForbiddenError: it would be another project's.
         TakenError: there is one of that id.
     """
-    kind = types.get(work, type_)
+    kind = types.get(tx, type_)
     name = told.get("id")
     if not isinstance(name, str) or not name or len(name) > 255 or "/" in name:
         raise InvalidError("Invalid input: a resource has an id of 1 to 255 letters, without '/'.")
-    resource_id = _new_id(work, name)
-    work.check_quota("resources", RESOURCES)
-    own, attributes = _split(work, told)
+    resource_id = _new_id(tx, name)
+    tx.check_quota("resources", RESOURCES)
+    own, attributes = _split(tx, told)
     row = {
         "id": resource_id,
         "type": type_,
         "original_resource_id": name,
         "project_id": None,
         "user_id": None,
-        "started_at": work.now_us,
+        "started_at": tx.now_us,
         "ended_at": None,
         **own,
-        "revision_start": work.now_us,
-        **work.created(),
+        "revision_start": tx.now_us,
+        **tx.created(),
         "attributes": types.fill(kind, attributes),
     }
     _check_times(row)
-    work.connection.execute(insert(RESOURCES).values(row))
-    set_metrics(work, row, told.get("metrics") or {})
+    tx.connection.execute(insert(RESOURCES).values(row))
+    set_metrics(tx, row, told.get("metrics") or {})
     return row
 
 
-def _new_id(work: Work, name: str) -> str:
+def _new_id(tx: Transaction, name: str) -> str:
     """Return the id of a new resource: an alias, if another project holds the one it asks for.
 
     Raises:
         TakenError: the caller sees a resource of that id.
     """
-    own = resource_id_of(name, creator_of(work.caller))
-    alias = alias_of(work.caller.project_id, own)
+    own = resource_id_of(name, creator_of(tx.caller))
+    alias = alias_of(tx.caller.project_id, own)
     ids = select(RESOURCES.c.id)
-    if work.row(ids.where(RESOURCES.c.id.in_((own, alias)), work.sees(RESOURCES))):
+    if tx.row(ids.where(RESOURCES.c.id.in_((own, alias)), tx.sees(RESOURCES))):
         raise TakenError(KIND, name)
-    is_held = own.startswith(ALIAS_PREFIX) or work.row(ids.where(RESOURCES.c.id == own))
+    is_held = own.startswith(ALIAS_PREFIX) or tx.row(ids.where(RESOURCES.c.id == own))
     return alias if is_held else own
 
 
-def change(work: Work, resource: Ref, told: Mapping[str, Any]) -> Ref:
+def change(tx: Transaction, resource: Json, told: Mapping[str, Any]) -> Json:
     """Change attributes of a resource; what it was is kept as an earlier revision.
 
     Raises:
         InvalidError: an attribute cannot be.
         CountedError: it is the cloud's own.
     """
-    check_change(work, resource)
-    own, attributes = _split(work, told)
-    kind = types.get(work, resource["type"])
+    check_change(tx, resource)
+    own, attributes = _split(tx, told)
+    kind = types.get(tx, resource["type"])
     filled = types.fill(kind, attributes, resource["attributes"])
     new = {**resource, **own, "attributes": filled}
     _check_times(new)
-    old_metrics = metrics.names_of(work, [resource["id"]])[resource["id"]]
+    old_metrics = metrics.names_of(tx, [resource["id"]])[resource["id"]]
     if told.get("metrics") is not None:
         wanted = told["metrics"]
         _check_metrics(wanted)
         gone = [name for name in old_metrics if name not in wanted]
         for name in gone:
-            metrics.remove(work, metrics.get_named(work, resource, name))
-        set_metrics(work, resource, {k: v for k, v in wanted.items() if v != old_metrics.get(k)})
+            metrics.remove(tx, metrics.get_named(tx, resource, name))
+        set_metrics(tx, resource, {k: v for k, v in wanted.items() if v != old_metrics.get(k)})
     if new != resource:
-        new = revise(work, resource, new, old_metrics)
+        new = revise(tx, resource, new, old_metrics)
     return new
 
 
-def revise(work: Work, old: Ref, new: Ref, old_metrics: Mapping[str, str]) -> Ref:
+def revise(tx: Transaction, old: Json, new: Json, old_metrics: Mapping[str, str]) -> Json:
     """Keep what a resource was, and replace it by what it is now."""
-    new = {**new, "revision_start": max(work.now_us, old["revision_start"] + 1)}
+    new = {**new, "revision_start": max(tx.now_us, old["revision_start"] + 1)}
     table = model.revisions
     content = {**old, "metrics": dict(old_metrics)}
     row = {"resource_id": old["id"], "revision_end": new["revision_start"], "content": content}
-    work.connection.execute(insert(table).values(row))
+    tx.connection.execute(insert(table).values(row))
     mine = table.c.resource_id == old["id"]
     numbers = select(table.c.number).where(mine).order_by(table.c.number.desc())
-    if oldest := work.row(numbers.offset(REVISIONS_MAX).limit(1)):
-        work.connection.execute(delete(table).where(mine, table.c.number <= oldest["number"]))
-    work.connection.execute(update(RESOURCES).where(RESOURCES.c.id == old["id"]).values(new))
+    if oldest := tx.row(numbers.offset(REVISIONS_MAX).limit(1)):
+        tx.connection.execute(delete(table).where(mine, table.c.number <= oldest["number"]))
+    tx.connection.execute(update(RESOURCES).where(RESOURCES.c.id == old["id"]).values(new))
     return new
 
 
-def remove(work: Work, resource: Ref) -> None:
+def remove(tx: Transaction, resource: Json) -> None:
     """Delete a resource with its metrics.
 
     Raises:
         CountedError: it is the cloud's own.
     """
-    check_change(work, resource)
-    work.connection.execute(delete(RESOURCES).where(RESOURCES.c.id == resource["id"]))
+    check_change(tx, resource)
+    tx.connection.execute(delete(RESOURCES).where(RESOURCES.c.id == resource["id"]))
 
 
-def check_change(work: Work, resource: Ref) -> None:
+def check_change(tx: Transaction, resource: Json) -> None:
     """See that the caller may change a resource that they see.
 
     Raises:
@@ -180,11 +181,11 @@ def check_change(work: Work, resource: Ref) -> None:
     """
     if is_counted(resource):
         raise CountedError(KIND, resource["original_resource_id"])
-    if not work.may_change(resource):
+    if not tx.may_change(resource):
         raise NotYoursError(KIND, resource["id"])
 
 
-def set_metrics(work: Work, resource: Ref, wanted: Mapping[str, Any]) -> None:
+def set_metrics(tx: Transaction, resource: Json, wanted: Mapping[str, Any]) -> None:
     """Give a resource metrics: by name, the id of one that is there, or what it is to be.
 
     Raises:
@@ -194,34 +195,34 @@ def set_metrics(work: Work, resource: Ref, wanted: Mapping[str, Any]) -> None:
     _check_metrics(wanted)
     for name, told in wanted.items():
         if isinstance(told, str):
-            metrics.adopt(work, resource["id"], name, told)
+            metrics.adopt(tx, resource["id"], name, told)
         else:
-            metrics.create(work, {**told, "name": name}, resource["id"])
+            metrics.create(tx, {**told, "name": name}, resource["id"])
 
 
-def history(work: Work, resource: Ref) -> list[Ref]:
+def history(tx: Transaction, resource: Json) -> list[Json]:
     """Return all that is kept of what a resource was, oldest first, and what it is."""
     table = model.revisions
     old = select(table).where(table.c.resource_id == resource["id"]).order_by(table.c.number)
     shown = [
         _show(row["content"], row["content"]["metrics"], row["revision_end"])
         | row["content"]["attributes"]
-        for row in work.rows(old)
+        for row in tx.rows(old)
     ]
-    return [*shown, *show(work, [resource])]
+    return [*shown, *show(tx, [resource])]
 
 
-def show(work: Work, rows: Iterable[Ref], type_: str = "") -> list[Ref]:
+def show(tx: Transaction, rows: Iterable[Json], type_: str = "") -> list[Json]:
     """Return resources as Gnocchi shows them, with their metrics.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         rows: the resources.
         type_: whose attributes are shown; by default those of each resource's own.
     """
     rows = list(rows)
-    named = metrics.names_of(work, [row["id"] for row in rows])
-    kinds = types.all_by_name(work)
+    named = metrics.names_of(tx, [row["id"] for row in rows])
+    kinds = types.all_by_name(tx)
     return [
         _show(row, named[row["id"]], None)
         | types.shown(kinds[type_ or row["type"]], row["attributes"])
@@ -229,7 +230,7 @@ def show(work: Work, rows: Iterable[Ref], type_: str = "") -> list[Ref]:
     ]
 
 
-def _show(row: Ref, named: Mapping[str, str], revision_end: int | None) -> Ref:
+def _show(row: Json, named: Mapping[str, str], revision_end: int | None) -> Json:
     return {
         "id": row["id"],
         "type": row["type"],
@@ -245,9 +246,9 @@ def _show(row: Ref, named: Mapping[str, str], revision_end: int | None) -> Ref:
     }
 
 
-def _split(work: Work, told: Mapping[str, Any]) -> tuple[Ref, Ref]:
+def _split(tx: Transaction, told: Mapping[str, Any]) -> tuple[Json, Json]:
     """Return what a request says of any resource, and the attributes of its type."""
-    own: Ref = {}
+    own: Json = {}
     for name in _OWN:
         if name not in told:
             continue
@@ -255,15 +256,15 @@ def _split(work: Work, told: Mapping[str, Any]) -> tuple[Ref, Ref]:
         if value is not None and not (isinstance(value, str) and len(value) <= 255):
             raise InvalidError(f"Invalid input: {name} must be a text of at most 255 letters.")
         if name in _TIMES and value is not None:
-            value = round(read_time_s(value, work.moment.wall_ms / 1000) * 1_000_000)
+            value = round(read_time_s(value, tx.moment.wall_ms / 1000) * 1_000_000)
         own[name] = value
-    if not work.caller.is_admin and own.get("project_id") not in (None, work.caller.project_id):
+    if not tx.caller.is_admin and own.get("project_id") not in (None, tx.caller.project_id):
         raise ForbiddenError("Only administrators can assign a resource to another project.")
     rest = {name: value for name, value in told.items() if name not in (*_OWN, "id", "metrics")}
     return own, rest
 
 
-def _check_times(row: Ref) -> None:
+def _check_times(row: Json) -> None:
     if row["started_at"] is None:
         raise InvalidError("Invalid input: started_at cannot be null.")
     if row["ended_at"] is not None and row["ended_at"] < row["started_at"]:
@@ -288,12 +289,12 @@ def _check_metrics(wanted: Any) -> None:
         )
 
 
-def delete_many(work: Work, found: Sequence[Ref]) -> int:
+def delete_many(tx: Transaction, found: Sequence[Json]) -> int:
     """Delete resources; return how many.
 
     Raises:
         CountedError: one is the cloud's own. Then all stay.
     """
     for resource in found:
-        remove(work, resource)
+        remove(tx, resource)
     return len(found)

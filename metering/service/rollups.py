@@ -9,9 +9,9 @@ from typing import NamedTuple
 from sqlalchemy import Connection, and_, bindparam, delete, func, insert, select, update
 
 from metering import model
-from metering.budget import Budget
-from metering.rollup import Rollup, join, of_measure
-from metering.service.work import chunks
+from metering.measures.budget import Budget
+from metering.measures.rollup import Rollup, join, of_measure
+from metering.service.transaction import chunks
 
 ROLLUPS = model.rollups
 METRICS_MAX = 500
@@ -27,10 +27,9 @@ class Measure(NamedTuple):
     """A measure of a metric.
 
     Attributes:
-        metric_id: of the metric.
         at_ms: when, since 1970.
         value: what was measured.
-        weight: see `metering.rollup`.
+        weight: see `metering.measures.rollup`.
     """
 
     metric_id: str
@@ -55,7 +54,6 @@ def add(
     """Add measures to the rollups of their metrics.
 
     Args:
-        connection: of the transaction.
         measures: of any metrics and times.
         granularities: id of a metric → lengths of the periods that are kept, in seconds.
     """
@@ -103,7 +101,6 @@ def read(
     """Return the rollups of metrics, each with the second at which its period begins.
 
     Args:
-        connection: of the transaction.
         metric_ids: ids of the metrics.
         granularity_s: length of the periods.
         start_s: leaves out periods that end before it.
@@ -140,7 +137,6 @@ def trim(
     measure in the future makes nothing expire.
 
     Args:
-        connection: of the transaction.
         policy: name of the policy.
         kept: granularity in seconds → number of periods.
         now_s: the present.
@@ -179,7 +175,6 @@ def drop_old(
     """Drop what is too old of some metrics that always have measures of the present.
 
     Args:
-        connection: of the transaction.
         policy: name of the metrics' archive policy.
         kept: granularity in seconds → number of periods.
         now_s: the present.

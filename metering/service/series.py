@@ -7,13 +7,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from metering.budget import Budget
+from atoll.json_types import Json
 from metering.errors import MissingError
-from metering.rollup import METHODS, Rollup, join, join_all
+from metering.measures.budget import Budget
+from metering.measures.rollup import METHODS, Rollup, join, join_all
 from metering.service import policies, rollups
-from metering.service.counting import TALLIES, pending
+from metering.service.counters import TALLIES, pending
 from metering.service.ledger import measures_of
-from metering.service.work import Ref, Work, chunks, is_counted
+from metering.service.transaction import Transaction, chunks, is_counted
 
 Point: TypeAlias = tuple[int, float]
 """When a period begins, in seconds since 1970, and its value."""
@@ -39,7 +40,7 @@ class Period:
 
 
 def read(
-    work: Work, metric: Ref, method: str, period: Period, budget: Budget | None = None
+    tx: Transaction, metric: Json, method: str, period: Period, budget: Budget | None = None
 ) -> list[tuple[int, int, float]]:
     """Return a metric's values: when a period begins, its length, and the value.
 
@@ -48,12 +49,12 @@ def read(
         InvalidError: they exceed the budget.
     """
     budget = budget or Budget()
-    policy = policies.get(work, metric["archive_policy_name"])
+    policy = policies.get(tx, metric["archive_policy_name"])
     check_method(metric, policy, method, period.granularity_s)
     found = []
     for length_s in sorted(policies.granularities(policy), reverse=True):
         if period.granularity_s in (None, length_s):
-            series = read_rollups(work, [metric], length_s, period, budget)[metric["id"]]
+            series = read_rollups(tx, [metric], length_s, period, budget)[metric["id"]]
             if period.resample_s:
                 series = resample(series, period.resample_s)
             shown_s = period.resample_s or length_s
@@ -62,17 +63,17 @@ def read(
 
 
 def read_rollups(
-    work: Work, metrics: Sequence[Ref], length_s: int, period: Period, budget: Budget
+    tx: Transaction, metrics: Sequence[Json], length_s: int, period: Period, budget: Budget
 ) -> dict[str, Rollups]:
     """Return the rollups of metrics of a granularity, by the metrics' ids."""
     ids = [metric["id"] for metric in metrics]
-    kept = rollups.read(work.connection, ids, length_s, period.start_s, period.stop_s, budget)
+    kept = rollups.read(tx.connection, ids, length_s, period.start_s, period.stop_s, budget)
     found = {metric_id: dict(series) for metric_id, series in kept.items()}
     counted = {metric["resource_id"] for metric in metrics if is_counted(metric)}
     for some in chunks(sorted(counted)):
         measures = [
             measure
-            for measure in measures_of(pending(work, TALLIES.c.resource_id.in_(some)))
+            for measure in measures_of(pending(tx, TALLIES.c.resource_id.in_(some)))
             if measure.metric_id in found
         ]
         fresh = rollups.gather(measures, dict.fromkeys(found, (length_s,)))
@@ -98,7 +99,7 @@ def values(series: Mapping[int, Rollup], method: str) -> list[Point]:
     return [(at_s, value) for at_s, value in found if value is not None and math.isfinite(value)]
 
 
-def check_method(metric: Ref, policy: Ref, method: str, granularity_s: float | None) -> None:
+def check_method(metric: Json, policy: Json, method: str, granularity_s: float | None) -> None:
     """See that a metric's policy keeps what is asked for.
 
     Raises:

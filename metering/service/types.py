@@ -10,10 +10,11 @@ from uuid import UUID
 from sqlalchemy import ColumnElement, delete, insert, select, update
 
 from atoll.failures import ConflictError, InvalidError
+from atoll.json_types import Json
 from metering import model
 from metering.errors import CountedError, MissingError, NotYoursError, TakenError
-from metering.service.work import Ref, Work, is_counted
-from metering.times import read_time_s, show_time
+from metering.measures.times import read_time_s, show_time
+from metering.service.transaction import Transaction, is_counted
 
 KIND: Final = "Resource type"
 GENERIC: Final = "generic"
@@ -30,46 +31,46 @@ KINDS: Final[Mapping[str, Mapping[str, Any]]] = {
 _TAKEN: Final = frozenset((*model.resources.c.keys(), "metrics", "creator", "revision_end"))
 
 
-def prepare(work: Work, kind: str, attributes: Sequence[str]) -> None:
+def prepare(tx: Transaction, kind: str, attributes: Sequence[str]) -> None:
     """Have the type of what the cloud counts itself; its attributes are texts."""
     texts = {name: {"type": "string", "required": False, **KINDS["string"]} for name in attributes}
     is_it = model.types.c.name == kind
-    found = work.row(select(model.types).where(is_it))
+    found = tx.row(select(model.types).where(is_it))
     if found is None:
         new = {"name": kind, "attributes": texts, "is_shared": True}
-        work.connection.execute(insert(model.types).values(new))
+        tx.connection.execute(insert(model.types).values(new))
     elif not found["is_shared"]:  # a tenant took the name before the cloud counted such things
         merged = {**found["attributes"], **texts}
-        taken = {"attributes": merged, "is_shared": True, **dict.fromkeys(work.created(), "")}
-        work.connection.execute(update(model.types).where(is_it).values(taken))
+        taken = {"attributes": merged, "is_shared": True, **dict.fromkeys(tx.created(), "")}
+        tx.connection.execute(update(model.types).where(is_it).values(taken))
     elif not texts.keys() <= found["attributes"].keys():
         merged = {**found["attributes"], **texts}
-        work.connection.execute(update(model.types).where(is_it).values(attributes=merged))
+        tx.connection.execute(update(model.types).where(is_it).values(attributes=merged))
 
 
-def get(work: Work, name: str) -> Ref:
+def get(tx: Transaction, name: str) -> Json:
     """Return a type that the caller sees.
 
     Raises:
         MissingError: there is none.
     """
-    found = work.row(select(model.types).where(model.types.c.name == name, _seen(work)))
+    found = tx.row(select(model.types).where(model.types.c.name == name, _seen(tx)))
     if found is None:
         raise MissingError(KIND, name)
     return found
 
 
-def find(work: Work) -> list[Ref]:
+def find(tx: Transaction) -> list[Json]:
     """Return the types that the caller sees."""
-    return work.rows(select(model.types).where(_seen(work)).order_by(model.types.c.name))
+    return tx.rows(select(model.types).where(_seen(tx)).order_by(model.types.c.name))
 
 
-def all_by_name(work: Work) -> dict[str, Ref]:
+def all_by_name(tx: Transaction) -> dict[str, Json]:
     """Return all types, to show resources with."""
-    return {row["name"]: row for row in work.rows(select(model.types))}
+    return {row["name"]: row for row in tx.rows(select(model.types))}
 
 
-def create(work: Work, name: str, attributes: Mapping[str, Mapping[str, Any]]) -> Ref:
+def create(tx: Transaction, name: str, attributes: Mapping[str, Mapping[str, Any]]) -> Json:
     """Make a type.
 
     Raises:
@@ -79,26 +80,26 @@ def create(work: Work, name: str, attributes: Mapping[str, Mapping[str, Any]]) -
     row = {
         "name": name,
         "attributes": _definitions(attributes),
-        "is_shared": work.caller.is_admin,
-        **work.created(),
+        "is_shared": tx.caller.is_admin,
+        **tx.created(),
     }
-    if work.row(select(model.types.c.name).where(model.types.c.name == name)):
+    if tx.row(select(model.types.c.name).where(model.types.c.name == name)):
         raise TakenError(KIND, name)
-    work.check_quota("resource_types", model.types)
-    work.connection.execute(insert(model.types).values(row))
+    tx.check_quota("resource_types", model.types)
+    tx.connection.execute(insert(model.types).values(row))
     return row
 
 
 def change(
-    work: Work, name: str, added: Mapping[str, Mapping[str, Any]], dropped: Sequence[str]
-) -> Ref:
+    tx: Transaction, name: str, added: Mapping[str, Mapping[str, Any]], dropped: Sequence[str]
+) -> Json:
     """Add attributes to a type, or drop some.
 
     Raises:
         MissingError: there is no such type or attribute.
         InvalidError: a new attribute cannot be, or has no value for the resources that are there.
     """
-    found = _own(work, name)
+    found = _own(tx, name)
     attributes = dict(found["attributes"])
     for one in dropped:
         if attributes.pop(one, None) is None:
@@ -108,31 +109,31 @@ def change(
             raise InvalidError(f"The new attribute {one} is required, so it needs options.fill.")
         attributes[one] = definition
     is_it = model.types.c.name == name
-    work.connection.execute(update(model.types).where(is_it).values(attributes=attributes))
+    tx.connection.execute(update(model.types).where(is_it).values(attributes=attributes))
     return {**found, "attributes": attributes}
 
 
-def remove(work: Work, name: str) -> None:
+def remove(tx: Transaction, name: str) -> None:
     """Delete a type.
 
     Raises:
         MissingError: there is none.
         ConflictError: there are resources of it.
     """
-    _own(work, name)
-    if work.row(select(model.resources.c.id).where(model.resources.c.type == name).limit(1)):
+    _own(tx, name)
+    if tx.row(select(model.resources.c.id).where(model.resources.c.type == name).limit(1)):
         raise ConflictError(f"{KIND} {name} is still in use")
-    work.connection.execute(delete(model.types).where(model.types.c.name == name))
+    tx.connection.execute(delete(model.types).where(model.types.c.name == name))
 
 
-def forget(work: Work, project_id: str) -> None:
+def forget(tx: Transaction, project_id: str) -> None:
     """Delete the types that a project made and no resource has."""
     used = select(model.resources.c.type)
     mine = model.types.c.created_by_project_id == project_id
-    work.connection.execute(delete(model.types).where(mine, model.types.c.name.not_in(used)))
+    tx.connection.execute(delete(model.types).where(mine, model.types.c.name.not_in(used)))
 
 
-def show(found: Ref) -> Ref:
+def show(found: Json) -> Json:
     """Return a type as Gnocchi shows it."""
     attributes = {
         name: {option: value for option, value in definition.items() if option != "fill"}
@@ -141,7 +142,7 @@ def show(found: Ref) -> Ref:
     return {"name": found["name"], "attributes": attributes, "state": "active"}
 
 
-def fill(found: Ref, told: Mapping[str, Any], old: Mapping[str, Any] | None = None) -> Ref:
+def fill(found: Json, told: Mapping[str, Any], old: Mapping[str, Any] | None = None) -> Json:
     """Return the attributes of a resource of a type.
 
     Args:
@@ -165,7 +166,7 @@ def fill(found: Ref, told: Mapping[str, Any], old: Mapping[str, Any] | None = No
     return values
 
 
-def shown(found: Ref, attributes: Mapping[str, Any]) -> Ref:
+def shown(found: Json, attributes: Mapping[str, Any]) -> Json:
     """Return the attributes of a resource, with those that the type got later."""
     return {
         name: attributes.get(name, definition.get("fill"))
@@ -173,11 +174,11 @@ def shown(found: Ref, attributes: Mapping[str, Any]) -> Ref:
     }
 
 
-def _seen(work: Work) -> ColumnElement[bool]:
-    return work.sees(model.types) | model.types.c.is_shared
+def _seen(tx: Transaction) -> ColumnElement[bool]:
+    return tx.sees(model.types) | model.types.c.is_shared
 
 
-def _own(work: Work, name: str) -> Ref:
+def _own(tx: Transaction, name: str) -> Json:
     """Return a type that the caller may change.
 
     Raises:
@@ -185,21 +186,21 @@ def _own(work: Work, name: str) -> Ref:
         CountedError: it is the cloud's own.
         NotYoursError: another project made it.
     """
-    found = get(work, name)
+    found = get(tx, name)
     if is_counted(found):
         raise CountedError(KIND, name)
-    if not work.may_change(found):
+    if not tx.may_change(found):
         raise NotYoursError(KIND, name)
     return found
 
 
-def _definitions(attributes: Mapping[str, Mapping[str, Any]]) -> Ref:
+def _definitions(attributes: Mapping[str, Mapping[str, Any]]) -> Json:
     if len(attributes) > ATTRIBUTES_MAX:
         raise InvalidError(f"A resource type has at most {ATTRIBUTES_MAX} attributes.")
     return {name: _definition(name, told) for name, told in attributes.items()}
 
 
-def _definition(name: str, told: Mapping[str, Any]) -> Ref:
+def _definition(name: str, told: Mapping[str, Any]) -> Json:
     """Return an attribute's definition with all of its options."""
     if not name.isidentifier() or len(name) > 64 or name in _TAKEN:
         raise InvalidError(f"Invalid name of an attribute: {name[:64]!r}")

@@ -2,7 +2,7 @@
  * What Python may call of the volumes' core: a page table over a log. It does no I/O. Whoever calls
  * it reads and writes what it asks for, so tests and production run the same code.
  *
- * native/volume.py checks all arguments. docs/volume-log.md has the formats.
+ * native/volume.py checks all arguments. docs/design/volume-log.md has the formats.
  */
 #ifndef ATOLL_VOLUME_H
 #define ATOLL_VOLUME_H

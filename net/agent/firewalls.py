@@ -13,7 +13,7 @@ from shutil import which
 
 from net.agent.kernel.nftables import generation
 from net.agent.kernel.programs import ProgramError, run
-from net.naming import short, uplink
+from net.protocol.host_names import short, uplink
 
 CHAINS = ("DOCKER-USER", "ufw-user-forward")
 """Chains for rules of people's own, which Docker and ufw ask first."""

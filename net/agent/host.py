@@ -13,16 +13,15 @@ from pathlib import Path
 
 from atoll.agent.revisions import Version
 from atoll.log import get_logger
-from net import naming
-from net.agent.doors import Doors, open_doors
+from net.agent.connection_filter import Judge, as_judged, keeps, narrows
 from net.agent.firewalls import Firewalls
-from net.agent.inside import inside, namespaces
-from net.agent.judging import Judge, as_judged, keeps, narrows
-from net.agent.kernel.changing import carry_out, demolish
+from net.agent.kernel.apply import carry_out, demolish
 from net.agent.kernel.connections import cut
 from net.agent.kernel.neighbours import announce
 from net.agent.kernel.nftables import RulesError, loaded_stamp
-from net.agent.kernel.reading import Unchanged, read
+from net.agent.kernel.state import Unchanged, read
+from net.agent.metadata_sockets import Doors, open_doors
+from net.agent.netns import inside, namespaces
 from net.agent.plan import Give, Plug, ServerStep, Step, Tune, plan, unknown_taps
 from net.agent.report import Plugged, Report
 from net.agent.rules.table import Stamp, digest
@@ -41,9 +40,10 @@ from net.agent.shapes.network import (
 from net.agent.shapes.router import router_shape
 from net.plugins.interface import Site, load_plugin
 from net.plugins.links import guests
+from net.protocol import host_names
+from net.protocol.networks import Document, Network, Router, Thing
+from net.protocol.values import Address
 from net.settings import NetSettings
-from net.values import Address
-from net.wanted import Document, Network, Router, Thing
 
 UPLINKS, PLUGIN = "host", "plugin"
 """Stand for the host's own interfaces and for its plug-in where problems are told by id."""
@@ -71,7 +71,6 @@ class Host:
 
         Args:
             cloud: its id.
-            settings: of this host.
             address: where its tunnels end.
 
         Raises:
@@ -112,7 +111,7 @@ class Host:
             if isinstance(old.thing, Network) and isinstance(document.thing, Network):
                 document = replace(document, thing=with_forgotten(document.thing, old.thing))
         self.wanted[document.id] = document
-        self._unchanged.forget(naming.namespace(self.cloud, document.id))
+        self._unchanged.forget(host_names.namespace(self.cloud, document.id))
 
     def settle(self, ids: Collection[str] | None = None) -> Report:
         """Make the kernel agree, and tell how things stand.
@@ -177,14 +176,14 @@ class Host:
     def _is_intact(self, id_: str) -> bool:
         """Return whether nothing has happened to a network since it was last found in order."""
         with suppress(OSError):  # its namespace has just gone
-            is_unchanged = naming.namespace(self.cloud, id_) in self._unchanged
+            is_unchanged = host_names.namespace(self.cloud, id_) in self._unchanged
             return is_unchanged and all(map(server_pid, self.servers.get(id_, ())))
         return False
 
     def _settle_namespaces(self, ids: Iterable[str]) -> Collection[str]:
         """Make and remove namespaces; return all that there are."""
         there, bare = namespaces(), plan(Shape(settings=STATIC), None)
-        for id_ in (*ids, *([naming.SWITCH] if self.plugin.has_namespace else [])):
+        for id_ in (*ids, *([host_names.SWITCH] if self.plugin.has_namespace else [])):
             where, document = place(self.cloud, id_), self.wanted.get(id_)
             with self._blaming(id_ if document else PLUGIN):
                 if document is not None and document.thing is None:
@@ -209,7 +208,7 @@ class Host:
         with self._blaming(PLUGIN):
             self.servers[PLUGIN] = []
             self.plugin.connect(self._site, networks)
-            daemons = find_servers(place(self.cloud, naming.SWITCH).folder)
+            daemons = find_servers(place(self.cloud, host_names.SWITCH).folder)
             self.servers[PLUGIN] = [server.folder for server in daemons]
             for id_, ports in made.items():
                 self._offer(id_, ports)
@@ -230,7 +229,7 @@ class Host:
         steps = self._plan(document, shape, there)
         self._wait_for(id_, shape, steps, there)
         self.servers[id_] = []
-        subports = {naming.tap(port.id): port.id for port in guests(network) if port.parent}
+        subports = {host_names.tap(port.id): port.id for port in guests(network) if port.parent}
         parts: dict[str, list[Step]] = {}
         for step in steps:
             part = subports.get(step.name, id_) if isinstance(step, Plug | Tune) else id_
@@ -249,7 +248,7 @@ class Host:
         elif id_ not in self.doors:
             self.doors[id_] = inside(where.namespace, open_doors)
         return {
-            port.id: Plugged(where.namespace, naming.tap(port.id), port.mac, network.mtu)
+            port.id: Plugged(where.namespace, host_names.tap(port.id), port.mac, network.mtu)
             for port in guests(network)
             if port.parent is None
         }
@@ -322,7 +321,7 @@ class Host:
         if found is not None and found.stamp is not None:
             _check_age(document, found.stamp.epoch, found.stamp.revision)
         if isinstance(network := document.thing, Network):
-            gone = {naming.tap(id_) for id_ in (*network.gone, *(p.id for p in network.ports))}
+            gone = {host_names.tap(id_) for id_ in (*network.gone, *(p.id for p in network.ports))}
             self._taps[document.id] = unknown_taps(shape, found or Shape(), gone)
         return plan(shape, found, gone=gone, waiting=self._missing(shape, there))
 
@@ -330,9 +329,9 @@ class Host:
         """Return the interfaces that cannot be made from this side, or not yet."""
 
         def is_missing(link: Link) -> bool:
-            if link.lower is None or link.lower.namespace == naming.HOST:
+            if link.lower is None or link.lower.namespace == host_names.HOST:
                 return link.kind == "veth" and not (link.far and link.far.namespace in there)
-            id_ = naming.parse_namespace(self.cloud, link.lower.namespace) or ""
+            id_ = host_names.parse_namespace(self.cloud, link.lower.namespace) or ""
             return all(one.tap != link.lower.name for one in self._plugged.get(id_, {}).values())
 
         return {name for name, link in shape.links.items() if is_missing(link)}
@@ -345,7 +344,7 @@ class Host:
         if any(shape.links[n].far or shape.links[n].lower for n in self._missing(shape, there)):
             self._waiting.add(id_)
         ends = (step.link.far for step in steps if isinstance(step, Plug) and step.link.far)
-        others = (naming.parse_namespace(self.cloud, end.namespace) for end in ends)
+        others = (host_names.parse_namespace(self.cloud, end.namespace) for end in ends)
         self._waiting.update(other for other in others if other in self.wanted)
 
     def _offer(self, id_: str, ports: dict[str, Plugged]) -> None:
@@ -396,8 +395,8 @@ class Host:
     def _unknown(self, there: Collection[str]) -> Iterator[str]:
         """Yield what is this cloud's by its name, though control never told us of it."""
         for name in there:
-            id_ = naming.parse_namespace(self.cloud, name)
-            if id_ not in (None, naming.SWITCH) and id_ not in self.wanted:
+            id_ = host_names.parse_namespace(self.cloud, name)
+            if id_ not in (None, host_names.SWITCH) and id_ not in self.wanted:
                 yield name
         for names in self._taps.values():
             yield from names

@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 from net.agent.rules.table import Stamp
 from net.agent.shape import Link, Server, Shape, Way
-from net.values import Address, Interface
+from net.protocol.values import Address, Interface
 
 
 @dataclass(frozen=True, slots=True)

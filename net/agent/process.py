@@ -14,12 +14,12 @@ from atoll.config import Config
 from atoll.control.agents import has_other_hosts, host_address, host_name, open_agent_bus
 from atoll.errors import RefusedError
 from atoll.roles import RoleContext
-from net.agent.following import Agent
-from net.agent.handing import hand_out_taps
-from net.lack import lack_of_programs
-from net.naming import run_folder
+from net.agent.agent import Agent
+from net.agent.tap_server import hand_out_taps
+from net.preflight import lack_of_programs
+from net.protocol.host_names import run_folder
+from net.protocol.taps import taps_socket
 from net.settings import NetSettings, parse_physical
-from net.taps import taps_socket
 
 if TYPE_CHECKING:
     from net.agent.host import Host
@@ -31,8 +31,8 @@ def prepare(cloud: str, settings: NetSettings, address: str | None) -> Host:
     Raises:
         RefusedError: it cannot have any; the message says what is missing.
     """
-    from net.agent.ground import prepare_ground
     from net.agent.host import Host
+    from net.agent.kernel.requirements import prepare_ground
 
     prepare_ground()
     host = Host(cloud, settings, ip_address(address) if address else None)

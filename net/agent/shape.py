@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from net import naming
 from net.agent.rules.table import Stamp, digest
-from net.values import Address, Interface, Range
+from net.protocol import host_names
+from net.protocol.values import Address, Interface, Range
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class Place:
 
 def place(cloud: str, id_: str) -> Place:
     """Return where a network or router is."""
-    return Place(naming.namespace(cloud, id_), naming.run_folder(cloud) / id_)
+    return Place(host_names.namespace(cloud, id_), host_names.run_folder(cloud) / id_)
 
 
 @dataclass(frozen=True, slots=True)

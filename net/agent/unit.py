@@ -20,8 +20,8 @@ from atoll.roles import RoleContext
 from atoll.supervisor.lock import HeldError, Lock
 from atoll.world import World
 from net.agent.process import main
-from net.lack import lack_of_programs
-from net.naming import run_folder, unit_lock
+from net.preflight import lack_of_programs
+from net.protocol.host_names import run_folder, unit_lock
 
 NAME = "net"
 

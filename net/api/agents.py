@@ -7,17 +7,18 @@ from typing import Any
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from atoll.listing import ALL, Listing
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from net import model
 from net.api import queries
 from net.api.bodies import Body, Id, Text
 from net.api.collection import Collection, caller_of
 from net.api.collections import NETWORKS, ROUTERS
 from net.api.extension_bodies import OfNetwork
+from net.facade import Net
 from net.service.hosts import agents, scheduling
-from net.service.net import Net
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 _FILTERS = dict.fromkeys(
     (
@@ -53,87 +54,85 @@ class OfRouter(Body):
     router_id: Id
 
 
-async def list_agents(net: Net, call: Call[None]) -> Json:
+async def list_agents(net: Net, call: Call[None]) -> ResponseBody:
     """List the agents; only administrators see any."""
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         rows = transaction.where(model.hosts) if transaction.is_admin else []
         return [agents.show(transaction, row) for row in sorted(rows, key=lambda row: row["name"])]
 
-    shown = queries.filtered(call, _FILTERS, await net.read(caller_of(call), work))
+    shown = queries.filtered(call, _FILTERS, await net.read(caller_of(call), run))
     first = next((at for at, one in enumerate(shown, 1) if one["id"] == call.page.marker), 0)
     return {"agents": [queries.chosen(call, one) for one in shown[first:][: call.page.limit]]}
 
 
-async def get_agent(net: Net, call: Call[None]) -> Json:
+async def get_agent(net: Net, call: Call[None]) -> ResponseBody:
     """Show an agent."""
-    return {
-        "agent": await net.read(caller_of(call), lambda work: agents.show(work, _host(work, call)))
-    }
+    return {"agent": await net.read(caller_of(call), lambda tx: agents.show(tx, _host(tx, call)))}
 
 
-async def update_agent(net: Net, call: Call[AgentBody]) -> Json:
+async def update_agent(net: Net, call: Call[AgentBody]) -> ResponseBody:
     """Change an agent. Routers leave one that is disabled."""
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         changes = call.body.agent.model_dump(exclude_unset=True)
         return agents.show(
             transaction, agents.change(transaction, _host(transaction, call), changes)
         )
 
-    return {"agent": await net.write(caller_of(call), work)}
+    return {"agent": await net.write(caller_of(call), run)}
 
 
-async def delete_agent(net: Net, call: Call[None]) -> Json:
+async def delete_agent(net: Net, call: Call[None]) -> ResponseBody:
     """Forget the agent of a host that is gone."""
-    await net.write(caller_of(call), lambda work: agents.remove(work, _host(work, call)))
+    await net.write(caller_of(call), lambda tx: agents.remove(tx, _host(tx, call)))
     return None
 
 
-async def list_routers_of_agent(net: Net, call: Call[None]) -> Json:
+async def list_routers_of_agent(net: Net, call: Call[None]) -> ResponseBody:
     """List the routers of a host."""
     return await net.read(caller_of(call), _hosted, call, ROUTERS)
 
 
-async def list_networks_of_agent(net: Net, call: Call[None]) -> Json:
+async def list_networks_of_agent(net: Net, call: Call[None]) -> ResponseBody:
     """List the networks of a host."""
     return await net.read(caller_of(call), _hosted, call, NETWORKS)
 
 
-async def list_agents_of_router(net: Net, call: Call[None]) -> Json:
+async def list_agents_of_router(net: Net, call: Call[None]) -> ResponseBody:
     """List the agents that have a router."""
     return await net.read(caller_of(call), _hosting, call, ROUTERS)
 
 
-async def list_agents_of_network(net: Net, call: Call[None]) -> Json:
+async def list_agents_of_network(net: Net, call: Call[None]) -> ResponseBody:
     """List the agents that have a network."""
     return await net.read(caller_of(call), _hosting, call, NETWORKS)
 
 
-async def add_router(net: Net, call: Call[Any]) -> Json:
+async def add_router(net: Net, call: Call[Any]) -> ResponseBody:
     """Move a router to a host."""
     return await net.write(caller_of(call), _schedule, call, ROUTERS, agents.add_router)
 
 
-async def remove_router(net: Net, call: Call[None]) -> Json:
+async def remove_router(net: Net, call: Call[None]) -> ResponseBody:
     """Move a router to another host."""
     return await net.write(caller_of(call), _schedule, call, ROUTERS, agents.remove_router)
 
 
-async def add_network(net: Net, call: Call[OfNetwork]) -> Json:
+async def add_network(net: Net, call: Call[OfNetwork]) -> ResponseBody:
     """Keep a network on a host, even without ports there."""
     return await net.write(caller_of(call), _schedule, call, NETWORKS, agents.add_network)
 
 
-async def remove_network(net: Net, call: Call[None]) -> Json:
+async def remove_network(net: Net, call: Call[None]) -> ResponseBody:
     """Take a network from a host that does not need it."""
     return await net.write(caller_of(call), _schedule, call, NETWORKS, agents.remove_network)
 
 
-async def list_availability_zones(net: Net, call: Call[None]) -> Json:
+async def list_availability_zones(net: Net, call: Call[None]) -> ResponseBody:
     """List the availability zones."""
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         working = {one["zone"] for one in scheduling.candidates(transaction, ()).values()}
         return [
             {
@@ -145,31 +144,32 @@ async def list_availability_zones(net: Net, call: Call[None]) -> Json:
             for kind in ("network", "router")
         ]
 
-    zones = await net.read(caller_of(call), work)
+    zones = await net.read(caller_of(call), run)
     return {"availability_zones": queries.filtered(call, dict.fromkeys(zones[0]), zones)}
 
 
-def _host(work: Work, call: Call[Any]) -> Ref:
-    return agents.get(work, call.path["agent_id"])
+def _host(tx: Transaction, call: Call[Any]) -> Json:
+    return agents.get(tx, call.path["agent_id"])
 
 
-def _hosted(work: Work, call: Call[None], of: Collection) -> Json:
-    ids = select(model.deliveries.c.id).filter_by(host=_host(work, call)["name"], is_gone=False)
-    return {of.plural: of.show(work, work.where(of.kind.table, of.kind.table.c.id.in_(ids)))}
+def _hosted(tx: Transaction, call: Call[None], of: Collection) -> ResponseBody:
+    ids = select(model.deliveries.c.id).filter_by(host=_host(tx, call)["name"], is_gone=False)
+    return {of.plural: of.show(tx, tx.where(of.kind.table, of.kind.table.c.id.in_(ids)))}
 
 
-def _hosting(work: Work, call: Call[None], of: Collection) -> Json:
-    row = of.kind.see(work, call.path[f"{of.name}_id"])
-    return {"agents": [agents.show(work, host) for host in agents.hosting(work, row["id"])]}
+def _hosting(tx: Transaction, call: Call[None], of: Collection) -> ResponseBody:
+    row = of.kind.see(tx, call.path[f"{of.name}_id"])
+    return {"agents": [agents.show(tx, host) for host in agents.hosting(tx, row["id"])]}
 
 
 def _schedule(
-    work: Work, call: Call[Any], of: Collection, move: Callable[[Work, Ref, Ref], None]
-) -> Json:
+    tx: Transaction,
+    call: Call[Any],
+    of: Collection,
+    move: Callable[[Transaction, Json, Json], None],
+) -> ResponseBody:
     name = f"{of.name}_id"
-    move(
-        work, _host(work, call), of.kind.own(work, call.path.get(name) or getattr(call.body, name))
-    )
+    move(tx, _host(tx, call), of.kind.own(tx, call.path.get(name) or getattr(call.body, name)))
     return None if call.request.method == "DELETE" else {}
 
 

@@ -6,14 +6,15 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from atoll.web import Call, Json, Route
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route
 from net.api.bodies import Body, Text
 from net.api.collection import caller_of
 from net.errors import BadRequest, BindingActive, BindingExists, BindingNotFound
+from net.facade import Net
 from net.service.hosts import bindings
-from net.service.net import Net
 from net.service.ports import PORTS
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 
 class Binding(Body):
@@ -29,23 +30,23 @@ class BindingBody(Body):
     binding: Binding
 
 
-async def list_bindings(net: Net, call: Call[None]) -> Json:
+async def list_bindings(net: Net, call: Call[None]) -> ResponseBody:
     """List the bindings of a port."""
     return {"bindings": list(bindings.show(await net.read(caller_of(call), _port, call)).values())}
 
 
-async def get_binding(net: Net, call: Call[None]) -> Json:
+async def get_binding(net: Net, call: Call[None]) -> ResponseBody:
     """Show the binding of a port to a host."""
     return {
         "binding": bindings.show(await net.read(caller_of(call), _port, call))[call.path["host"]]
     }
 
 
-async def create_binding(net: Net, call: Call[BindingBody]) -> Json:
+async def create_binding(net: Net, call: Call[BindingBody]) -> ResponseBody:
     """Bind a port to one more host."""
     host = call.body.binding.host
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         port = _port(transaction, call)
         if not port["device_owner"].startswith("compute:"):
             raise BadRequest("port", f"Invalid port {port['id']}: it is no server's")
@@ -53,32 +54,32 @@ async def create_binding(net: Net, call: Call[BindingBody]) -> Json:
             raise BindingExists(port["id"], port["inactive_host"] or host)
         return bindings.show(bindings.add(transaction, port, host))[host]
 
-    return {"binding": await net.write(caller_of(call), work)}
+    return {"binding": await net.write(caller_of(call), run)}
 
 
-async def activate_binding(net: Net, call: Call[None]) -> Json:
+async def activate_binding(net: Net, call: Call[None]) -> ResponseBody:
     """Lead the packets of a port to the host of its other binding."""
     host = call.path["host"]
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         port = _port(transaction, call)
         if port["host"] == host:
             raise BindingActive(port["id"], host)
         return bindings.show(bindings.activate(transaction, port, host))[host]
 
-    return await net.write(caller_of(call), work)
+    return await net.write(caller_of(call), run)
 
 
-async def delete_binding(net: Net, call: Call[None]) -> Json:
+async def delete_binding(net: Net, call: Call[None]) -> ResponseBody:
     """Take a port from a host."""
     await net.write(
-        caller_of(call), lambda work: bindings.drop(work, _port(work, call), call.path["host"])
+        caller_of(call), lambda tx: bindings.drop(tx, _port(tx, call), call.path["host"])
     )
     return None
 
 
-def _port(work: Work, call: Call[Any]) -> Ref:
-    port = PORTS.own(work, call.path["port_id"])
+def _port(tx: Transaction, call: Call[Any]) -> Json:
+    port = PORTS.own(tx, call.path["port_id"])
     if "host" in call.path and call.path["host"] not in bindings.show(port):
         raise BindingNotFound(port["id"], call.path["host"][:255])
     return port

@@ -6,8 +6,8 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
 
-from net.values import Amount
-from net.wanted import OPTION_NAME, OPTION_VALUE, PHYSICAL_NAME, Mode
+from net.protocol.networks import OPTION_NAME, OPTION_VALUE, PHYSICAL_NAME, Mode
+from net.protocol.values import Amount
 
 TAGS_MAX = 50
 

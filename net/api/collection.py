@@ -16,13 +16,15 @@ from pydantic import BaseModel, create_model
 from sqlalchemy import JSON
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.policy import permits
-from atoll.web import Call, HttpError, Json, Route
+from atoll.sql.transaction import Caller
+from atoll.web import Call, HttpError, ResponseBody, Route
 from net.api import queries
 from net.api.bodies import Body
-from net.service.kinds import Kind
-from net.service.net import Caller, Net
-from net.service.work import Ref, Work
+from net.facade import Net
+from net.service.resource import Kind
+from net.service.transaction import Transaction
 
 READER, MEMBER, ADMIN = "admin or reader@project", "admin or member@project", "admin"
 ANY_READER = "admin or reader"
@@ -36,7 +38,7 @@ class Action(NamedTuple):
     """One more operation on a resource: a PUT that changes it, or without a body a GET."""
 
     name: str
-    work: Callable[[Work, Ref, Ref], Ref]
+    run: Callable[[Transaction, Json, Json], Json]
     body: type[BaseModel] | None = None
 
 
@@ -77,13 +79,13 @@ class Collection:
     name: str
     plural: str
     kind: Kind
-    show: Callable[[Work, Sequence[Ref]], list[Ref]]
+    show: Callable[[Transaction, Sequence[Json]], list[Json]]
     new: type[BaseModel] | None = None
     changes: type[BaseModel] | None = None
-    create: Callable[[Work, Ref], Ref] | None = None
-    change: Callable[[Work, Ref, Ref], Ref] | None = None
-    remove: Callable[[Work, Ref], None] | None = None
-    remove_all: Callable[[Work, Ref], None] | None = None
+    create: Callable[[Transaction, Json], Json] | None = None
+    change: Callable[[Transaction, Json, Json], Json] | None = None
+    remove: Callable[[Transaction, Json], None] | None = None
+    remove_all: Callable[[Transaction, Json], None] | None = None
     filters: tuple[str, ...] = ()
     narrow: Mapping[str, queries.Narrow] = field(default_factory=dict)
     actions: Sequence[Action] = ()
@@ -94,8 +96,8 @@ class Collection:
     fixed: Mapping[str, str] = field(default_factory=dict)
     readers: str = READER
     writers: str = MEMBER
-    prepare: Callable[[Net, Caller, Ref], Awaitable[None]] | None = None
-    settle: Callable[[Net, Ref], Awaitable[None]] | None = None
+    prepare: Callable[[Net, Caller, Json], Awaitable[None]] | None = None
+    settle: Callable[[Net, Json], Awaitable[None]] | None = None
 
     @property
     def url(self) -> str:
@@ -119,8 +121,8 @@ class Collection:
         listing = queries.listing((*plain, *self.filters), self.narrow)
         yield self._route("GET", self.url, self._list, "list", listing=listing)
         if self.create:
-            work = partial(self._create, self.create)
-            yield self._route("POST", self.url, work, "create", body=self._new_body(), status=201)
+            tx = partial(self._create, self.create)
+            yield self._route("POST", self.url, tx, "create", body=self._new_body(), status=201)
         yield self._route("GET", one, self._get, "get")
         if self.change:
             body = _body(self.name, {self.name: (self.changes, ...)})
@@ -135,7 +137,7 @@ class Collection:
                 method, f"{one}/{action.name}", partial(self._act, action), verb, body=action.body
             )
             route.handler.__name__ = f"{self.name}_{action.name}"
-            route.handler.__doc__ = action.work.__doc__
+            route.handler.__doc__ = action.run.__doc__
             yield route
 
     def _operation(self, verb: str) -> str:
@@ -145,13 +147,13 @@ class Collection:
         self,
         method: str,
         path: str,
-        work: Callable[[Net, Call[Any]], Awaitable[Json]],
+        work: Callable[[Net, Call[Any]], Awaitable[ResponseBody]],
         verb: str,
         **more: Any,
     ) -> Route[Net, Any]:
         """Return an operation whose handler has a name and a description, for the reference."""
 
-        async def handler(net: Net, call: Call[Any]) -> Json:
+        async def handler(net: Net, call: Call[Any]) -> ResponseBody:
             return await work(net, call)
 
         words = (
@@ -169,11 +171,11 @@ class Collection:
             {self.name: (new | None, None), self.plural: (list[new] | None, None)},
         )
 
-    async def _list(self, net: Net, call: Call[None]) -> Json:
+    async def _list(self, net: Net, call: Call[None]) -> ResponseBody:
         caller = caller_of(call)
         await self._prepare(net, caller, {})
 
-        def work(transaction: Work) -> Json:
+        def run(transaction: Transaction) -> ResponseBody:
             place, kind = self._place(transaction, call), self.kind
             conditions = [kind.table.c[name] == value for name, value in place.items()]
             conditions += [] if self.parent else [kind.seen(transaction)]
@@ -185,9 +187,11 @@ class Collection:
                 **({f"{self.plural}_links": links} if links else {}),
             }
 
-        return await net.read(caller, work)
+        return await net.read(caller, run)
 
-    async def _create(self, create: Callable[[Work, Ref], Ref], net: Net, call: Call[Any]) -> Json:
+    async def _create(
+        self, create: Callable[[Transaction, Json], Json], net: Net, call: Call[Any]
+    ) -> ResponseBody:
         caller = caller_of(call)
         single, many = getattr(call.body, self.name), getattr(call.body, self.plural)
         if bool(single) == bool(many) or len(many or ()) > BULK_MAX:
@@ -200,7 +204,7 @@ class Collection:
         for ref in refs:
             await self._prepare(net, caller, ref)
 
-        def work(transaction: Work) -> list[Ref]:
+        def run(transaction: Transaction) -> list[Json]:
             place, rows = self._place(transaction, call), []
             for ref in refs:
                 if not transaction.owns(ref):
@@ -210,66 +214,68 @@ class Collection:
                 )
             return self.show(transaction, rows)
 
-        made = await net.write(caller, work)
+        made = await net.write(caller, run)
         return {self.plural: made} if single is None else {self.name: made[0]}
 
-    async def _get(self, net: Net, call: Call[None]) -> Json:
-        def work(transaction: Work) -> Ref:
+    async def _get(self, net: Net, call: Call[None]) -> ResponseBody:
+        def run(transaction: Transaction) -> Json:
             return self.show(transaction, [self._row(transaction, call)])[0]
 
-        return {self.name: queries.chosen(call, await net.read(caller_of(call), work))}
+        return {self.name: queries.chosen(call, await net.read(caller_of(call), run))}
 
     async def _update(
-        self, change: Callable[[Work, Ref, Ref], Ref], net: Net, call: Call[Any]
-    ) -> Json:
+        self, change: Callable[[Transaction, Json, Json], Json], net: Net, call: Call[Any]
+    ) -> ResponseBody:
         caller, changes = (
             caller_of(call),
             getattr(call.body, self.name).model_dump(exclude_unset=True),
         )
         await self._prepare(net, caller, changes)
 
-        def work(transaction: Work) -> tuple[Ref, Ref]:
+        def run(transaction: Transaction) -> tuple[Json, Json]:
             old = self._row(transaction, call)
             return old, self.show(transaction, [change(transaction, old, changes)])[0]
 
-        old, shown = await net.write(caller, work)
+        old, shown = await net.write(caller, run)
         if self.settle:
             await self.settle(net, old)
         return {self.name: shown}
 
-    async def _delete(self, remove: Callable[[Work, Ref], None], net: Net, call: Call[Any]) -> Json:
+    async def _delete(
+        self, remove: Callable[[Transaction, Json], None], net: Net, call: Call[Any]
+    ) -> ResponseBody:
         if self.remove_all and queries.flag(call, "cascade"):
             remove = self.remove_all
-        await net.write(caller_of(call), lambda work: remove(work, self._row(work, call)))
+        await net.write(caller_of(call), lambda tx: remove(tx, self._row(tx, call)))
         return None
 
-    async def _act(self, action: Action, net: Net, call: Call[Any]) -> Json:
+    async def _act(self, action: Action, net: Net, call: Call[Any]) -> ResponseBody:
         ref = call.body.model_dump(exclude_unset=True) if action.body else {}
 
-        def work(transaction: Work) -> Ref:
-            return action.work(transaction, self._row(transaction, call), ref)
+        def run(transaction: Transaction) -> Json:
+            return action.run(transaction, self._row(transaction, call), ref)
 
         if action.body:
-            return await net.write(caller_of(call), work)
-        return await net.read(caller_of(call), work)
+            return await net.write(caller_of(call), run)
+        return await net.read(caller_of(call), run)
 
-    async def _prepare(self, net: Net, caller: Caller, ref: Ref) -> None:
+    async def _prepare(self, net: Net, caller: Caller, ref: Json) -> None:
         if self.prepare:
             await self.prepare(net, caller, ref)
 
-    def _place(self, work: Work, call: Call[Any]) -> Ref:
+    def _place(self, tx: Transaction, call: Call[Any]) -> Json:
         """Return the values that all rows of this collection have."""
         if self.parent is None:
             return dict(self.fixed)
-        above = accessed(work, call, self.parent.kind, call.path[self.parent.parameter])
+        above = accessed(tx, call, self.parent.kind, call.path[self.parent.parameter])
         return {**self.fixed, self.parent.column: above["id"], "project_id": above["project_id"]}
 
-    def _row(self, work: Work, call: Call[Any]) -> Ref:
+    def _row(self, tx: Transaction, call: Call[Any]) -> Json:
         """Return the resource that a request is about, if it is as the caller believes."""
-        id_, place = call.path[f"{self.name}_id"], self._place(work, call)
+        id_, place = call.path[f"{self.name}_id"], self._place(tx, call)
         if self.parent is None:
-            row = accessed(work, call, self.kind, id_)
-        elif found := work.where(self.kind.table, **place, **{self.key: id_}):
+            row = accessed(tx, call, self.kind, id_)
+        elif found := tx.where(self.kind.table, **place, **{self.key: id_}):
             row = found[0]
         else:
             raise self.kind.missing(id_)
@@ -285,9 +291,9 @@ class Collection:
         return row
 
 
-def accessed(work: Work, call: Call[Any], kind: Kind, id_: str) -> Ref:
+def accessed(tx: Transaction, call: Call[Any], kind: Kind, id_: str) -> Json:
     """Return a resource that the caller sees, and for a change one that is theirs."""
-    return (kind.see if call.request.method in ("GET", "HEAD") else kind.own)(work, id_)
+    return (kind.see if call.request.method in ("GET", "HEAD") else kind.own)(tx, id_)
 
 
 def caller_of(call: Call[Any]) -> Caller:
@@ -296,7 +302,7 @@ def caller_of(call: Call[Any]) -> Caller:
     return Caller(project_id=call.caller.project_id, is_admin=permits(call.rule, call.caller, {}))
 
 
-def _owned(ref: Ref, caller: Caller) -> Ref:
+def _owned(ref: Json, caller: Caller) -> Json:
     """Return the attributes of something new, with whose it is."""
     named = {ref.pop(name, None) for name in ("project_id", "tenant_id")} - {None, ""}
     if len(named) > 1:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from atoll.json_types import Json
+from atoll.sql.transaction import Caller
 from net import model
 from net.api import bodies, extension_bodies, filters, firewalls, flavors
 from net.api.collection import ADMIN, ANY_READER, Action, Collection, Parent
-from net.service import cascade, floating, groups, networks, pools, ports, routers, subnets
+from net.facade import Net
+from net.service import cascade, floating_ips, groups, networks, pools, ports, routers, subnets
 from net.service.extensions import (
     address_groups,
     availability,
@@ -22,11 +25,9 @@ from net.service.extensions import (
     statefulness,
     trunks,
 )
-from net.service.net import Caller, Net
-from net.service.work import Ref
 
 
-async def _with_default_group(net: Net, caller: Caller, _ref: Ref) -> None:
+async def _with_default_group(net: Net, caller: Caller, _ref: Json) -> None:
     if caller.project_id and not await net.read(caller, groups.find_default, caller.project_id):
         await net.write(caller, groups.ensure_default, caller.project_id)
 
@@ -104,13 +105,13 @@ ROUTERS = Collection(
 FLOATING_IPS = Collection(
     name="floatingip",
     plural="floatingips",
-    kind=floating.FLOATING_IPS,
-    show=floating.show,
+    kind=floating_ips.FLOATING_IPS,
+    show=floating_ips.show,
     new=bodies.NewFloatingIp,
     changes=bodies.FloatingIpChanges,
-    create=floating.create,
-    change=floating.change,
-    remove=floating.remove,
+    create=floating_ips.create,
+    change=floating_ips.change,
+    remove=floating_ips.remove,
     # Or whoever connects right after the answer would reach the former server.
     settle=lambda net, old: net.wait_for_hosts(old["router_id"] or ""),
     filters=("router_id",),
@@ -120,9 +121,9 @@ FORWARDINGS = Collection(
     name="port_forwarding",
     plural="port_forwardings",
     path="/v2.0/floatingips/{floatingip_id}/port_forwardings",
-    parent=Parent(floating.FLOATING_IPS, "floatingip_id", "floatingip_id"),
+    parent=Parent(floating_ips.FLOATING_IPS, "floatingip_id", "floatingip_id"),
     kind=forwardings.FORWARDINGS,
-    show=floating.show_forwardings,
+    show=floating_ips.show_forwardings,
     new=extension_bodies.NewForwarding,
     changes=extension_bodies.ForwardingChanges,
     create=forwardings.create,

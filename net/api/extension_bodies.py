@@ -20,9 +20,9 @@ from net.api.bodies import (
     Text,
     lowered,
 )
+from net.protocol.networks import HelperKind
+from net.protocol.values import Amount, PortNumber
 from net.service.extensions import qos
-from net.values import Amount, PortNumber
-from net.wanted import HelperKind
 
 PortRange = Annotated[str, Field(pattern=r"^[0-9]{1,5}(:[0-9]{1,5})?$")]
 Protocol = Annotated[Literal["tcp", "udp", "sctp", "dccp"], BeforeValidator(lowered)]

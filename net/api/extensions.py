@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from atoll.failures import NotFoundError
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from net.api.collection import caller_of
 from net.errors import ExtensionNotFound
-from net.service import floating
+from net.facade import Net
+from net.service import floating_ips
 from net.service.extensions import qos
-from net.service.net import Net
 
 UPDATED = "2026-01-01T00:00:00-00:00"
 EXTENSIONS = {
@@ -126,13 +126,13 @@ def checked_path(path: str) -> str:
     return path
 
 
-async def list_extensions(_net: Net, call: Call[None]) -> Json:
+async def list_extensions(_net: Net, call: Call[None]) -> ResponseBody:
     """List the extensions of the API."""
     call.allow()
     return {"extensions": [_show(alias) for alias in EXTENSIONS]}
 
 
-async def get_extension(_net: Net, call: Call[None]) -> Json:
+async def get_extension(_net: Net, call: Call[None]) -> ResponseBody:
     """Show an extension of the API."""
     call.allow()
     alias = call.path["alias"]
@@ -141,7 +141,7 @@ async def get_extension(_net: Net, call: Call[None]) -> Json:
     return {"extension": _show(alias)}
 
 
-async def list_service_providers(_net: Net, call: Call[None]) -> Json:
+async def list_service_providers(_net: Net, call: Call[None]) -> ResponseBody:
     """List who provides routers."""
     caller_of(call)
     return {
@@ -149,18 +149,18 @@ async def list_service_providers(_net: Net, call: Call[None]) -> Json:
     }
 
 
-async def list_floatingip_pools(net: Net, call: Call[None]) -> Json:
+async def list_floatingip_pools(net: Net, call: Call[None]) -> ResponseBody:
     """List the subnets that floating IPs can be taken from."""
-    return {"floatingip_pools": await net.read(caller_of(call), floating.pools)}
+    return {"floatingip_pools": await net.read(caller_of(call), floating_ips.pools)}
 
 
-async def list_rule_types(_net: Net, call: Call[None]) -> Json:
+async def list_rule_types(_net: Net, call: Call[None]) -> ResponseBody:
     """List the types of QoS rules that hosts can hold."""
     call.allow()
     return {"rule_types": [{"type": one} for one in qos.TYPES if one != qos.NEVER_HELD]}
 
 
-async def get_rule_type(_net: Net, call: Call[None]) -> Json:
+async def get_rule_type(_net: Net, call: Call[None]) -> ResponseBody:
     """Show which values a type of QoS rule can have."""
     call.allow()
     type_ = call.path["rule_type"]

@@ -11,7 +11,7 @@ from net.api.queries import Narrow, truth
 from net.errors import InvalidInput
 from net.service.ip import parse_address
 from net.service.sharing import SHARED, granted
-from net.service.work import Work
+from net.service.transaction import Transaction
 
 
 def by_column(column: ColumnElement[str]) -> Narrow:
@@ -22,8 +22,8 @@ def by_column(column: ColumnElement[str]) -> Narrow:
 def by_sharing(column: ColumnElement[str], object_type: str) -> Narrow:
     """Return the filter `shared`, which depends on who asks."""
 
-    def narrow(work: Work, texts: Sequence[str]) -> ColumnElement[bool]:
-        is_shared = column.in_(granted(work.project_id, object_type, SHARED))
+    def narrow(tx: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
+        is_shared = column.in_(granted(tx.project_id, object_type, SHARED))
         return or_(*(is_shared if truth(text) else ~is_shared for text in set(texts)))
 
     return narrow
@@ -32,8 +32,8 @@ def by_sharing(column: ColumnElement[str], object_type: str) -> Narrow:
 def by_segment(name: str) -> Narrow:
     """Return the filter of networks by a provider attribute."""
 
-    def narrow(work: Work, texts: Sequence[str]) -> ColumnElement[bool]:
-        work.check_admin(f"get_network:provider:{name}")
+    def narrow(tx: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
+        tx.check_admin(f"get_network:provider:{name}")
         table = model.segments
         return model.networks.c.id.in_(
             select(table.c.network_id).where(cast(table.c[name], String).in_(texts))
@@ -42,7 +42,7 @@ def by_segment(name: str) -> Narrow:
     return narrow
 
 
-def by_version(_work: Work, texts: Sequence[str]) -> ColumnElement[bool]:
+def by_version(_work: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
     """Return the condition that a network has a subnet of an IP version."""
     table = model.subnets
     return model.networks.c.id.in_(
@@ -50,7 +50,7 @@ def by_version(_work: Work, texts: Sequence[str]) -> ColumnElement[bool]:
     )
 
 
-def by_addresses(_work: Work, texts: Sequence[str]) -> ColumnElement[bool]:
+def by_addresses(_work: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
     """Return the condition of `fixed_ips=ip_address=10.0.0.5`: any value of each key must match."""
     held = model.fixed_ips
     ways: dict[str, list[ColumnElement[bool]]] = {}

@@ -22,8 +22,8 @@ from net.api.bodies import (
 )
 from net.api.collection import Action, Collection
 from net.api.extension_bodies import PortRange
+from net.protocol.networks import FirewallAction
 from net.service.firewalls import groups, parts, policies, rules
-from net.wanted import FirewallAction
 
 
 def _any_as_null(value: object) -> str | None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from net.api.bodies import Body, Changes, Id, Owned, Text
 from net.api.collection import ADMIN, ANY_READER, Collection, caller_of
+from net.facade import Net
 from net.service.extensions import flavors
 from net.service.extensions.flavors import FLAVORS, PROFILES
-from net.service.net import Net
 
 
 class FlavorChanges(Changes):
@@ -47,14 +47,14 @@ class ProfileBinding(Body):
     service_profile: ServiceProfile
 
 
-async def bind_profile(net: Net, call: Call[ProfileBinding]) -> Json:
+async def bind_profile(net: Net, call: Call[ProfileBinding]) -> ResponseBody:
     """Give a flavor a service profile."""
     id_ = call.body.service_profile.id
     await net.write(caller_of(call), flavors.bind, call.path["flavor_id"], id_)
     return {"service_profile": {"id": id_}}
 
 
-async def unbind_profile(net: Net, call: Call[None]) -> Json:
+async def unbind_profile(net: Net, call: Call[None]) -> ResponseBody:
     """Take a service profile from a flavor."""
     await net.write(caller_of(call), flavors.unbind, call.path["flavor_id"], call.path["id"])
     return None

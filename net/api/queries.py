@@ -11,13 +11,14 @@ from sqlalchemy import ColumnElement, Table, func, select
 
 from atoll.booleans import STRICT, parse_boolean
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.listing import Listing
 from atoll.sql.paging import read_page
 from atoll.web import Call
 from net import model
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
-Narrow: TypeAlias = Callable[[Work, Sequence[str]], ColumnElement[bool]] | None
+Narrow: TypeAlias = Callable[[Transaction, Sequence[str]], ColumnElement[bool]] | None
 """Returns the condition of a filter, given its values. None compares with what is shown instead,
 for attributes that the tables do not have; a page may then be shorter than its limit."""
 
@@ -43,30 +44,30 @@ def listing(columns: Iterable[str], narrow: Mapping[str, Narrow]) -> Listing:
 
 
 def conditions(
-    work: Work, call: Call[Any], table: Table, narrow: Mapping[str, Narrow]
+    tx: Transaction, call: Call[Any], table: Table, narrow: Mapping[str, Narrow]
 ) -> Iterator[ColumnElement[bool]]:
     """Yield what a query asks for besides columns."""
     query = call.request.query_params
     for name, condition in narrow.items():
         if condition and name in query:
-            yield condition(work, query.getlist(name))
+            yield condition(tx, query.getlist(name))
     for name in _TAGS:
         if name in query:
             yield _tagged(table, name, set(",".join(query.getlist(name)).split(",")))
 
 
 def page(
-    work: Work, call: Call[Any], table: Table, narrowed: Iterable[ColumnElement[bool]]
-) -> tuple[list[Ref], list[Ref]]:
+    tx: Transaction, call: Call[Any], table: Table, narrowed: Iterable[ColumnElement[bool]]
+) -> tuple[list[Json], list[Json]]:
     """Return the rows that a query asks for, and the links to the pages next to them."""
     asked, is_back = call.page, flag(call, "page_reverse")
     order = {_COLUMNS.get(name, name): descends != is_back for name, descends in asked.sort}
     order.setdefault("id", is_back)
     filters = tuple(replace(one, name=_COLUMNS.get(one.name, one.name)) for one in asked.filters)
     if any(name == "host" for name in (*order, *(one.name for one in filters))):
-        work.check_admin("get_port:binding:host_id")
+        tx.check_admin("get_port:binding:host_id")
     found = read_page(
-        work.connection,
+        tx.connection,
         select(table).where(*narrowed),
         table,
         replace(asked, filters=filters, sort=tuple(order.items())),
@@ -81,7 +82,7 @@ def page(
     return rows, links
 
 
-def filtered(call: Call[Any], narrow: Mapping[str, Narrow], shown: list[Ref]) -> list[Ref]:
+def filtered(call: Call[Any], narrow: Mapping[str, Narrow], shown: list[Json]) -> list[Json]:
     """Return the resources whose computed attributes are as a query asks."""
     for name, condition in narrow.items():
         wanted = {text.lower() for text in call.request.query_params.getlist(name)}
@@ -90,7 +91,7 @@ def filtered(call: Call[Any], narrow: Mapping[str, Narrow], shown: list[Ref]) ->
     return shown
 
 
-def chosen(call: Call[Any], ref: Ref) -> Ref:
+def chosen(call: Call[Any], ref: Json) -> Json:
     """Return the attributes that a query asks for; by default all."""
     wanted = call.request.query_params.getlist("fields")
     return {name: ref[name] for name in wanted if name in ref} if any(wanted) else ref
@@ -108,7 +109,7 @@ def truth(text: str) -> bool:
     return value
 
 
-def _link(call: Call[Any], relation: str, **place: str) -> Ref:
+def _link(call: Call[Any], relation: str, **place: str) -> Json:
     scope, query = call.request.scope, call.request.query_params.multi_items()
     kept = [one for one in query if one[0] not in ("marker", "page_reverse")]
     path = scope["path"].removeprefix(scope.get("root_path", ""))

@@ -10,11 +10,12 @@ from pydantic import BaseModel, Field, create_model
 from sqlalchemy import Table
 
 from atoll.quotas import below_usage, quota_details
-from atoll.web import Call, Json, Route
+from atoll.sql.transaction import SYSTEM
+from atoll.web import Call, ResponseBody, Route
 from identity.service import limits
 from net.api.bodies import Body
 from net.errors import BadRequest
-from net.service.net import ITSELF, Net
+from net.facade import Net
 
 Limit = Annotated[int, Field(ge=-1, lt=2**31)]
 _OLDER = {"loadbalancer": "load_balancer", "healthmonitor": "health_monitor"}  # clients use both
@@ -54,7 +55,7 @@ class Quotas:
             Route("DELETE", one, self.reset_quota, update, status=reset_status),
         )
 
-    async def list_quotas(self, net: Net, call: Call[None]) -> Json:
+    async def list_quotas(self, net: Net, call: Call[None]) -> ResponseBody:
         """List the projects that have quotas of their own."""
         call.allow()
         own = await net.identity.read(limits.list_all)
@@ -66,21 +67,21 @@ class Quotas:
             ]
         }
 
-    async def get_quota(self, net: Net, call: Call[Any]) -> Json:
+    async def get_quota(self, net: Net, call: Call[Any]) -> ResponseBody:
         """Show a project's quotas."""
         return {"quota": await self._limits(net, _project(call))}
 
-    async def get_default_quota(self, net: Net, call: Call[None]) -> Json:
+    async def get_default_quota(self, net: Net, call: Call[None]) -> ResponseBody:
         """Show the quotas of projects that have none of their own."""
         _project(call)
         return {"quota": await self._limits(net, "")}
 
-    async def get_quota_details(self, net: Net, call: Call[None]) -> Json:
+    async def get_quota_details(self, net: Net, call: Call[None]) -> ResponseBody:
         """Show a project's quotas, and what of them is used."""
         used, limit = await self._used(net, _project(call)), await self._limits(net, _project(call))
         return {"quota": quota_details({name: limit[name] for name in used}, used, "used")}
 
-    async def set_quota(self, net: Net, call: Call[Any]) -> Json:
+    async def set_quota(self, net: Net, call: Call[Any]) -> ResponseBody:
         """Set quotas of a project; with `check_limit`, none below what it uses."""
         project_id, said = _project(call), call.body.quota
         wanted = said.model_dump(exclude_none=True, include=set(self.defaults))
@@ -92,7 +93,7 @@ class Quotas:
         await net.identity.write(limits.set_of_project, self.service, project_id, wanted)
         return await self.get_quota(net, call)
 
-    async def reset_quota(self, net: Net, call: Call[None]) -> Json:
+    async def reset_quota(self, net: Net, call: Call[None]) -> ResponseBody:
         """Give a project the quotas of all others."""
         await net.identity.write(limits.reset_project, self.service, _project(call))
         return None
@@ -103,10 +104,9 @@ class Quotas:
 
     async def _used(self, net: Net, project_id: str) -> dict[str, int]:
         return await net.read(
-            ITSELF,
-            lambda work: {
-                name: work.count(table, project_id=project_id)
-                for name, table in self.tables.items()
+            SYSTEM,
+            lambda tx: {
+                name: tx.count(table, project_id=project_id) for name, table in self.tables.items()
             },
         )
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Literal
 
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from net.api.bodies import Body, OptionalId
 from net.api.collection import caller_of
-from net.service.net import Net
+from net.facade import Net
+from net.protocol.values import PortNumber
 from net.service.reachability.question import ask
-from net.values import PortNumber
 
 
 class End(Body):
@@ -34,7 +34,7 @@ class QuestionBody(Body):
     reachability: Question
 
 
-async def check_reachability(net: Net, call: Call[QuestionBody]) -> Json:
+async def check_reachability(net: Net, call: Call[QuestionBody]) -> ResponseBody:
     """Tell whether a packet arrives and is answered, what stops it, and which change would help."""
     return {"reachability": await ask(net, caller_of(call), call.body.reachability.model_dump())}
 

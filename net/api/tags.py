@@ -6,14 +6,14 @@ from collections.abc import Callable
 from typing import Any
 
 from atoll.failures import NotFoundError
-from atoll.web import Call, Json, Route
+from atoll.web import Call, ResponseBody, Route
 from net.api.bodies import TAGS_MAX, Body, Tags
 from net.api.collection import accessed, caller_of
 from net.api.collections import QOS_POLICIES, TAGGED
 from net.errors import InvalidInput, TagNotFound
-from net.service.kinds import Kind, tags_of
-from net.service.net import Net
-from net.service.work import Work
+from net.facade import Net
+from net.service.resource import Kind, tags_of
+from net.service.transaction import Transaction
 
 _KINDS = {one.plural: one.kind for one in TAGGED}
 
@@ -24,58 +24,60 @@ class TagsBody(Body):
     tags: Tags
 
 
-async def get_tags(net: Net, call: Call[None]) -> Json:
+async def get_tags(net: Net, call: Call[None]) -> ResponseBody:
     """List the tags of a resource."""
     return {"tags": await net.read(caller_of(call), _tags, call)}
 
 
-async def check_tag(net: Net, call: Call[None]) -> Json:
+async def check_tag(net: Net, call: Call[None]) -> ResponseBody:
     """Tell whether a resource has a tag."""
     _without(await net.read(caller_of(call), _tags, call), call.path["tag"])
     return None
 
 
-async def set_tags(net: Net, call: Call[TagsBody]) -> Json:
+async def set_tags(net: Net, call: Call[TagsBody]) -> ResponseBody:
     """Replace all tags of a resource."""
     return await _change(net, call, lambda _: call.body.tags)
 
 
-async def add_tags(net: Net, call: Call[TagsBody]) -> Json:
+async def add_tags(net: Net, call: Call[TagsBody]) -> ResponseBody:
     """Add tags to a resource."""
     return await _change(net, call, lambda old: old + call.body.tags)
 
 
-async def add_tag(net: Net, call: Call[None]) -> Json:
+async def add_tag(net: Net, call: Call[None]) -> ResponseBody:
     """Add one tag to a resource."""
     return await _change(net, call, lambda old: [*old, call.path["tag"]])
 
 
-async def delete_tags(net: Net, call: Call[None]) -> Json:
+async def delete_tags(net: Net, call: Call[None]) -> ResponseBody:
     """Take all tags from a resource."""
     await _change(net, call, lambda _: [])
     return None
 
 
-async def delete_tag(net: Net, call: Call[None]) -> Json:
+async def delete_tag(net: Net, call: Call[None]) -> ResponseBody:
     """Take one tag from a resource."""
     await _change(net, call, lambda old: _without(old, call.path["tag"]))
     return None
 
 
-async def _change(net: Net, call: Call[Any], change: Callable[[list[str]], list[str]]) -> Json:
-    def work(transaction: Work) -> Json:
+async def _change(
+    net: Net, call: Call[Any], change: Callable[[list[str]], list[str]]
+) -> ResponseBody:
+    def run(transaction: Transaction) -> ResponseBody:
         (kind, id_), tags = _meant(call), sorted(set(change(_tags(transaction, call))))
         if len(tags) > TAGS_MAX or any(len(tag) > 255 for tag in tags):
             raise InvalidInput(f"a resource has at most {TAGS_MAX} tags of 255 characters")
         kind.update(transaction, id_, {"tags": tags})
         return {"tags": tags}
 
-    return await net.write(caller_of(call), work)
+    return await net.write(caller_of(call), run)
 
 
-def _tags(work: Work, call: Call[Any]) -> list[str]:
-    id_ = accessed(work, call, *_meant(call))["id"]
-    return tags_of(work, [id_])[id_]
+def _tags(tx: Transaction, call: Call[Any]) -> list[str]:
+    id_ = accessed(tx, call, *_meant(call))["id"]
+    return tags_of(tx, [id_])[id_]
 
 
 def _without(tags: list[str], tag: str) -> list[str]:

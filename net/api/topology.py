@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from atoll.web import Call, Json, Route
+from atoll.sql.transaction import Caller
+from atoll.web import Call, ResponseBody, Route
+from net.facade import Net
 from net.service.extensions import topology
-from net.service.net import Caller, Net
 
 
-async def get_topology(net: Net, call: Call[None]) -> Json:
+async def get_topology(net: Net, call: Call[None]) -> ResponseBody:
     """Show a project's automatic network, made if need be; `fields=dry-run` only checks."""
     owner = await _owner(net, call)
     if call.request.query_params.get("fields") == "dry-run":
@@ -24,7 +25,7 @@ async def get_topology(net: Net, call: Call[None]) -> Json:
     }
 
 
-async def delete_topology(net: Net, call: Call[None]) -> Json:
+async def delete_topology(net: Net, call: Call[None]) -> ResponseBody:
     """Delete a project's automatic network and its router."""
     owner = await _owner(net, call)
     await net.write(owner, topology.remove, owner.project_id)

@@ -1,7 +1,16 @@
 """The tables of networks. Columns are called as the APIs call the attributes, but for `ALIASES`."""
 
 from atoll.sql import Schema
-from net.model.balancing import (
+from net.model.columns import METADATA
+from net.model.firewalls import (
+    firewall_entries,
+    firewall_groups,
+    firewall_policies,
+    firewall_ports,
+    firewall_rules,
+)
+from net.model.hosts import deliveries, gone_ports, hosts, progress
+from net.model.load_balancers import (
     balancer_flavors,
     balancers,
     flavor_profiles,
@@ -12,15 +21,6 @@ from net.model.balancing import (
     monitors,
     pools,
 )
-from net.model.columns import METADATA
-from net.model.firewalls import (
-    firewall_entries,
-    firewall_groups,
-    firewall_policies,
-    firewall_ports,
-    firewall_rules,
-)
-from net.model.hosting import deliveries, gone_ports, hosts, progress
 from net.model.resources import (
     address_groups,
     address_scopes,

@@ -16,9 +16,9 @@ from typing import ClassVar
 
 from atoll.errors import RefusedError
 from net.agent.shape import Link
+from net.protocol.networks import Network, Segment
+from net.protocol.values import Address
 from net.settings import NetSettings, parse_physical
-from net.values import Address
-from net.wanted import Network, Segment
 
 GROUP = "atoll.net.plugins"
 BUILT_IN = {

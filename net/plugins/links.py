@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from net import naming
 from net.agent.rules.host import VXLAN_PORT
 from net.agent.rules.table import digest
 from net.agent.shape import End, Link
 from net.plugins.interface import Physical, Site
-from net.wanted import Network, Port
+from net.protocol import host_names
+from net.protocol.networks import Network, Port
 
 
 def guests(network: Network) -> list[Port]:
@@ -17,7 +17,7 @@ def guests(network: Network) -> list[Port]:
 
 def tap(port: Port, mtu: int, master: str) -> Link:
     """Return a guest's tap. It has a MAC of ours, so that a change by its holder is undone."""
-    return Link(kind="tap", mtu=mtu, mac=naming.own_mac(port.id), bridge=master)
+    return Link(kind="tap", mtu=mtu, mac=host_names.own_mac(port.id), bridge=master)
 
 
 def bridge(mtu: int, mac: str, *, learns: bool = True) -> Link:
@@ -36,12 +36,12 @@ def tunnel(site: Site, network: Network) -> dict[str, Link]:
     link = Link(
         kind="vxlan",
         mtu=network.mtu,
-        bridge=naming.LAN,
-        lower=End(naming.HOST),
+        bridge=host_names.LAN,
+        lower=End(host_names.HOST),
         options=("id", str(segment.number), "dstport", str(VXLAN_PORT), "tos", "inherit", *local),
         peers=frozenset(peer for peer in segment.peers if peer != site.address),
     )
-    return {naming.SEGMENT: link}
+    return {host_names.SEGMENT: link}
 
 
 def physical_port(physical: Physical, mtu: int, master: str) -> Link:
@@ -53,7 +53,7 @@ def physical_port(physical: Physical, mtu: int, master: str) -> Link:
     if physical.link.kind == "bridge":
         return Link(kind="veth", mtu=mtu, bridge=master)
     physical.check_free()
-    lower = End(naming.HOST, physical.interface)
+    lower = End(host_names.HOST, physical.interface)
     return Link(kind="macvlan", mtu=mtu, bridge=master, lower=lower, options=("mode", "passthru"))
 
 
@@ -63,6 +63,6 @@ def physical_cable(site: Site, physical: Physical, port: End) -> dict[str, Link]
         return {}
     seed = f"{port.namespace} {port.name}"
     # A bridge takes the lowest MAC and MTU among its ports, and neither may change.
-    mac, mtu = "fe:ff" + naming.own_mac(seed)[5:], physical.link.mtu
+    mac, mtu = "fe:ff" + host_names.own_mac(seed)[5:], physical.link.mtu
     link = Link(kind="veth", mtu=mtu, mac=mac, bridge=physical.interface, far=port)
-    return {naming.uplink(site.cloud, digest(seed)): link}
+    return {host_names.uplink(site.cloud, digest(seed)): link}

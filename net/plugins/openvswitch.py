@@ -17,9 +17,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import ClassVar
 
-from net import naming
-from net.agent.kernel.changing import carry_out
-from net.agent.kernel.reading import read
+from net.agent.kernel.apply import carry_out
+from net.agent.kernel.state import read
 from net.agent.plan import plan
 from net.agent.rules.table import digest
 from net.agent.shape import End, Link, Shape, place
@@ -28,7 +27,8 @@ from net.plugins import ovsdb
 from net.plugins.interface import Physical, Plugin, Site
 from net.plugins.links import bridge, guests, physical_cable, physical_port, tap, tunnel
 from net.plugins.ovsdb import SwitchPort
-from net.wanted import Network
+from net.protocol import host_names
+from net.protocol.networks import Network
 
 _SETTINGS = {
     "ipv6/conf/all/disable_ipv6": "1",
@@ -48,11 +48,11 @@ class OpenVSwitch(Plugin):
         """Return each guest's tap and filter bridge, and the cables to the switches."""
         links, mtu = tunnel(site, network), network.mtu
         for port in guests(network):
-            name = naming.of("flt", port.id)
-            links[name] = bridge(mtu, naming.own_mac(name), learns=False)
-            links[naming.tap(port.id)] = tap(port, mtu, name)
+            name = host_names.of("flt", port.id)
+            links[name] = bridge(mtu, host_names.own_mac(name), learns=False)
+            links[host_names.tap(port.id)] = tap(port, mtu, name)
         for name, master, end in _cables(site, id_, network):
-            far = End(naming.namespace(site.cloud, naming.SWITCH), end.name)
+            far = End(host_names.namespace(site.cloud, host_names.SWITCH), end.name)
             links[name] = Link(kind="veth", mtu=mtu, bridge=master, far=far, offloads=False)
         return links
 
@@ -60,12 +60,12 @@ class OpenVSwitch(Plugin):
         """Return the cable from a physical network's switch to a bridge of the host's."""
         if (physical := _physical(site, network)) is None:
             return {}
-        port = End(naming.namespace(site.cloud, naming.SWITCH), _name("nic", physical))
+        port = End(host_names.namespace(site.cloud, host_names.SWITCH), _name("nic", physical))
         return physical_cable(site, physical, port)
 
     def connect(self, site: Site, networks: Mapping[str, Network]) -> None:
         """Have the daemons run, and the cables be ports of their switches."""
-        where = place(site.cloud, naming.SWITCH)
+        where = place(site.cloud, host_names.SWITCH)
         links: dict[str, Link] = {}
         ports: dict[str, SwitchPort] = {}
         for id_, network in networks.items():
@@ -87,21 +87,23 @@ class OpenVSwitch(Plugin):
 
 def _cables(site: Site, id_: str, network: Network) -> Iterator[tuple[str, str, SwitchPort]]:
     """Yield the veths from a network's namespace: name, Linux bridge, and the other end."""
-    switch = naming.of("swn", id_)
-    yield "switch", naming.LAN, SwitchPort(naming.of("lan", id_), switch, network=id_)
+    switch = host_names.of("swn", id_)
+    yield "switch", host_names.LAN, SwitchPort(host_names.of("lan", id_), switch, network=id_)
     for port in guests(network):
-        name, master = naming.of("ovs", port.id), naming.of("flt", port.id)
+        name, master = host_names.of("ovs", port.id), host_names.of("flt", port.id)
         yield name, master, SwitchPort(name, switch, network=id_, port=port.id)
         if port.is_trunk:
-            name = naming.tagged(port.id)
-            yield name, master, SwitchPort(name, naming.of("swt", port.id))
+            name = host_names.tagged(port.id)
+            yield name, master, SwitchPort(name, host_names.of("swt", port.id))
         if parent := port.parent:
-            end = SwitchPort(naming.of("sub", port.id), naming.of("swt", parent.port), parent.vlan)
-            yield naming.tap(port.id), master, end
+            end = SwitchPort(
+                host_names.of("sub", port.id), host_names.of("swt", parent.port), parent.vlan
+            )
+            yield host_names.tap(port.id), master, end
     if network.segment and (physical := _physical(site, network)):
         tag = network.segment.number if network.segment.kind == "vlan" else 0
-        end = SwitchPort(naming.of("seg", id_), _name("swp", physical), tag)
-        yield naming.SEGMENT, naming.LAN, end
+        end = SwitchPort(host_names.of("seg", id_), _name("swp", physical), tag)
+        yield host_names.SEGMENT, host_names.LAN, end
 
 
 def _physical(site: Site, network: Network) -> Physical | None:
@@ -122,7 +124,7 @@ def _adapter(physical: Physical, namespace: str) -> dict[str, Link]:
     hub, end, mtu = _name("hub", physical), _name("phy", physical), physical.link.mtu
     cable = Link(kind="veth", mtu=mtu + _TAG_SIZE_BYTES)
     return {
-        hub: bridge(mtu, naming.own_mac(hub), learns=False),
+        hub: bridge(mtu, host_names.own_mac(hub), learns=False),
         _name("nic", physical): physical_port(physical, mtu, hub),
         _name("out", physical): replace(cable, bridge=hub, far=End(namespace, end), offloads=False),
         end: cable,
@@ -130,4 +132,4 @@ def _adapter(physical: Physical, namespace: str) -> dict[str, Link]:
 
 
 def _name(purpose: str, physical: Physical) -> str:
-    return naming.of(purpose, digest(physical.interface))
+    return host_names.of(purpose, digest(physical.interface))

@@ -7,14 +7,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from net.agent.kernel.changing import carry_out
+from net.agent.kernel.apply import carry_out
 from net.agent.kernel.programs import run
 from net.agent.plan import plan
 from net.agent.rules.table import digest
 from net.agent.servers.processes import find_servers
 from net.agent.shape import Link, Place, Server, Shape
 from net.agent.shapes.haproxy import haproxy
-from net.naming import HOST
+from net.protocol.host_names import HOST
 
 DEADLINE_S = 60
 
@@ -68,7 +68,6 @@ def configure(
     """Make the database agree. A port that is not named stays for as long as its interface does.
 
     Args:
-        folder: of the daemons.
         ports: that are wanted, by name.
         links: that are in the daemons' namespace.
         controller: as `address:port`, or empty.

@@ -12,6 +12,7 @@ from itertools import pairwise
 
 from sqlalchemy import delete, insert, select, update
 
+from atoll.json_types import Json
 from net import model
 from net.errors import (
     AddressInUse,
@@ -26,10 +27,10 @@ from net.errors import (
     SubnetNotFound,
     TooMany,
 )
+from net.protocol.values import Address, Range
 from net.service.ip import address_in, eui64, parse_address, usable
 from net.service.owners import DHCP, INTERFACE
-from net.service.work import Ref, Work
-from net.values import Address, Range
+from net.service.transaction import Transaction
 
 ADDRESSES_MAX = 50
 """Of one port."""
@@ -38,7 +39,7 @@ _STEP = 256  # addresses that are looked at together
 _HELD = model.fixed_ips
 
 
-def default_pools(range_: Range, gateway: Address | None) -> list[Ref]:
+def default_pools(range_: Range, gateway: Address | None) -> list[Json]:
     """Return the addresses that guests may have: all but the gateway's and the range's own."""
     first, last = usable(range_)
     spans = [(first, last)]
@@ -47,7 +48,7 @@ def default_pools(range_: Range, gateway: Address | None) -> list[Ref]:
     return [_pool(range_, start, end) for start, end in spans if start <= end]
 
 
-def checked_pools(pools: Sequence[Ref], range_: Range, gateway: Address | None) -> list[Ref]:
+def checked_pools(pools: Sequence[Json], range_: Range, gateway: Address | None) -> list[Json]:
     """Return pools that lie in their subnet, and apart from each other and the gateway.
 
     Raises:
@@ -71,14 +72,14 @@ def checked_pools(pools: Sequence[Ref], range_: Range, gateway: Address | None) 
     return [_pool(range_, start, end) for start, end, _ in spans]
 
 
-def is_automatic(subnet: Ref) -> bool:
+def is_automatic(subnet: Json) -> bool:
     """Return whether interfaces in a subnet derive their addresses from their MACs."""
     return bool(
         {subnet["ipv6_address_mode"], subnet["ipv6_ra_mode"]} & {"slaac", "dhcpv6-stateless"}
     )
 
 
-def assign_usual(work: Work, port: Ref, subnets: Sequence[Ref]) -> None:
+def assign_usual(tx: Transaction, port: Json, subnets: Sequence[Json]) -> None:
     """Give a port one address of each IP version, and all that follow from its MAC.
 
     Raises:
@@ -87,36 +88,35 @@ def assign_usual(work: Work, port: Ref, subnets: Sequence[Ref]) -> None:
     for version in (4, 6):
         pooled = [one for one in subnets if one["ip_version"] == version and not is_automatic(one)]
         if pooled:
-            _assign_next(work, port, [one for one in pooled if _serves(one, port)])
+            _assign_next(tx, port, [one for one in pooled if _serves(one, port)])
     for subnet in filter(is_automatic, subnets):
-        assign_in(work, port, subnet)
+        assign_in(tx, port, subnet)
 
 
-def assign_in(work: Work, port: Ref, subnet: Ref) -> None:
+def assign_in(tx: Transaction, port: Json, subnet: Json) -> None:
     """Give a port one more address in a subnet; raises as `assign_usual` does."""
     if is_automatic(subnet):
-        _take(work, port, subnet, eui64(ip_network(subnet["cidr"]), port["mac_address"]))
+        _take(tx, port, subnet, eui64(ip_network(subnet["cidr"]), port["mac_address"]))
     else:
-        _assign_next(work, port, [subnet])
+        _assign_next(tx, port, [subnet])
 
 
-def assign(work: Work, port: Ref, subnets: Sequence[Ref], wanted: Sequence[Ref]) -> None:
+def assign(tx: Transaction, port: Json, subnets: Sequence[Json], wanted: Sequence[Json]) -> None:
     """Replace the addresses of a port; it keeps its address where only a subnet is named.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         port: whose.
-        subnets: of its network.
         wanted: each with `subnet_id`, `ip_address`, or both.
 
     Raises:
         Failure: an address is taken or belongs elsewhere, or there is none left.
     """
     for id_ in {one.get("subnet_id") for one in wanted} - {None, *(one["id"] for one in subnets)}:
-        if not work.count(model.subnets, id=id_):
+        if not tx.count(model.subnets, id=id_):
             raise SubnetNotFound(id_)
-    old = [(one["subnet_id"], ip_address(one["ip_address"])) for one in held(work, port["id"])]
-    work.execute(delete(_HELD).where(_HELD.c.port_id == port["id"]))
+    old = [(one["subnet_id"], ip_address(one["ip_address"])) for one in held(tx, port["id"])]
+    tx.execute(delete(_HELD).where(_HELD.c.port_id == port["id"]))
     for one in sorted(wanted, key=lambda one: not one.get("ip_address")):  # named ones come first
         subnet, address = locate(subnets, one)
         if address is not None:
@@ -124,13 +124,13 @@ def assign(work: Work, port: Ref, subnets: Sequence[Ref], wanted: Sequence[Ref])
         elif not is_automatic(subnet):
             address = next((kept for id_, kept in old if id_ == subnet["id"]), None)
         if address is None:
-            assign_in(work, port, subnet)
+            assign_in(tx, port, subnet)
         else:
-            _take(work, port, subnet, address)
+            _take(tx, port, subnet, address)
             old = [kept for kept in old if kept[1] != address]
 
 
-def locate(subnets: Sequence[Ref], wanted: Ref) -> tuple[Ref, Address | None]:
+def locate(subnets: Sequence[Json], wanted: Json) -> tuple[Json, Address | None]:
     """Return the subnet that an entry of `fixed_ips` means, and its address if it names one."""
     subnet_id = wanted.get("subnet_id")
     within = [subnet for subnet in subnets if subnet_id in (None, subnet["id"])]
@@ -148,57 +148,57 @@ def locate(subnets: Sequence[Ref], wanted: Ref) -> tuple[Ref, Address | None]:
     raise (InvalidIpForSubnet if subnet_id else InvalidIpForNetwork)(address)
 
 
-def holder(work: Work, subnet_id: str, address: Address) -> str | None:
+def holder(tx: Transaction, subnet_id: str, address: Address) -> str | None:
     """Return the id of the port that has an address."""
     is_it = (_HELD.c.subnet_id == subnet_id) & (_HELD.c.position == position(int(address)))
-    return next(iter(work.column(select(_HELD.c.port_id).where(is_it))), None)
+    return next(iter(tx.column(select(_HELD.c.port_id).where(is_it))), None)
 
 
-def port_at(work: Work, network_id: str, address: Address) -> Ref | None:
+def port_at(tx: Transaction, network_id: str, address: Address) -> Json | None:
     """Return the port that has an address in a network."""
-    for subnet in work.where(model.subnets, network_id=network_id, ip_version=address.version):
-        if port_id := holder(work, subnet["id"], address):
-            return work.where(model.ports, id=port_id)[0]
+    for subnet in tx.where(model.subnets, network_id=network_id, ip_version=address.version):
+        if port_id := holder(tx, subnet["id"], address):
+            return tx.where(model.ports, id=port_id)[0]
     return None
 
 
-def subnet_with(subnets: Iterable[Ref], address: Address) -> Ref | None:
+def subnet_with(subnets: Iterable[Json], address: Address) -> Json | None:
     """Return the subnet that an address is in."""
     return next((one for one in subnets if address in ip_network(one["cidr"])), None)
 
 
-def router_at_gateway(work: Work, subnet: Ref) -> Ref | None:
+def router_at_gateway(tx: Transaction, subnet: Json) -> Json | None:
     """Return the router that has the gateway's address of a subnet."""
     port = subnet["gateway_ip"] and port_at(
-        work, subnet["network_id"], ip_address(subnet["gateway_ip"])
+        tx, subnet["network_id"], ip_address(subnet["gateway_ip"])
     )
     if not port or port["device_owner"] != INTERFACE:
         return None
-    return next(iter(work.where(model.routers, id=port["device_id"])), None)
+    return next(iter(tx.where(model.routers, id=port["device_id"])), None)
 
 
-def held(work: Work, port_id: str) -> list[Ref]:
+def held(tx: Transaction, port_id: str) -> list[Json]:
     """Return the addresses of one port, as `fixed_ips` does."""
-    return fixed_ips(work, [port_id])[port_id]
+    return fixed_ips(tx, [port_id])[port_id]
 
 
-def fixed_ips(work: Work, port_ids: Iterable[str]) -> dict[str, list[Ref]]:
+def fixed_ips(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[Json]]:
     """Return the addresses of ports as Neutron shows them, IPv4 first."""
-    found: dict[str, list[Ref]] = {id_: [] for id_ in port_ids}
+    found: dict[str, list[Json]] = {id_: [] for id_ in port_ids}
     statement = select(_HELD).where(_HELD.c.port_id.in_(found)).order_by(_HELD.c.position)
-    for row in work.execute(statement):
+    for row in tx.execute(statement):
         found[row.port_id].append({"subnet_id": row.subnet_id, "ip_address": row.ip_address})
     return found
 
 
-def capacity(subnet: Ref) -> int:
+def capacity(subnet: Json) -> int:
     """Return how many addresses the pools of a subnet have."""
     return sum(end - start + 1 for start, end in _spans(subnet))
 
 
-def free(work: Work, subnet: Ref) -> int:
+def free(tx: Transaction, subnet: Json) -> int:
     """Return how many addresses of a subnet guests can still get."""
-    return capacity(subnet) - sum(len(_taken(work, subnet, *span)) for span in _spans(subnet))
+    return capacity(subnet) - sum(len(_taken(tx, subnet, *span)) for span in _spans(subnet))
 
 
 def position(number: int) -> str:
@@ -206,11 +206,11 @@ def position(number: int) -> str:
     return f"{number:032x}"
 
 
-def _serves(subnet: Ref, port: Ref) -> bool:
+def _serves(subnet: Json, port: Json) -> bool:
     return not subnet["service_types"] or port["device_owner"] in (DHCP, *subnet["service_types"])
 
 
-def _check_choice(port: Ref, subnet: Ref, address: Address) -> None:
+def _check_choice(port: Json, subnet: Json, address: Address) -> None:
     if not is_automatic(subnet) or port["device_owner"] == INTERFACE:
         return
     if address != eui64(ip_network(subnet["cidr"]), port["mac_address"]):
@@ -220,28 +220,28 @@ def _check_choice(port: Ref, subnet: Ref, address: Address) -> None:
         )
 
 
-def _take(work: Work, port: Ref, subnet: Ref, address: Address) -> None:
-    if holder(work, subnet["id"], address):
+def _take(tx: Transaction, port: Json, subnet: Json, address: Address) -> None:
+    if holder(tx, subnet["id"], address):
         raise AddressInUse(address, subnet["id"])
-    if work.count(_HELD, port_id=port["id"]) >= ADDRESSES_MAX:
+    if tx.count(_HELD, port_id=port["id"]) >= ADDRESSES_MAX:
         raise TooMany("port", ADDRESSES_MAX, "addresses")
     place = {"subnet_id": subnet["id"], "position": position(int(address))}
-    work.execute(insert(_HELD), [{"port_id": port["id"], "ip_address": str(address), **place}])
+    tx.execute(insert(_HELD), [{"port_id": port["id"], "ip_address": str(address), **place}])
 
 
-def _assign_next(work: Work, port: Ref, subnets: Sequence[Ref]) -> None:
+def _assign_next(tx: Transaction, port: Json, subnets: Sequence[Json]) -> None:
     """Give a port a free address of the first subnet that has one; reserved subnets go first."""
     for subnet in sorted(subnets, key=lambda one: not one["service_types"]):
-        number = _next_free(work, subnet)
+        number = _next_free(tx, subnet)
         if number is not None:
             table, last = model.subnets, position(number)
-            work.execute(update(table).where(table.c.id == subnet["id"]).values(last_position=last))
-            _take(work, port, subnet, address_in(ip_network(subnet["cidr"]), number))
+            tx.execute(update(table).where(table.c.id == subnet["id"]).values(last_position=last))
+            _take(tx, port, subnet, address_in(ip_network(subnet["cidr"]), number))
             return
     raise NoMoreAddresses(port["network_id"])
 
 
-def _next_free(work: Work, subnet: Ref) -> int | None:
+def _next_free(tx: Transaction, subnet: Json) -> int | None:
     """Return the first free address of the pools after the last one given out, and else before."""
     pools, last = _spans(subnet), int(subnet["last_position"] or "0", 16)
     spans = [(max(start, last + 1), end) for start, end in pools]
@@ -249,23 +249,23 @@ def _next_free(work: Work, subnet: Ref) -> int | None:
     for start, end in spans:
         for low in range(start, end + 1, _STEP):
             high = min(low + _STEP - 1, end)
-            taken = _taken(work, subnet, low, high)
+            taken = _taken(tx, subnet, low, high)
             if len(taken) <= high - low:
                 return next(number for number in range(low, high + 1) if number not in taken)
     return None
 
 
-def _taken(work: Work, subnet: Ref, low: int, high: int) -> set[int]:
+def _taken(tx: Transaction, subnet: Json, low: int, high: int) -> set[int]:
     """Return which addresses of a span are some port's."""
     within = _HELD.c.position.between(position(low), position(high))
     statement = select(_HELD.c.position).where(_HELD.c.subnet_id == subnet["id"], within)
-    return {int(text, 16) for text in work.column(statement)}
+    return {int(text, 16) for text in tx.column(statement)}
 
 
-def _spans(subnet: Ref) -> list[tuple[int, int]]:
+def _spans(subnet: Json) -> list[tuple[int, int]]:
     pools = subnet["allocation_pools"]
     return sorted((int(ip_address(one["start"])), int(ip_address(one["end"]))) for one in pools)
 
 
-def _pool(range_: Range, start: int, end: int) -> Ref:
+def _pool(range_: Range, start: int, end: int) -> Json:
     return {"start": str(address_in(range_, start)), "end": str(address_in(range_, end))}

@@ -11,15 +11,16 @@ from dataclasses import dataclass
 from functools import partial
 from ipaddress import ip_address, ip_network
 
+from atoll.json_types import Json
 from net import model
 from net.errors import NetworkHeld
-from net.service import floating, networks, ports, routers, subnets
+from net.service import floating_ips, networks, ports, routers, subnets
 from net.service.balancers import balancers
 from net.service.balancers.parts import BALANCERS
 from net.service.extensions import forwardings, local_ips, multihoming, ndp, trunks
-from net.service.kinds import Kind
 from net.service.owners import GATEWAY, LEGS, OURS, SUBPORT
-from net.service.work import Ref, Work
+from net.service.resource import Kind
+from net.service.transaction import Transaction
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,80 +37,80 @@ class Step:
 
     type: str
     kind: Kind
-    row: Ref
+    row: Json
     action: str
-    do: Callable[[Work, Ref], object]
+    do: Callable[[Transaction, Json], object]
 
-    def run(self, work: Work) -> None:
+    def run(self, tx: Transaction) -> None:
         """Carry it out on the resource as earlier steps have left it."""
-        self.do(work, self.kind.get(work, self.row["id"]))
+        self.do(tx, self.kind.get(tx, self.row["id"]))
 
 
-def dependents(work: Work, network: Ref, _ref: Ref) -> Ref:
+def dependents(tx: Transaction, network: Json, _ref: Json) -> Json:
     """List what hangs on a network, in the order in which `?cascade=true` removes it."""
-    networks.NETWORKS.own(work, network["id"])
-    return {"dependents": [_show(work, network, step) for step in plan(work, network)]}
+    networks.NETWORKS.own(tx, network["id"])
+    return {"dependents": [_show(tx, network, step) for step in plan(tx, network)]}
 
 
-def remove_all(work: Work, network: Ref) -> None:
+def remove_all(tx: Transaction, network: Json) -> None:
     """Delete a network and what hangs on it.
 
     Raises:
         NetworkHeld: some of that is not to be touched.
     """
-    steps = list(plan(work, network))
+    steps = list(plan(tx, network))
     held = [f"{one.type} {one.row['id']} {why}" for one in steps if (why := _hold(network, one))]
     if held:
         raise NetworkHeld(network["id"], "; ".join(held[:10]))
     for step in steps:
-        step.run(work)
-    networks.remove(work, network)
+        step.run(tx)
+    networks.remove(tx, network)
 
 
-def remove_unused(work: Work, network: Ref) -> None:
+def remove_unused(tx: Transaction, network: Json) -> None:
     """Delete a network as Neutron does: with its subnets, and floating IPs that lead nowhere."""
     if network["is_external"]:
-        for row in work.where(model.floating_ips, floating_network_id=network["id"]):
+        for row in tx.where(model.floating_ips, floating_network_id=network["id"]):
             if not row["router_id"]:
-                floating.remove(work, row)
-    networks.remove(work, network)
+                floating_ips.remove(tx, row)
+    networks.remove(tx, network)
 
 
-def plan(work: Work, network: Ref) -> Iterator[Step]:
+def plan(tx: Transaction, network: Json) -> Iterator[Step]:
     """Yield the steps after which a network is empty."""
-    within = work.where(model.ports, network_id=network["id"])
-    ranges, ids = ports.subnets_of(work, network["id"]), [port["id"] for port in within]
-    for row in work.where(model.forwardings, model.forwardings.c.internal_port_id.in_(ids)):
+    within = tx.where(model.ports, network_id=network["id"])
+    ranges, ids = ports.subnets_of(tx, network["id"]), [port["id"] for port in within]
+    for row in tx.where(model.forwardings, model.forwardings.c.internal_port_id.in_(ids)):
         yield Step("port_forwarding", forwardings.FORWARDINGS, row, "delete", forwardings.remove)
-    for row in work.where(model.floating_ips, model.floating_ips.c.port_id.in_(ids)):
+    for row in tx.where(model.floating_ips, model.floating_ips.c.port_id.in_(ids)):
         yield Step(
             "floatingip",
-            floating.FLOATING_IPS,
+            floating_ips.FLOATING_IPS,
             row,
             "detach",
-            partial(floating.change, changes={"port_id": None}),
+            partial(floating_ips.change, changes={"port_id": None}),
         )
-    for row in work.where(model.floating_ips, model.floating_ips.c.floating_port_id.in_(ids)):
-        yield Step("floatingip", floating.FLOATING_IPS, row, "delete", floating.remove)
-    for row in _proxies(work, within):
+    for row in tx.where(model.floating_ips, model.floating_ips.c.floating_port_id.in_(ids)):
+        yield Step("floatingip", floating_ips.FLOATING_IPS, row, "delete", floating_ips.remove)
+    for row in _proxies(tx, within):
         yield Step("ndp_proxy", ndp.PROXIES, row, "delete", ndp.remove)
-    for row in work.where(model.local_ips, model.local_ips.c.local_port_id.in_(ids)):
+    for row in tx.where(model.local_ips, model.local_ips.c.local_port_id.in_(ids)):
         yield Step("local_ip", local_ips.LOCAL_IPS, row, "delete", local_ips.remove_all)
-    balanced = work.where(model.balancers, vip_network_id=network["id"])
+    balanced = tx.where(model.balancers, vip_network_id=network["id"])
     for row in balanced:
         yield Step("loadbalancer", BALANCERS, row, "delete", balancers.remove_all)
     for port in within:
         if port["device_owner"] in LEGS:
-            yield from _unplugging(work, port)
+            yield from _unplugging(tx, port)
         elif port["device_owner"] == SUBPORT:
             yield Step(
                 "trunk",
                 trunks.TRUNKS,
-                trunks.TRUNKS.get(work, port["device_id"]),
+                trunks.TRUNKS.get(tx, port["device_id"]),
                 "detach",
                 partial(trunks.release, port_id=port["id"]),
             )
-    for row in work.where(model.trunks, model.trunks.c.port_id.in_(ids)):
+    for row in tx.where(model.trunks, model.trunks.c.port_id.in_(ids)):
         yield Step("trunk", trunks.TRUNKS, row, "delete", trunks.remove)
     lent = {row["vip_port_id"] for row in balanced if not row["owns_port"]}
     for port in within:
@@ -119,24 +120,23 @@ def plan(work: Work, network: Ref) -> Iterator[Step]:
         yield Step("subnet", subnets.SUBNETS, row, "delete", subnets.remove)
 
 
-def _proxies(work: Work, within: Sequence[Ref]) -> list[Ref]:
+def _proxies(tx: Transaction, within: Sequence[Json]) -> list[Json]:
     """Return the NDP proxies that are for one of some ports, or that one of them publishes."""
     table, ids = model.ndp_proxies, [port["id"] for port in within]
     publishers = [
         port["device_id"]
         for port in within
-        if port["device_owner"] == GATEWAY
-        and routers.first_gateway(work, port["device_id"]) == port
+        if port["device_owner"] == GATEWAY and routers.first_gateway(tx, port["device_id"]) == port
     ]
-    return work.where(table, table.c.port_id.in_(ids) | table.c.router_id.in_(publishers))
+    return tx.where(table, table.c.port_id.in_(ids) | table.c.router_id.in_(publishers))
 
 
-def _unplugging(work: Work, port: Ref) -> Iterator[Step]:
+def _unplugging(tx: Transaction, port: Json) -> Iterator[Step]:
     """Yield the steps that take a router's port away, after the routes that need it."""
-    kind, router = routers.ROUTERS, routers.ROUTERS.get(work, port["device_id"])
+    kind, router = routers.ROUTERS, routers.ROUTERS.get(tx, port["device_id"])
     near = [
         ip_network(one["cidr"])
-        for one in routers.connected(work, router["id"])
+        for one in routers.connected(tx, router["id"])
         if one["port_id"] == port["id"]
     ]
     for route in router["routes"]:
@@ -167,7 +167,7 @@ def _unplugging(work: Work, port: Ref) -> Iterator[Step]:
         )
 
 
-def _hold(network: Ref, step: Step) -> str:
+def _hold(network: Json, step: Step) -> str:
     """Return why a step must not be taken; empty if it may."""
     if step.row["project_id"] != network["project_id"]:
         return "belongs to another project"
@@ -176,13 +176,13 @@ def _hold(network: Ref, step: Step) -> str:
     return ""
 
 
-def _show(work: Work, network: Ref, step: Step) -> Ref:
+def _show(tx: Transaction, network: Json, step: Step) -> Json:
     row, reason = step.row, _hold(network, step)
     name = row["name"] or row.get("floating_ip_address") or row.get("cidr", "")
     return {
         "type": step.type,
         "id": row["id"],
-        "name": name if work.owns(row) else "",
+        "name": name if tx.owns(row) else "",
         "device_id": row.get("device_id", ""),
         "action": "blocks" if reason else step.action,
         "reason": reason,

@@ -7,6 +7,7 @@ from types import MappingProxyType
 
 from sqlalchemy import ColumnElement, select, true
 
+from atoll.json_types import Json
 from net import model
 from net.errors import (
     AddressGroupNotFound,
@@ -29,16 +30,16 @@ from net.errors import (
     RuleNotFound,
     TooMany,
 )
+from net.protocol.networks import PORTS_MAX, WITH_PORTS
 from net.service.extensions.statefulness import is_stateful
 from net.service.ip import parse_range
-from net.service.kinds import Kind, drop_parts, grouped, picked, standard
+from net.service.resource import Kind, drop_parts, grouped, picked, standard
 from net.service.sharing import granted
-from net.service.work import Ref, Work
-from net.wanted import PORTS_MAX, WITH_PORTS
+from net.service.transaction import Transaction
 
 
-def _in_shared_group(work: Work) -> ColumnElement[bool]:
-    return model.rules.c.security_group_id.in_(granted(work.project_id, "security_group"))
+def _in_shared_group(tx: Transaction) -> ColumnElement[bool]:
+    return model.rules.c.security_group_id.in_(granted(tx.project_id, "security_group"))
 
 
 GROUPS = Kind("security group", model.groups, lost=GroupNotFound, object_type="security_group")
@@ -102,100 +103,99 @@ RULE_ATTRIBUTES = (
 )
 
 
-def find_default(work: Work, project_id: str) -> str | None:
+def find_default(tx: Transaction, project_id: str) -> str | None:
     """Return the id of a project's default group, if it has one yet."""
     return next(
-        (row["id"] for row in work.where(model.groups, project_id=project_id, name=DEFAULT)), None
+        (row["id"] for row in tx.where(model.groups, project_id=project_id, name=DEFAULT)), None
     )
 
 
-def ensure_default(work: Work, project_id: str) -> str:
+def ensure_default(tx: Transaction, project_id: str) -> str:
     """Return the id of a project's default group, which is made when the project first needs it."""
     ref = {"project_id": project_id, "name": DEFAULT, "description": "Default security group"}
-    return find_default(work, project_id) or _make(work, ref, used_in_default_sg=True)["id"]
+    return find_default(tx, project_id) or _make(tx, ref, used_in_default_sg=True)["id"]
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make a group with the default rules."""
     if ref["project_id"]:
-        ensure_default(work, ref["project_id"])
+        ensure_default(tx, ref["project_id"])
     if ref.get("name") == DEFAULT:
         raise DefaultGroupExists
-    work.check_quota("security_group", model.groups, ref["project_id"])
-    return _make(work, ref, used_in_non_default_sg=True)
+    tx.check_quota("security_group", model.groups, ref["project_id"])
+    return _make(tx, ref, used_in_non_default_sg=True)
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a group; the default one keeps its name."""
     if row["name"] == DEFAULT and changes.get("name", DEFAULT) != DEFAULT:
         raise DefaultGroup
     if row["name"] != DEFAULT and changes.get("name") == DEFAULT:
         raise DefaultGroupExists
     if changes.get("stateful", row["stateful"]) != row["stateful"]:
-        _check_empty(work, row)
-    return GROUPS.change(work, row, changes)
+        _check_empty(tx, row)
+    return GROUPS.change(tx, row, changes)
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a group that no port is in."""
-    if row["name"] == DEFAULT and not work.is_admin:
+    if row["name"] == DEFAULT and not tx.is_admin:
         raise DefaultGroup
-    _check_empty(work, row)
-    touch_members(work, [row["id"]])
-    drop_parts(work, model.rules, security_group_id=row["id"])
-    GROUPS.delete(work, row["id"])
+    _check_empty(tx, row)
+    touch_members(tx, [row["id"]])
+    drop_parts(tx, model.rules, security_group_id=row["id"])
+    GROUPS.delete(tx, row["id"])
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return groups as Neutron shows them, with their rules."""
     table, ids = model.rules, [row["id"] for row in rows]
-    found = work.rows(select(table).where(table.c.security_group_id.in_(ids)).order_by(table.c.id))
-    of_group = grouped(show_rules(work, found), "security_group_id")
+    found = tx.rows(select(table).where(table.c.security_group_id.in_(ids)).order_by(table.c.id))
+    of_group = grouped(show_rules(tx, found), "security_group_id")
     return [
-        {**shown, "security_group_rules": of_group[shown["id"]]}
-        for shown in GROUPS.show(work, rows)
+        {**shown, "security_group_rules": of_group[shown["id"]]} for shown in GROUPS.show(tx, rows)
     ]
 
 
-def create_rule(work: Work, ref: Ref) -> Ref:
+def create_rule(tx: Transaction, ref: Json) -> Json:
     """Add a rule to a group."""
-    group = GROUPS.own(work, ref["security_group_id"])
-    work.check_quota("security_group_rule", model.rules, ref["project_id"])
+    group = GROUPS.own(tx, ref["security_group_id"])
+    tx.check_quota("security_group_rule", model.rules, ref["project_id"])
     ref = {**ref, "project_id": group["project_id"], **_checked(ref)}
     if ref.get("remote_group_id"):
-        GROUPS.see(work, ref["remote_group_id"])
+        GROUPS.see(tx, ref["remote_group_id"])
     if ref.get("remote_address_group_id"):
-        ADDRESS_GROUPS.see(work, ref["remote_address_group_id"])
-    _check_new(ref, work.where(model.rules, security_group_id=group["id"]))
-    _revise(work, group["id"])
-    return RULES.create(work, ref)
+        ADDRESS_GROUPS.see(tx, ref["remote_address_group_id"])
+    _check_new(ref, tx.where(model.rules, security_group_id=group["id"]))
+    _revise(tx, group["id"])
+    return RULES.create(tx, ref)
 
 
-def create_default_rule(work: Work, ref: Ref) -> Ref:
+def create_default_rule(tx: Transaction, ref: Json) -> Json:
     """Add a rule to those that new groups begin with."""
     ref = {**ref, "project_id": "", **_checked(ref)}
     if ref.get("remote_group_id") not in (None, PARENT) or ref.get("remote_address_group_id"):
         raise InvalidInput(f"a default rule is for all projects, so it names no group but {PARENT}")
-    _check_new(ref, work.where(model.default_rules))
-    return DEFAULT_RULES.create(work, ref)
+    _check_new(ref, tx.where(model.default_rules))
+    return DEFAULT_RULES.create(tx, ref)
 
 
-def remove_rule(work: Work, row: Ref) -> None:
+def remove_rule(tx: Transaction, row: Json) -> None:
     """Take a rule from its group."""
-    RULES.delete(work, row["id"])
-    _revise(work, row["security_group_id"])
+    RULES.delete(tx, row["id"])
+    _revise(tx, row["security_group_id"])
 
 
-def show_rules(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show_rules(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return rules as Neutron shows them."""
     names = ("security_group_id", *RULE_ATTRIBUTES)
     return [
         {**shown, "normalized_cidr": row["remote_ip_prefix"]}
-        for row, shown in zip(rows, standard(work, rows, *names), strict=True)
+        for row, shown in zip(rows, standard(tx, rows, *names), strict=True)
     ]
 
 
-def touch_users(work: Work, groups: Iterable[str]) -> None:
+def touch_users(tx: Transaction, groups: Iterable[str]) -> None:
     """Have hosts look at the networks and load balancers whose ports are in some groups."""
     ports, joined, balancers = model.ports, model.port_groups, model.balancers
     statement = (
@@ -203,42 +203,42 @@ def touch_users(work: Work, groups: Iterable[str]) -> None:
         .select_from(ports.join(joined).outerjoin(balancers))
         .where(joined.c.security_group_id.in_(list(groups)))
     )
-    for network_id, balancer_id in work.execute(statement.distinct()):
-        work.touch("network", network_id)
-        work.touch("balancer", balancer_id)
+    for network_id, balancer_id in tx.execute(statement.distinct()):
+        tx.touch("network", network_id)
+        tx.touch("balancer", balancer_id)
 
 
-def touch_members(work: Work, groups: Iterable[str]) -> None:
+def touch_members(tx: Transaction, groups: Iterable[str]) -> None:
     """Have hosts look at the networks whose ports admit members of some groups, which changed."""
     rules = model.rules
     asks = select(rules.c.security_group_id).where(rules.c.remote_group_id.in_(list(groups)))
-    touch_users(work, work.column(asks.distinct()))
+    touch_users(tx, tx.column(asks.distinct()))
 
 
-def check_members(work: Work, groups: Iterable[str]) -> None:
+def check_members(tx: Transaction, groups: Iterable[str]) -> None:
     """See that hosts can be told all addresses of the members of some groups."""
     for id_ in groups:
-        if work.count(model.port_groups, security_group_id=id_) > PORTS_MAX:
+        if tx.count(model.port_groups, security_group_id=id_) > PORTS_MAX:
             raise TooMany("security group", PORTS_MAX, "ports")
 
 
-def protocol_number(rule: Ref) -> int | None:
+def protocol_number(rule: Json) -> int | None:
     """Return the IP protocol that a rule is for; None for all."""
     number = _protocol(rule.get("protocol"))[1]
     return 58 if number == 1 and rule["ethertype"] == "IPv6" else number or None
 
 
-def _revise(work: Work, group_id: str) -> None:
-    work.revise(model.groups, model.groups.c.id == group_id)
-    touch_users(work, [group_id])
+def _revise(tx: Transaction, group_id: str) -> None:
+    tx.revise(model.groups, model.groups.c.id == group_id)
+    touch_users(tx, [group_id])
 
 
-def _check_empty(work: Work, row: Ref) -> None:
-    if work.exists(model.port_groups.c.security_group_id == row["id"]):
+def _check_empty(tx: Transaction, row: Json) -> None:
+    if tx.exists(model.port_groups.c.security_group_id == row["id"]):
         raise GroupInUse(row["id"])
 
 
-def _check_new(rule: Ref, others: Sequence[Ref]) -> None:
+def _check_new(rule: Json, others: Sequence[Json]) -> None:
     if len(others) >= RULES_MAX:
         raise TooMany("security group", RULES_MAX, "rules")
     meaning = _meaning(rule)
@@ -247,27 +247,27 @@ def _check_new(rule: Ref, others: Sequence[Ref]) -> None:
             raise RuleExists(other["id"])
 
 
-def _meaning(rule: Ref) -> Ref:
+def _meaning(rule: Json) -> Json:
     """Return what is equal of rules that differ in spelling alone."""
     found = {name: rule.get(name) for name in RULE_ATTRIBUTES} | {"protocol": protocol_number(rule)}
     is_open = found["remote_ip_prefix"] in ("0.0.0.0/0", "::/0")
     return {**found, "remote_ip_prefix": None} if is_open else found
 
 
-def _make(work: Work, ref: Ref, **which: bool) -> Ref:
+def _make(tx: Transaction, ref: Json, **which: bool) -> Json:
     """Make a group with some of the default rules."""
-    row = GROUPS.create(work, {"stateful": is_stateful(work, ref["project_id"]), **ref})
-    for usual in work.where(model.default_rules, **which):
+    row = GROUPS.create(tx, {"stateful": is_stateful(tx, ref["project_id"]), **ref})
+    for usual in tx.where(model.default_rules, **which):
         own = {
             "security_group_id": row["id"],
             "project_id": row["project_id"],
             "remote_group_id": usual["remote_group_id"] and row["id"],
         }
-        RULES.create(work, picked(usual, "description", *RULE_ATTRIBUTES) | own)
+        RULES.create(tx, picked(usual, "description", *RULE_ATTRIBUTES) | own)
     return row
 
 
-def _checked(ref: Ref) -> Ref:
+def _checked(ref: Json) -> Json:
     """Return what a rule says of protocol, ports and addresses, as it is kept."""
     if sum(bool(ref.get(name)) for name in RULE_ATTRIBUTES if name.startswith("remote")) > 1:
         raise PrefixAndGroup

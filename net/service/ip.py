@@ -13,7 +13,7 @@ from ipaddress import (
 from typing import Any
 
 from net.errors import InvalidInput
-from net.values import Address, Range
+from net.protocol.values import Address, Range
 
 _MAC = re.compile(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}")
 

@@ -13,9 +13,10 @@ from collections.abc import Mapping
 from typing import Any, TypedDict
 
 from atoll.bus import Body
+from atoll.sql.transaction import SYSTEM
+from net.facade import Net
 from net.service.addresses import port_at
 from net.service.ip import parse_address
-from net.service.net import ITSELF, Net
 
 COMPUTE = "compute.metadata"
 DEADLINE_S = 8.0
@@ -28,8 +29,6 @@ class Question(TypedDict):
     Attributes:
         port: by which it asks. The compute service knows which server has it; the port's
             `device_id` proves nothing, since tenants can write it.
-        project: of that port.
-        address: of that port.
         method: of HTTP.
         target: path and query, as they were sent.
         headers: those that begin with `x-`, in lower case.
@@ -48,7 +47,7 @@ class Question(TypedDict):
 async def tell_guest(net: Net, asked: Mapping[str, Any]) -> Body:
     """Return the answer to a guest."""
     address = str(asked["address"])
-    port = await net.read(ITSELF, port_at, str(asked["network"]), parse_address(address))
+    port = await net.read(SYSTEM, port_at, str(asked["network"]), parse_address(address))
     if port is None:
         body = base64.b64encode(_UNKNOWN).decode()
         return {"status": 404, "kind": "text/plain", "body": body}

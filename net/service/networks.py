@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from net import model
 from net.errors import (
     DefaultExternalExists,
@@ -17,9 +18,9 @@ from net.errors import (
 from net.service.extensions import qos, segments
 from net.service.groups import ensure_default
 from net.service.hosts.scheduling import check_zones, zones_of
-from net.service.kinds import Kind, drop_parts, grouped, standard
 from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS
-from net.service.work import Ref, Work
+from net.service.resource import Kind, drop_parts, grouped, standard
+from net.service.transaction import Transaction
 
 NETWORKS = Kind("network", model.networks, lost=NetworkNotFound, object_type="network")
 OVERLAY_MTU, PHYSICAL_MTU = 1450, 1500
@@ -39,53 +40,53 @@ _COLUMNS = (
 )
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make a network."""
-    work.reserve("create_network", {}, ref, *_FOR_ADMINS, "segments", *segments.ATTRIBUTES)
-    work.check_quota("network", model.networks, ref["project_id"])
-    check_zones(work, ref)
+    tx.reserve("create_network", {}, ref, *_FOR_ADMINS, "segments", *segments.ATTRIBUTES)
+    tx.check_quota("network", model.networks, ref["project_id"])
+    check_zones(tx, ref)
     if ref["project_id"]:
-        ensure_default(work, ref["project_id"])
+        ensure_default(tx, ref["project_id"])
     wanted = segments.wanted_by(ref)
     is_overlay = any(one["network_type"] == "vxlan" for one in wanted)
     mtu = ref.get("mtu") or (OVERLAY_MTU if is_overlay else PHYSICAL_MTU)
-    policy_id = ref.get("qos_policy_id") or qos.default_of(work, ref["project_id"])
-    row = NETWORKS.create(work, {**ref, "mtu": mtu, "qos_policy_id": policy_id})
-    _check(work, row)
+    policy_id = ref.get("qos_policy_id") or qos.default_of(tx, ref["project_id"])
+    row = NETWORKS.create(tx, {**ref, "mtu": mtu, "qos_policy_id": policy_id})
+    _check(tx, row)
     for segment in wanted:
-        segments.create(work, {**segment, "network_id": row["id"]})
-    qos.check_usable(work, policy_id, row["id"])
+        segments.create(tx, {**segment, "network_id": row["id"]})
+    qos.check_usable(tx, policy_id, row["id"])
     return row
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a network."""
-    work.reserve("update_network", row, changes, *_FOR_ADMINS)
+    tx.reserve("update_network", row, changes, *_FOR_ADMINS)
     ports = model.ports
     leads_out = (ports.c.network_id == row["id"]) & ports.c.device_owner.in_((GATEWAY, FLOATING))
-    if changes.get("is_external") is False and work.exists(leads_out):
+    if changes.get("is_external") is False and tx.exists(leads_out):
         raise ExternalInUse(row["id"])
-    qos.check_usable(work, changes.get("qos_policy_id"), row["id"])
-    segments.change_of_network(work, row["id"], changes)
-    changed = NETWORKS.change(work, row, {**changes, "mtu": changes.get("mtu") or row["mtu"]})
-    _check(work, changed)
-    touch_with_devices(work, row["id"])
+    qos.check_usable(tx, changes.get("qos_policy_id"), row["id"])
+    segments.change_of_network(tx, row["id"], changes)
+    changed = NETWORKS.change(tx, row, {**changes, "mtu": changes.get("mtu") or row["mtu"]})
+    _check(tx, changed)
+    touch_with_devices(tx, row["id"])
     return changed
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a network with its subnets, if nobody is in it."""
     ports = model.ports
     others = select(ports.c.id).where(ports.c.network_id == row["id"], ports.c.device_owner != DHCP)
-    if found := work.column(others.limit(20)):
+    if found := tx.column(others.limit(20)):
         raise NetworkInUse(row["id"], ", ".join(found))
     for table in (ports, model.subnets):
-        drop_parts(work, table, network_id=row["id"])
-    NETWORKS.delete(work, row["id"])
-    work.touch("network", row["id"])
+        drop_parts(tx, table, network_id=row["id"])
+    NETWORKS.delete(tx, row["id"])
+    tx.touch("network", row["id"])
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return networks as Neutron shows them."""
     subnets, pools, ids = model.subnets, model.subnet_pools, [row["id"] for row in rows]
     statement = (
@@ -93,9 +94,9 @@ def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
         .outerjoin(pools, pools.c.id == subnets.c.subnetpool_id)
         .where(subnets.c.network_id.in_(ids))
     )
-    within = grouped(work.rows(statement.order_by(subnets.c.ordinal, subnets.c.id)), "network_id")
-    shared, zones = NETWORKS.shared(work), zones_of(work, rows)
-    providers = segments.of_networks(work, ids) if work.is_admin else {}
+    within = grouped(tx.rows(statement.order_by(subnets.c.ordinal, subnets.c.id)), "network_id")
+    shared, zones = NETWORKS.shared(tx), zones_of(tx, rows)
+    providers = segments.of_networks(tx, ids) if tx.is_admin else {}
     return [
         {
             **shown,
@@ -112,27 +113,27 @@ def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
             },
             **providers.get(row["id"], {}),
         }
-        for row, shown in zip(rows, standard(work, rows, *_COLUMNS), strict=True)
+        for row, shown in zip(rows, standard(tx, rows, *_COLUMNS), strict=True)
     ]
 
 
-def touch_with_devices(work: Work, network_id: str) -> None:
+def touch_with_devices(tx: Transaction, network_id: str) -> None:
     """Have hosts look at a network, and at the routers and load balancers in it."""
     ports = model.ports
     is_leg = ports.c.device_owner.in_(LEGS) & (ports.c.network_id == network_id)
-    work.touch("network", network_id)
-    work.touch("router", *work.column(select(ports.c.device_id).where(is_leg)))
-    work.touch(
-        "balancer", *work.column(select(model.balancers.c.id).filter_by(vip_network_id=network_id))
+    tx.touch("network", network_id)
+    tx.touch("router", *tx.column(select(ports.c.device_id).where(is_leg)))
+    tx.touch(
+        "balancer", *tx.column(select(model.balancers.c.id).filter_by(vip_network_id=network_id))
     )
 
 
-def _check(work: Work, row: Ref) -> None:
-    has_ipv6 = work.where(model.subnets, network_id=row["id"], ip_version=6)
+def _check(tx: Transaction, row: Json) -> None:
+    has_ipv6 = tx.where(model.subnets, network_id=row["id"], ip_version=6)
     least = IPV6_MTU_MIN if has_ipv6 else MTU_MIN
     if not least <= row["mtu"] <= MTU_MAX:
         raise InvalidInput(f"MTU must be from {least} to {MTU_MAX}, not {row['mtu']}")
     if row["is_default"] and row["is_external"]:
-        for other in work.where(model.networks, is_default=True, is_external=True):
+        for other in tx.where(model.networks, is_default=True, is_external=True):
             if other["id"] != row["id"]:
                 raise DefaultExternalExists(other["id"])

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from ipaddress import ip_network
 from typing import Any
 
+from atoll.json_types import Json
 from net import model
 from net.errors import (
     AddressScopeInUse,
@@ -19,11 +20,11 @@ from net.errors import (
     SubnetPoolInUse,
     SubnetPoolNotFound,
 )
+from net.protocol.values import Range
 from net.service.ip import covers, merged, parse_range
-from net.service.kinds import Kind, standard
 from net.service.networks import NETWORKS
-from net.service.work import Ref, Work
-from net.values import Range
+from net.service.resource import Kind, standard
+from net.service.transaction import Transaction
 
 POOLS = Kind("subnet pool", model.subnet_pools, lost=SubnetPoolNotFound, object_type="subnetpool")
 SCOPES = Kind(
@@ -34,68 +35,68 @@ _SHORTEST = {4: 8, 6: 64}  # prefix length, unless a pool says otherwise
 _QUOTA_UNIT = {4: 1, 6: 2**64}  # addresses
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make a pool."""
-    work.reserve("create_subnetpool", {}, ref, "shared", "is_default")
-    work.check_quota("subnetpool", model.subnet_pools, ref["project_id"])
-    ref = {**ref, "id": work.new_id(), "ip_version": parse_range(ref["prefixes"][0]).version}
-    return POOLS.create(work, _checked(work, ref))
+    tx.reserve("create_subnetpool", {}, ref, "shared", "is_default")
+    tx.check_quota("subnetpool", model.subnet_pools, ref["project_id"])
+    ref = {**ref, "id": tx.new_id(), "ip_version": parse_range(ref["prefixes"][0]).version}
+    return POOLS.create(tx, _checked(tx, ref))
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a pool; it keeps all addresses that it had."""
-    work.reserve("update_subnetpool", row, changes, "is_default")
-    ref = _checked(work, row | changes)
+    tx.reserve("update_subnetpool", row, changes, "is_default")
+    ref = _checked(tx, row | changes)
     if not all(_has(ref, old) for old in _prefixes(row)):
         raise InvalidInput("Existing prefixes must be a subset of the new prefixes")
-    return POOLS.change(work, row, ref)
+    return POOLS.change(tx, row, ref)
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a pool that no subnet is of."""
-    if _used(work, row):
+    if _used(tx, row):
         raise SubnetPoolInUse
-    POOLS.delete(work, row["id"])
+    POOLS.delete(tx, row["id"])
 
 
-def add_prefixes(work: Work, row: Ref, ref: Ref) -> Ref:
+def add_prefixes(tx: Transaction, row: Json, ref: Json) -> Json:
     """Add prefixes to a subnet pool."""
     return {
-        "prefixes": change(work, row, {"prefixes": row["prefixes"] + ref["prefixes"]})["prefixes"]
+        "prefixes": change(tx, row, {"prefixes": row["prefixes"] + ref["prefixes"]})["prefixes"]
     }
 
 
-def remove_prefixes(work: Work, row: Ref, ref: Ref) -> Ref:
+def remove_prefixes(tx: Transaction, row: Json, ref: Json) -> Json:
     """Take prefixes that no subnet uses from a subnet pool."""
     left: list[Any] = _prefixes(row)
     for cut in (parse_range(text, row["ip_version"]) for text in ref["prefixes"]):
-        if any(cut.overlaps(used) for used in _used(work, row)):
+        if any(cut.overlaps(used) for used in _used(tx, row)):
             raise PrefixConflict(cut, "a subnet of the pool")
         parts = [part for one in left if covers(one, cut) for part in one.address_exclude(cut)]
         left = [one for one in left if not one.overlaps(cut)] + parts
     prefixes = {"prefixes": [str(one) for one in merged(left)]}
-    POOLS.change(work, row, prefixes)
+    POOLS.change(tx, row, prefixes)
     return prefixes
 
 
-def onboard(work: Work, row: Ref, ref: Ref) -> Ref:
+def onboard(tx: Transaction, row: Json, ref: Json) -> Json:
     """Bring the subnets of a network into a subnet pool."""
-    network = NETWORKS.own(work, ref["network_id"])
-    subnets = work.where(model.subnets, network_id=network["id"], ip_version=row["ip_version"])
-    new, used = [one for one in subnets if one["subnetpool_id"] != row["id"]], _used(work, row)
+    network = NETWORKS.own(tx, ref["network_id"])
+    subnets = tx.where(model.subnets, network_id=network["id"], ip_version=row["ip_version"])
+    new, used = [one for one in subnets if one["subnetpool_id"] != row["id"]], _used(tx, row)
     for subnet in new:
         if any(ip_network(subnet["cidr"]).overlaps(one) for one in used):
             raise PrefixConflict(subnet["cidr"], "a subnet of the pool")
-        work.revise(model.subnets, model.subnets.c.id == subnet["id"], subnetpool_id=row["id"])
-    add_prefixes(work, row, {"prefixes": [one["cidr"] for one in new]})
+        tx.revise(model.subnets, model.subnets.c.id == subnet["id"], subnetpool_id=row["id"])
+    add_prefixes(tx, row, {"prefixes": [one["cidr"] for one in new]})
     return {"subnets": [{"id": one["id"], "cidr": one["cidr"]} for one in new]}
 
 
-def allocate(work: Work, pool: Ref, subnet: Ref, wanted: Range | None) -> Range:
+def allocate(tx: Transaction, pool: Json, subnet: Json, wanted: Range | None) -> Range:
     """Return a free range of a pool.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         pool: whose.
         subnet: what is asked for; without `prefixlen` it gets the pool's.
         wanted: the very range that is asked for, if any.
@@ -107,14 +108,14 @@ def allocate(work: Work, pool: Ref, subnet: Ref, wanted: Range | None) -> Range:
         raise PrefixTooShort(length, pool["min_prefixlen"])
     if length > pool["max_prefixlen"]:
         raise PrefixTooLong(length, pool["max_prefixlen"])
-    used, places = _used(work, pool), _prefixes(pool)
+    used, places = _used(tx, pool), _prefixes(pool)
     if wanted:
         places = [wanted] if _has(pool, wanted) else []
     found = next((free for one in places if (free := _first_free(one, length, used))), None)
     if found is None:
         raise NoMorePrefixes(length)
     if pool["default_quota"]:
-        own = [found, *_used(work, pool, project_id=subnet["project_id"])]
+        own = [found, *_used(tx, pool, project_id=subnet["project_id"])]
         if (
             sum(one.num_addresses for one in own)
             > pool["default_quota"] * _QUOTA_UNIT[found.version]
@@ -123,35 +124,35 @@ def allocate(work: Work, pool: Ref, subnet: Ref, wanted: Range | None) -> Range:
     return found
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return pools as Neutron shows them."""
     columns = ("is_default", "ip_version", "prefixes", "default_quota", "address_scope_id")
     lengths = ("default_prefixlen", "min_prefixlen", "max_prefixlen")
-    shared = POOLS.shared(work)
+    shared = POOLS.shared(tx)
     return [
         {**shown, **{name: str(row[name]) for name in lengths}, "shared": row["id"] in shared}
-        for row, shown in zip(rows, standard(work, rows, *columns), strict=True)
+        for row, shown in zip(rows, standard(tx, rows, *columns), strict=True)
     ]
 
 
-def create_scope(work: Work, ref: Ref) -> Ref:
+def create_scope(tx: Transaction, ref: Json) -> Json:
     """Make an address scope."""
-    work.reserve("create_address_scope", {}, ref, "shared")
-    work.check_quota("address_scope", model.address_scopes, ref["project_id"])
-    return SCOPES.create(work, ref)
+    tx.reserve("create_address_scope", {}, ref, "shared")
+    tx.check_quota("address_scope", model.address_scopes, ref["project_id"])
+    return SCOPES.create(tx, ref)
 
 
-def change_scope(work: Work, row: Ref, changes: Ref) -> Ref:
+def change_scope(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change an address scope."""
-    work.reserve("update_address_scope", row, changes, "shared")
-    return SCOPES.change(work, row, changes)
+    tx.reserve("update_address_scope", row, changes, "shared")
+    return SCOPES.change(tx, row, changes)
 
 
-def remove_scope(work: Work, row: Ref) -> None:
+def remove_scope(tx: Transaction, row: Json) -> None:
     """Delete an address scope that no pool is in."""
-    if work.exists(model.subnet_pools.c.address_scope_id == row["id"]):
+    if tx.exists(model.subnet_pools.c.address_scope_id == row["id"]):
         raise AddressScopeInUse(row["id"])
-    SCOPES.delete(work, row["id"])
+    SCOPES.delete(tx, row["id"])
 
 
 def _first_free(prefix: Range, length: int, used: Sequence[Range]) -> Range | None:
@@ -163,22 +164,21 @@ def _first_free(prefix: Range, length: int, used: Sequence[Range]) -> Range | No
     return type(prefix)((at, length)) if at + size - 1 <= int(prefix[-1]) else None
 
 
-def _used(work: Work, pool: Ref, **more: str) -> list[Range]:
+def _used(tx: Transaction, pool: Json, **more: str) -> list[Range]:
     return [
-        ip_network(one["cidr"])
-        for one in work.where(model.subnets, subnetpool_id=pool["id"], **more)
+        ip_network(one["cidr"]) for one in tx.where(model.subnets, subnetpool_id=pool["id"], **more)
     ]
 
 
-def _prefixes(pool: Ref) -> list[Range]:
+def _prefixes(pool: Json) -> list[Range]:
     return [parse_range(text, pool["ip_version"]) for text in pool["prefixes"]]
 
 
-def _has(pool: Ref, range_: Range) -> bool:
+def _has(pool: Json, range_: Range) -> bool:
     return any(covers(prefix, range_) for prefix in _prefixes(pool))
 
 
-def _checked(work: Work, ref: Ref) -> Ref:
+def _checked(tx: Transaction, ref: Json) -> Json:
     """Return a pool as it is kept."""
     version, prefixes = ref["ip_version"], merged(_prefixes(ref))
     bits = 32 if version == 4 else 128
@@ -190,12 +190,12 @@ def _checked(work: Work, ref: Ref) -> Ref:
         )
     table = model.subnet_pools
     others = (table.c.id != ref["id"]) & (table.c.ip_version == version)
-    if ref.get("is_default") and work.exists(others, table.c.is_default):
+    if ref.get("is_default") and tx.exists(others, table.c.is_default):
         raise InvalidInput("A default subnetpool for this IP family has already been set")
     if scope_id := ref.get("address_scope_id"):
-        if SCOPES.see(work, scope_id)["ip_version"] != version:
+        if SCOPES.see(tx, scope_id)["ip_version"] != version:
             raise InvalidInput(f"address scope {scope_id} is not of IPv{version}")
-        for other in work.where(table, others, address_scope_id=scope_id):
+        for other in tx.where(table, others, address_scope_id=scope_id):
             for prefix in prefixes:
                 if any(prefix.overlaps(one) for one in _prefixes(other)):
                     raise PrefixConflict(prefix, "another pool of the address scope")

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from sqlalchemy import ColumnElement, delete, insert, select
 
+from atoll.json_types import Json
 from net import model
 from net.errors import (
     GroupsNeedSecurity,
@@ -20,15 +21,15 @@ from net.errors import (
     ServicePort,
     TooMany,
 )
+from net.protocol.networks import PORTS_MAX
 from net.service import addresses
 from net.service.extensions import dhcp, qos
 from net.service.groups import GROUPS, check_members, ensure_default, touch_members
 from net.service.ip import parse_mac, parse_range
-from net.service.kinds import Kind, grouped, standard
 from net.service.networks import NETWORKS
 from net.service.owners import FLOATING, LEGS, OURS, SUBPORT, VIP
-from net.service.work import Ref, Work
-from net.wanted import PORTS_MAX
+from net.service.resource import Kind, grouped, standard
+from net.service.transaction import Transaction
 
 MAC_PREFIX = "fa:16:3e"
 PAIRS_MAX = 10
@@ -49,120 +50,120 @@ _COLUMNS = (
 )
 
 
-def _in_own_network(work: Work) -> ColumnElement[bool]:
+def _in_own_network(tx: Transaction) -> ColumnElement[bool]:
     return model.ports.c.network_id.in_(
-        select(model.networks.c.id).filter_by(project_id=work.project_id)
+        select(model.networks.c.id).filter_by(project_id=tx.project_id)
     )
 
 
 PORTS = Kind("port", model.ports, lost=PortNotFound, also=_in_own_network)
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Plug something into a network."""
-    network = usable_network(work, ref["network_id"])
+    network = usable_network(tx, ref["network_id"])
     usual = {"port_security_enabled": network["port_security_enabled"]}
-    _check_rights(work, "create_port", network, usual, ref)
-    work.check_quota("port", model.ports, ref["project_id"])
-    port = _make(work, usual | ref)
-    subnets, groups = subnets_of(work, network["id"]), ref.get("security_groups")
+    _check_rights(tx, "create_port", network, usual, ref)
+    tx.check_quota("port", model.ports, ref["project_id"])
+    port = _make(tx, usual | ref)
+    subnets, groups = subnets_of(tx, network["id"]), ref.get("security_groups")
     if ref.get("fixed_ips") is None:
-        addresses.assign_usual(work, port, subnets)
+        addresses.assign_usual(tx, port, subnets)
     else:
-        addresses.assign(work, port, subnets, ref["fixed_ips"])
+        addresses.assign(tx, port, subnets, ref["fixed_ips"])
     if groups is None and port["port_security_enabled"]:
-        groups = [ensure_default(work, ref["project_id"])]
+        groups = [ensure_default(tx, ref["project_id"])]
     if groups and not port["port_security_enabled"]:
         raise GroupsNeedSecurity
-    _join(work, port["id"], [], groups or [])
+    _join(tx, port["id"], [], groups or [])
     return port
 
 
-def usable_network(work: Work, network_id: str) -> Ref:
+def usable_network(tx: Transaction, network_id: str) -> Json:
     """Return a network in which the caller may have ports."""
-    network = NETWORKS.see(work, network_id)
-    if not work.owns(network) and network_id not in NETWORKS.shared(work):
-        work.check_admin("create_port on an external network of others")
+    network = NETWORKS.see(tx, network_id)
+    if not tx.owns(network) and network_id not in NETWORKS.shared(tx):
+        tx.check_admin("create_port on an external network of others")
     return network
 
 
 def make_service_port(
-    work: Work, network_id: str, owner: str, device_id: str, project_id: str = ""
-) -> Ref:
+    tx: Transaction, network_id: str, owner: str, device_id: str, project_id: str = ""
+) -> Json:
     """Make a port without addresses for a device of the cloud's own, such as a router."""
     device = {"device_owner": owner, "device_id": device_id, "port_security_enabled": False}
-    return _make(work, {"network_id": network_id, "project_id": project_id, **device})
+    return _make(tx, {"network_id": network_id, "project_id": project_id, **device})
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a port."""
-    _check_rights(work, "update_port", NETWORKS.get(work, row["network_id"]), row, changes)
+    _check_rights(tx, "update_port", NETWORKS.get(tx, row["network_id"]), row, changes)
     if row["device_owner"] == VIP and "security_groups" in changes:
         # Without groups, its listeners alone say who gets in.
         changes = {**changes, "port_security_enabled": bool(changes["security_groups"])}
-    changed = store(work, row, _checked(work, row, changes))
+    changed = store(tx, row, _checked(tx, row, changes))
     if changed["mac_address"] != row["mac_address"]:
-        work.check_admin("update_port:mac_address")
+        tx.check_admin("update_port:mac_address")
         if row["host"]:
             raise PortBound(row["id"])
-    _readdress(work, row, changed, changes.get("fixed_ips"))
-    old = groups_of(work, [row["id"]])[row["id"]]
+    _readdress(tx, row, changed, changes.get("fixed_ips"))
+    old = groups_of(tx, [row["id"]])[row["id"]]
     groups = changes.get("security_groups", old) or []
     if groups and not changed["port_security_enabled"]:
         raise GuardedGroups
-    _join(work, row["id"], old, groups)
+    _join(tx, row["id"], old, groups)
     return changed
 
 
-def store(work: Work, row: Ref, columns: Ref) -> Ref:
+def store(tx: Transaction, row: Json, columns: Json) -> Json:
     """Keep a change of a port, and tell hosts. Subports are bound where their parent is."""
     new = row | columns
     new["host"] = new["host"] or ""
     if new["host"] == new["inactive_host"]:
         new["inactive_host"] = ""
     if any(new[name] != row[name] for name in ("host", "admin_state_up", "device_owner")):
-        new |= {"status": "DOWN", "wanted_revision": work.next_revision()}
-    changed = PORTS.change(work, row, new)
-    _touch(work, row)
-    _touch(work, changed)
+        new |= {"status": "DOWN", "wanted_revision": tx.next_revision()}
+    changed = PORTS.change(tx, row, new)
+    _touch(tx, row)
+    _touch(tx, changed)
     hosts = {name: new[name] for name in ("host", "inactive_host")}
-    for trunk in work.where(model.trunks, port_id=row["id"]):
-        for child in work.where(model.ports, device_id=trunk["id"], device_owner=SUBPORT):
-            store(work, child, hosts)
+    for trunk in tx.where(model.trunks, port_id=row["id"]):
+        for child in tx.where(model.ports, device_id=trunk["id"], device_owner=SUBPORT):
+            store(tx, child, hosts)
     return changed
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Unplug something from its network; a floating IP that led there leads nowhere then."""
     if row["device_owner"] in OURS:
         raise ServicePort(row["id"], row["device_owner"])
-    check_no_trunk(work, row)
-    discard(work, row)
+    check_no_trunk(tx, row)
+    discard(tx, row)
 
 
-def check_no_trunk(work: Work, row: Ref) -> None:
+def check_no_trunk(tx: Transaction, row: Json) -> None:
     """See that a port is neither parent nor subport of a trunk."""
     if row["device_owner"] == SUBPORT:
         raise PortInTrunk(row["id"], "a subport", row["device_id"])
-    for trunk in work.where(model.trunks, port_id=row["id"]):
+    for trunk in tx.where(model.trunks, port_id=row["id"]):
         raise PortInTrunk(row["id"], "the parent port", trunk["id"])
 
 
-def discard(work: Work, row: Ref) -> None:
+def discard(tx: Transaction, row: Json) -> None:
     """Delete a port, whatever it is for."""
-    _lead_elsewhere(work, row["id"], ())
-    touch_members(work, groups_of(work, [row["id"]])[row["id"]])
-    _touch(work, row)
-    PORTS.delete(work, row["id"])
+    _lead_elsewhere(tx, row["id"], ())
+    touch_members(tx, groups_of(tx, [row["id"]])[row["id"]])
+    _touch(tx, row)
+    PORTS.delete(tx, row["id"])
     if row["device_owner"] not in OURS:
-        work.gone_ports[row["id"]] = row["network_id"]
+        tx.gone_ports[row["id"]] = row["network_id"]
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return ports as Neutron shows them."""
     ids = [row["id"] for row in rows]
-    fixed, groups, trunks = addresses.fixed_ips(work, ids), groups_of(work, ids), _trunks(work, ids)
-    networks = work.by_id(model.networks, (row["network_id"] for row in rows))
+    fixed, groups, trunks = addresses.fixed_ips(tx, ids), groups_of(tx, ids), _trunks(tx, ids)
+    networks = tx.by_id(model.networks, (row["network_id"] for row in rows))
     return [
         {
             **shown,
@@ -171,58 +172,58 @@ def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
             "dns_assignment": dhcp.assignment(networks[row["network_id"]], row, fixed[row["id"]]),
             "qos_network_policy_id": networks[row["network_id"]]["qos_policy_id"],
             "binding:vnic_type": row["vnic_type"],
-            **(_binding(row) if work.is_admin else {}),
+            **(_binding(row) if tx.is_admin else {}),
             **trunks.get(row["id"], {}),
         }
-        for row, shown in zip(rows, standard(work, rows, *_COLUMNS), strict=True)
+        for row, shown in zip(rows, standard(tx, rows, *_COLUMNS), strict=True)
     ]
 
 
-def subnets_of(work: Work, network_id: str) -> list[Ref]:
+def subnets_of(tx: Transaction, network_id: str) -> list[Json]:
     """Return the subnets of a network, oldest first."""
     table = model.subnets
     statement = select(table).where(table.c.network_id == network_id)
-    return work.rows(statement.order_by(table.c.ordinal, table.c.created_at, table.c.id))
+    return tx.rows(statement.order_by(table.c.ordinal, table.c.created_at, table.c.id))
 
 
-def groups_of(work: Work, port_ids: Iterable[str]) -> dict[str, list[str]]:
+def groups_of(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[str]]:
     """Return the ids of the security groups of ports."""
     found: dict[str, list[str]] = {id_: [] for id_ in port_ids}
     table = model.port_groups
-    for port_id, group_id in sorted(work.execute(select(table).where(table.c.port_id.in_(found)))):
+    for port_id, group_id in sorted(tx.execute(select(table).where(table.c.port_id.in_(found)))):
         found[port_id].append(group_id)
     return found
 
 
-def _make(work: Work, ref: Ref) -> Ref:
-    if work.count(model.ports, network_id=ref["network_id"]) >= PORTS_MAX:
+def _make(tx: Transaction, ref: Json) -> Json:
+    if tx.count(model.ports, network_id=ref["network_id"]) >= PORTS_MAX:
         raise TooMany("network", PORTS_MAX, "ports")
     blank = {"network_id": ref["network_id"], "mac_address": "", "extra_dhcp_opts": []}
-    state = {"status": "DOWN", "vnic_type": "normal", "wanted_revision": work.next_revision()}
-    port = PORTS.create(work, state | _checked(work, blank, {"mac_address": None, **ref}))
-    _touch(work, port)
+    state = {"status": "DOWN", "vnic_type": "normal", "wanted_revision": tx.next_revision()}
+    port = PORTS.create(tx, state | _checked(tx, blank, {"mac_address": None, **ref}))
+    _touch(tx, port)
     return port
 
 
-def _touch(work: Work, port: Ref) -> None:
+def _touch(tx: Transaction, port: Json) -> None:
     if port["device_owner"] != FLOATING:  # hosts know these from their routers
-        work.touch("network", port["network_id"])
+        tx.touch("network", port["network_id"])
     if port["device_owner"] in LEGS:
-        work.touch("router", port["device_id"])
+        tx.touch("router", port["device_id"])
     if port["device_owner"] == VIP:
-        work.touch("balancer", port["device_id"].removeprefix("lb-"))
+        tx.touch("balancer", port["device_id"].removeprefix("lb-"))
 
 
-def _check_rights(work: Work, action: str, network: Ref, old: Ref, new: Ref) -> None:
+def _check_rights(tx: Transaction, action: str, network: Json, old: Json, new: Json) -> None:
     """See that nobody poses as a device of the cloud, or as a neighbour in a shared network."""
-    work.reserve(action, old, new, "host", "profile")
-    if not work.owns(network):
-        work.reserve(
+    tx.reserve(action, old, new, "host", "profile")
+    if not tx.owns(network):
+        tx.reserve(
             action, old, new, "mac_address", "allowed_address_pairs", "port_security_enabled"
         )
         named = {one.get("ip_address") for one in new.get("fixed_ips") or ()} - {None}
-        if named - {one["ip_address"] for one in addresses.held(work, old.get("id", ""))}:
-            work.check_admin(f"{action}:fixed_ips:ip_address")
+        if named - {one["ip_address"] for one in addresses.held(tx, old.get("id", ""))}:
+            tx.check_admin(f"{action}:fixed_ips:ip_address")
     fixed = ["device_owner", "device_id", "host"]
     if old.get("device_owner") in OURS:
         fixed += ["port_security_enabled", "qos_policy_id"]
@@ -232,35 +233,35 @@ def _check_rights(work: Work, action: str, network: Ref, old: Ref, new: Ref) -> 
         for name in fixed:
             if name in new and (new[name] or None) != (old.get(name) or None):
                 raise InvalidInput(f"{name} of a port for {owner} is set by the cloud")
-    if (new.get("device_owner") or "").startswith("network:") and not work.owns(network):
-        work.reserve(action, old, new, "device_owner")
+    if (new.get("device_owner") or "").startswith("network:") and not tx.owns(network):
+        tx.reserve(action, old, new, "device_owner")
 
 
-def _checked(work: Work, row: Ref, changes: Ref) -> Ref:
+def _checked(tx: Transaction, row: Json, changes: Json) -> Json:
     """Return changes of a port as they are kept."""
     ref = row | changes
     if "mac_address" in changes:
-        ref["mac_address"] = _free_mac(work, row, changes["mac_address"])
+        ref["mac_address"] = _free_mac(tx, row, changes["mac_address"])
     if "extra_dhcp_opts" in changes:
         ref["extra_dhcp_opts"] = dhcp.merged(
             row["extra_dhcp_opts"], changes["extra_dhcp_opts"] or ()
         )
     if changes.get("dns_name"):
         ref["dns_name"] = dhcp.checked_name(
-            NETWORKS.get(work, row["network_id"]), changes["dns_name"]
+            NETWORKS.get(tx, row["network_id"]), changes["dns_name"]
         )
-    qos.check_usable(work, changes.get("qos_policy_id"), row["network_id"])
+    qos.check_usable(tx, changes.get("qos_policy_id"), row["network_id"])
     pairs = _pairs(ref.get("allowed_address_pairs") or (), ref["mac_address"])
     if pairs and not ref["port_security_enabled"]:
         raise PairsNeedSecurity
     return {**ref, "allowed_address_pairs": pairs}
 
 
-def _free_mac(work: Work, row: Ref, wanted: str | None) -> str:
+def _free_mac(tx: Transaction, row: Json, wanted: str | None) -> str:
     """Return the MAC that was asked for, or a new one, if no neighbour has it."""
     while True:  # a network has room for a thousandth of the MACs that are drawn from
-        mac = parse_mac(wanted or f"{MAC_PREFIX}:{work.random.randbytes(3).hex(':')}")
-        if mac == row["mac_address"] or not work.count(
+        mac = parse_mac(wanted or f"{MAC_PREFIX}:{tx.random.randbytes(3).hex(':')}")
+        if mac == row["mac_address"] or not tx.count(
             model.ports, network_id=row["network_id"], mac_address=mac
         ):
             return mac
@@ -268,24 +269,24 @@ def _free_mac(work: Work, row: Ref, wanted: str | None) -> str:
             raise MacInUse(row["network_id"], mac)
 
 
-def _readdress(work: Work, old: Ref, port: Ref, wanted: Sequence[Ref] | None) -> None:
+def _readdress(tx: Transaction, old: Json, port: Json, wanted: Sequence[Json] | None) -> None:
     """Give a port the addresses that it asks for, or that follow from its new MAC."""
-    subnets, before = subnets_of(work, port["network_id"]), addresses.held(work, port["id"])
+    subnets, before = subnets_of(tx, port["network_id"]), addresses.held(tx, port["id"])
     if wanted is None and port["mac_address"] != old["mac_address"]:
         wanted = [{"subnet_id": one["subnet_id"]} for one in before]
     if wanted is None:
         return
-    addresses.assign(work, port, subnets, wanted)
-    after = addresses.held(work, port["id"])
+    addresses.assign(tx, port, subnets, wanted)
+    after = addresses.held(tx, port["id"])
     is_moved = [one["subnet_id"] for one in after] != [one["subnet_id"] for one in before]
     if port["device_owner"] in OURS and (
         is_moved if port["device_owner"] in LEGS else after != before
     ):
         raise InvalidInput(f"fixed_ips of a port for {port['device_owner']} are set by the cloud")
-    _lead_elsewhere(work, port["id"], after)
+    _lead_elsewhere(tx, port["id"], after)
 
 
-def _binding(row: Ref) -> Ref:
+def _binding(row: Json) -> Json:
     """Return where a port is bound, which only administrators see."""
     is_bound = bool(row["host"])
     return {
@@ -296,14 +297,14 @@ def _binding(row: Ref) -> Ref:
     }
 
 
-def _trunks(work: Work, port_ids: Sequence[str]) -> dict[str, Ref]:
+def _trunks(tx: Transaction, port_ids: Sequence[str]) -> dict[str, Json]:
     """Return what parent ports show of their trunks."""
-    trunks = work.where(model.trunks, model.trunks.c.port_id.in_(port_ids))
+    trunks = tx.where(model.trunks, model.trunks.c.port_id.in_(port_ids))
     if not trunks:
         return {}
     statement = select(model.subports, model.ports.c.mac_address).join(model.ports)
     children = grouped(
-        work.rows(statement.where(model.subports.c.trunk_id.in_(one["id"] for one in trunks))),
+        tx.rows(statement.where(model.subports.c.trunk_id.in_(one["id"] for one in trunks))),
         "trunk_id",
         keeps_key=False,
     )
@@ -313,21 +314,21 @@ def _trunks(work: Work, port_ids: Sequence[str]) -> dict[str, Ref]:
     }
 
 
-def _join(work: Work, port_id: str, old: Sequence[str], new: Sequence[str]) -> None:
+def _join(tx: Transaction, port_id: str, old: Sequence[str], new: Sequence[str]) -> None:
     """Put a port into security groups, and into no others."""
     if set(new) != set(old):
-        groups = [(GROUPS.get if id_ in old else GROUPS.see)(work, id_) for id_ in set(new)]
+        groups = [(GROUPS.get if id_ in old else GROUPS.see)(tx, id_) for id_ in set(new)]
         if len({group["stateful"] for group in groups}) > 1:
             raise MixedGroups
         table = model.port_groups
-        work.execute(delete(table).where(table.c.port_id == port_id))
+        tx.execute(delete(table).where(table.c.port_id == port_id))
         for group in groups:
-            work.execute(insert(table), [{"port_id": port_id, "security_group_id": group["id"]}])
-    check_members(work, new)
-    touch_members(work, {*old, *new})
+            tx.execute(insert(table), [{"port_id": port_id, "security_group_id": group["id"]}])
+    check_members(tx, new)
+    touch_members(tx, {*old, *new})
 
 
-def _pairs(pairs: Sequence[Ref], mac: str) -> list[Ref]:
+def _pairs(pairs: Sequence[Json], mac: str) -> list[Json]:
     """Return addresses that a port may send from besides its own."""
     if len(pairs) > PAIRS_MAX:
         raise InvalidInput(f"a port has at most {PAIRS_MAX} allowed address pairs")
@@ -340,21 +341,21 @@ def _pairs(pairs: Sequence[Ref], mac: str) -> list[Ref]:
     return found
 
 
-def _lead_elsewhere(work: Work, port_id: str, held: Sequence[Ref]) -> None:
+def _lead_elsewhere(tx: Transaction, port_id: str, held: Sequence[Json]) -> None:
     """End all that leads to addresses that the port no longer has."""
     floating, forwardings = model.floating_ips, model.forwardings
     kept = [one["ip_address"] for one in held]
-    _withdraw(work, port_id, kept)
+    _withdraw(tx, port_id, kept)
     is_ended = (
         forwardings.c.internal_port_id == port_id
     ) & forwardings.c.internal_ip_address.not_in(kept)
-    ids = work.column(select(forwardings.c.floatingip_id).where(is_ended))
-    work.execute(delete(forwardings).where(is_ended))
+    ids = tx.column(select(forwardings.c.floatingip_id).where(is_ended))
+    tx.execute(delete(forwardings).where(is_ended))
     is_lost = (floating.c.port_id == port_id) & floating.c.fixed_ip_address.not_in(kept)
-    for row in [*work.where(floating, is_lost), *work.by_id(floating, ids).values()]:
-        work.touch("router", row["router_id"])
-        if not work.count(forwardings, floatingip_id=row["id"]):
-            work.revise(
+    for row in [*tx.where(floating, is_lost), *tx.by_id(floating, ids).values()]:
+        tx.touch("router", row["router_id"])
+        if not tx.count(forwardings, floatingip_id=row["id"]):
+            tx.revise(
                 floating,
                 floating.c.id == row["id"],
                 port_id=None,
@@ -363,7 +364,7 @@ def _lead_elsewhere(work: Work, port_id: str, held: Sequence[Ref]) -> None:
             )
 
 
-def _withdraw(work: Work, port_id: str, kept: Sequence[str]) -> None:
+def _withdraw(tx: Transaction, port_id: str, kept: Sequence[str]) -> None:
     """Delete the NDP proxies, local IPs and their associations for a port's former addresses."""
     served = select(model.ports.c.network_id).join(model.local_associations)
     for table, key, address in (
@@ -371,8 +372,8 @@ def _withdraw(work: Work, port_id: str, kept: Sequence[str]) -> None:
         (model.local_associations, "fixed_port_id", "fixed_ip"),
         (model.local_ips, "local_port_id", "local_ip_address"),
     ):
-        for row in work.where(table, **{key: port_id}):
+        for row in tx.where(table, **{key: port_id}):
             if row[address] not in kept:
-                work.touch("router", row.get("router_id"))
-                work.touch("network", *work.column(served.filter_by(local_ip_id=row["id"])))
-                work.execute(delete(table).filter_by(id=row["id"]))
+                tx.touch("router", row.get("router_id"))
+                tx.touch("network", *tx.column(served.filter_by(local_ip_id=row["id"])))
+                tx.execute(delete(table).filter_by(id=row["id"]))

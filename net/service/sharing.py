@@ -11,10 +11,11 @@ from typing import Any
 
 from sqlalchemy import ColumnElement, Select, delete, insert, select
 
+from atoll.json_types import Json
 from net import model
 from net.errors import SharingInUse
 from net.service.owners import FLOATING, GATEWAY
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 EVERYBODY = "*"
 SHARED, EXTERNAL = "access_as_shared", "access_as_external"
@@ -33,22 +34,22 @@ def granted(project_id: str, object_type: str, *actions: str) -> Select[Any]:
     )
 
 
-def follow_flags(work: Work, object_type: str, old: Ref, new: Ref) -> None:
+def follow_flags(tx: Transaction, object_type: str, old: Json, new: Json) -> None:
     """Have the policies of a resource agree with its changed attributes."""
     for flag, action in FLAGS.items() if object_type else ():
         if new.get(flag) and not old.get(flag):
-            policy = {"id": work.new_id(), "project_id": new["project_id"], "action": action}
+            policy = {"id": tx.new_id(), "project_id": new["project_id"], "action": action}
             about = {"object_type": object_type, "object_id": new["id"], "target_tenant": EVERYBODY}
-            work.execute(insert(_POLICIES), [policy | about])
+            tx.execute(insert(_POLICIES), [policy | about])
         elif old.get(flag) and not new[flag]:
             ended = (_POLICIES.c.object_id == new["id"]) & (_POLICIES.c.action == action)
             if action == SHARED:
                 ended &= _POLICIES.c.target_tenant == EVERYBODY
-            withdraw(work, object_type, new, action, ended)
+            withdraw(tx, object_type, new, action, ended)
 
 
 def withdraw(
-    work: Work, object_type: str, row: Ref, action: str, which: ColumnElement[bool]
+    tx: Transaction, object_type: str, row: Json, action: str, which: ColumnElement[bool]
 ) -> None:
     """Delete policies of a resource.
 
@@ -56,13 +57,13 @@ def withdraw(
         SharingInUse: a project depends on them.
     """
     targets = select(_POLICIES.c.target_tenant)
-    losers = set(work.column(targets.where(which)))
-    work.execute(delete(_POLICIES).where(which))
-    left = work.column(targets.filter_by(object_id=row["id"], action=action))
+    losers = set(tx.column(targets.where(which)))
+    tx.execute(delete(_POLICIES).where(which))
+    left = tx.column(targets.filter_by(object_id=row["id"], action=action))
     if EVERYBODY in left:
         return
     for statement in _users(object_type, row["id"], action):
-        users = set(work.column(statement.distinct())) - {"", row["project_id"], *left}
+        users = set(tx.column(statement.distinct())) - {"", row["project_id"], *left}
         if users if EVERYBODY in losers else users & losers:
             raise SharingInUse(row["id"])
 

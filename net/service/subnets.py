@@ -8,6 +8,7 @@ from ipaddress import ip_address, ip_network
 
 from sqlalchemy import ColumnElement, delete, select
 
+from atoll.json_types import Json
 from atoll.listing import ALL
 from net import model
 from net.errors import (
@@ -20,15 +21,15 @@ from net.errors import (
     SubnetNotFound,
     TooMany,
 )
+from net.protocol.values import Address, Range
 from net.service import addresses, pools, ports
 from net.service.ip import address_in, parse_address, parse_range, parse_routes, usable
-from net.service.kinds import Kind, standard
 from net.service.networks import IPV6_MTU_MIN, NETWORKS, touch_with_devices
 from net.service.owners import DHCP, FLOATING, INTERFACE, VIP
 from net.service.ports import subnets_of
+from net.service.resource import Kind, standard
 from net.service.sharing import SHARED, granted
-from net.service.work import Ref, Work
-from net.values import Address, Range
+from net.service.transaction import Transaction
 
 SUBNETS_MAX = 50
 """Of one network; its DHCP port has an address in each."""
@@ -57,76 +58,76 @@ _COLUMNS = (
 )
 
 
-def _in_usable_network(work: Work) -> ColumnElement[bool]:
-    own = select(model.networks.c.id).filter_by(project_id=work.project_id)
-    return model.subnets.c.network_id.in_(own.union(granted(work.project_id, "network", SHARED)))
+def _in_usable_network(tx: Transaction) -> ColumnElement[bool]:
+    own = select(model.networks.c.id).filter_by(project_id=tx.project_id)
+    return model.subnets.c.network_id.in_(own.union(granted(tx.project_id, "network", SHARED)))
 
 
 SUBNETS = Kind("subnet", model.subnets, lost=SubnetNotFound, also=_in_usable_network)
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make a subnet; without a range of its own it gets one of its pool."""
-    network = NETWORKS.own(work, ref["network_id"])
-    work.check_quota("subnet", model.subnets, ref["project_id"])
+    network = NETWORKS.own(tx, ref["network_id"])
+    tx.check_quota("subnet", model.subnets, ref["project_id"])
     ref = {"ip_version": 4, **ref}
-    ref["subnetpool_id"] = _pool_id(work, ref)
-    range_, others = _range(work, ref), subnets_of(work, network["id"])
+    ref["subnetpool_id"] = _pool_id(tx, ref)
+    range_, others = _range(tx, ref), subnets_of(tx, network["id"])
     _check_place(network, others, range_, ref["subnetpool_id"])
     ref.setdefault("gateway_ip", str(address_in(range_, usable(range_)[0])))
     if ref.get("allocation_pools") is None:
         ref["allocation_pools"] = addresses.default_pools(range_, _gateway(ref, range_))
     ordinal = others[-1]["ordinal"] + 1 if others else 0
     row = SUBNETS.create(
-        work, {**ref, **_checked(ref, range_), "cidr": str(range_), "ordinal": ordinal}
+        tx, {**ref, **_checked(ref, range_), "cidr": str(range_), "ordinal": ordinal}
     )
     _check_modes(row, range_)
     if addresses.is_automatic(row):  # interfaces that are there take an address by themselves
-        for port in work.where(model.ports, network_id=network["id"]):
+        for port in tx.where(model.ports, network_id=network["id"]):
             if port["device_owner"] not in (INTERFACE, FLOATING, VIP):
-                addresses.assign_in(work, port, row)
-                ports.change(work, port, {})
-    _serve(work, network)
+                addresses.assign_in(tx, port, row)
+                ports.change(tx, port, {})
+    _serve(tx, network)
     return row
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a subnet."""
     range_ = ip_network(row["cidr"])
-    changed = SUBNETS.change(work, row, changes | _checked(row | changes, range_))
+    changed = SUBNETS.change(tx, row, changes | _checked(row | changes, range_))
     _check_modes(changed, range_)
     if row["gateway_ip"] not in ("", changed["gateway_ip"]):
-        port = addresses.port_at(work, row["network_id"], ip_address(row["gateway_ip"]))
+        port = addresses.port_at(tx, row["network_id"], ip_address(row["gateway_ip"]))
         if port and port["device_owner"] == INTERFACE:
             raise GatewayInUse(row["gateway_ip"], port["id"])
-    _serve(work, NETWORKS.get(work, row["network_id"]))
+    _serve(tx, NETWORKS.get(tx, row["network_id"]))
     return changed
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a subnet, if nobody was given an address there."""
     held = model.fixed_ips
-    users = work.rows(select(model.ports).join(held).where(held.c.subnet_id == row["id"]))
+    users = tx.rows(select(model.ports).join(held).where(held.c.subnet_id == row["id"]))
     owners = {port["device_owner"] for port in users} - {DHCP}
     if owners & {INTERFACE, VIP} if addresses.is_automatic(row) else owners:
         raise SubnetInUse(row["id"], "One or more ports have an IP allocation from this subnet.")
-    work.execute(delete(held).where(held.c.subnet_id == row["id"]))
-    SUBNETS.delete(work, row["id"])
+    tx.execute(delete(held).where(held.c.subnet_id == row["id"]))
+    SUBNETS.delete(tx, row["id"])
     for port in users:
-        ports.change(work, port, {})
-    _serve(work, NETWORKS.get(work, row["network_id"]))
+        ports.change(tx, port, {})
+    _serve(tx, NETWORKS.get(tx, row["network_id"]))
 
 
-def remove_port(work: Work, port: Ref) -> None:
+def remove_port(tx: Transaction, port: Json) -> None:
     """Delete a port. That of the DHCP server is made anew, as in Neutron."""
     if port["device_owner"] == DHCP:
-        ports.discard(work, port)
-        _serve(work, NETWORKS.get(work, port["network_id"]))
+        ports.discard(tx, port)
+        _serve(tx, NETWORKS.get(tx, port["network_id"]))
     else:
-        ports.remove(work, port)
+        ports.remove(tx, port)
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return subnets as Neutron shows them."""
     return [
         {
@@ -135,30 +136,30 @@ def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
             "subnetpool_id": row["subnetpool_id"] or None,
             "segment_id": None,
         }
-        for row, shown in zip(rows, standard(work, rows, *_COLUMNS), strict=True)
+        for row, shown in zip(rows, standard(tx, rows, *_COLUMNS), strict=True)
     ]
 
 
-def _serve(work: Work, network: Ref) -> None:
+def _serve(tx: Transaction, network: Json) -> None:
     """Give the DHCP server an address in each subnet that it serves, and in no other."""
-    NETWORKS.change(work, network, {})
-    touch_with_devices(work, network["id"])
-    served = {one["id"]: one for one in subnets_of(work, network["id"]) if one["enable_dhcp"]}
-    found = work.where(model.ports, network_id=network["id"], device_owner=DHCP)
+    NETWORKS.change(tx, network, {})
+    touch_with_devices(tx, network["id"])
+    served = {one["id"]: one for one in subnets_of(tx, network["id"]) if one["enable_dhcp"]}
+    found = tx.where(model.ports, network_id=network["id"], device_owner=DHCP)
     if not served:
         for port in found:
-            ports.discard(work, port)
+            ports.discard(tx, port)
         return
     device = (DHCP, f"dhcp-{network['id']}", network["project_id"])
-    own = found[0] if found else ports.make_service_port(work, network["id"], *device)
-    kept = [one for one in addresses.held(work, own["id"]) if one["subnet_id"] in served]
-    addresses.assign(work, own, list(served.values()), kept)
+    own = found[0] if found else ports.make_service_port(tx, network["id"], *device)
+    kept = [one for one in addresses.held(tx, own["id"]) if one["subnet_id"] in served]
+    addresses.assign(tx, own, list(served.values()), kept)
     for id_ in served.keys() - {one["subnet_id"] for one in kept}:
         with suppress(NoMoreAddresses):  # a full subnet is served by nobody
-            addresses.assign_in(work, own, served[id_])
+            addresses.assign_in(tx, own, served[id_])
 
 
-def _pool_id(work: Work, ref: Ref) -> str:
+def _pool_id(tx: Transaction, ref: Json) -> str:
     if not ref.get("use_default_subnetpool"):
         return ref.get("subnetpool_id") or ""
     if ref.get("subnetpool_id"):
@@ -166,25 +167,25 @@ def _pool_id(work: Work, ref: Ref) -> str:
             "subnets", "subnetpool_id and use_default_subnetpool cannot both be specified"
         )
     table = model.subnet_pools
-    found = pools.POOLS.list(work, ALL, table.c.is_default, table.c.ip_version == ref["ip_version"])
+    found = pools.POOLS.list(tx, ALL, table.c.is_default, table.c.ip_version == ref["ip_version"])
     if not found:
         raise BadRequest("subnets", f"No default subnetpool found for IPv{ref['ip_version']}")
     return str(found[0]["id"])
 
 
-def _range(work: Work, ref: Ref) -> Range:
+def _range(tx: Transaction, ref: Json) -> Range:
     """Return the range of a new subnet: as it was asked for, or as its pool has it."""
     wanted = parse_range(ref["cidr"], ref["ip_version"]) if ref.get("cidr") else None
     if wanted and ref.get("prefixlen"):
         raise BadRequest("subnets", "cidr and prefixlen must not be supplied together")
     if ref["subnetpool_id"]:
-        return pools.allocate(work, pools.POOLS.see(work, ref["subnetpool_id"]), ref, wanted)
+        return pools.allocate(tx, pools.POOLS.see(tx, ref["subnetpool_id"]), ref, wanted)
     if wanted is None:
         raise BadRequest("subnets", "a subnetpool must be specified in the absence of a cidr")
     return wanted
 
 
-def _check_place(network: Ref, others: Sequence[Ref], range_: Range, pool_id: str) -> None:
+def _check_place(network: Json, others: Sequence[Json], range_: Range, pool_id: str) -> None:
     """See that a network can have one more range."""
     if len(others) >= SUBNETS_MAX:
         raise TooMany("network", SUBNETS_MAX, "subnets")
@@ -203,7 +204,7 @@ def _check_place(network: Ref, others: Sequence[Ref], range_: Range, pool_id: st
             raise PoolAffinity
 
 
-def _checked(ref: Ref, range_: Range) -> Ref:
+def _checked(ref: Json, range_: Range) -> Json:
     """Return the attributes of a subnet that are addresses, as they are kept."""
     gateway = _gateway(ref, range_)
     servers = [str(parse_address(text)) for text in ref.get("dns_nameservers") or ()]
@@ -217,7 +218,7 @@ def _checked(ref: Ref, range_: Range) -> Ref:
     }
 
 
-def _gateway(ref: Ref, range_: Range) -> Address | None:
+def _gateway(ref: Json, range_: Range) -> Address | None:
     if not ref["gateway_ip"]:
         return None
     gateway = parse_address(ref["gateway_ip"], range_.version)
@@ -227,7 +228,7 @@ def _gateway(ref: Ref, range_: Range) -> Address | None:
     return gateway
 
 
-def _check_modes(row: Ref, range_: Range) -> None:
+def _check_modes(row: Json, range_: Range) -> None:
     """See that guests can get their addresses as a subnet says."""
     if row["enable_dhcp"] and range_.num_addresses < 4:
         raise InvalidInput(f"a subnet with DHCP needs more room than {range_}")

@@ -6,15 +6,16 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
+from atoll.json_types import Json
 from atoll.web import Call
 from orchestration.api.bodies import StackBody
 from orchestration.errors import NotSupported, RequestLimitExceeded, StackValidationFailed, at
+from orchestration.facade import Orchestration
 from orchestration.service import stacks
-from orchestration.service.orchestration import Orchestration
-from orchestration.service.work import Ref, Work
+from orchestration.service.transaction import Transaction
 from orchestration.template.design import Given
 from orchestration.template.limits import check
-from orchestration.template.reading import SIZE_MAX, read
+from orchestration.template.reader import SIZE_MAX, read
 from orchestration.template.template import parse
 from orchestration.template.values import as_text, conceal
 
@@ -44,12 +45,12 @@ def project_of(call: Call[Any]) -> str:
     return project_id
 
 
-def stack_of(work: Work, call: Call[Any]) -> Ref:
+def stack_of(tx: Transaction, call: Call[Any]) -> Json:
     """Return the stack that a request names."""
-    return stacks.find(work, call.path["project_id"], call.path["stack_id"])
+    return stacks.find(tx, call.path["project_id"], call.path["stack_id"])
 
 
-async def find_stack(state: Orchestration, call: Call[Any]) -> Ref:
+async def find_stack(state: Orchestration, call: Call[Any]) -> Json:
     """Return the stack that a request names, if the caller may do this to it."""
     project_of(call)
     return await state.read(stack_of, call)

@@ -7,14 +7,15 @@ from typing import Any, Final
 from sqlalchemy import ColumnElement, or_, select
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, Listing, Route
+from atoll.json_types import Json
+from atoll.web import Call, Listing, ResponseBody, Route
 from orchestration.api import views
 from orchestration.api.calls import ONE, find_stack
 from orchestration.errors import EntityNotFound
+from orchestration.facade import Orchestration
 from orchestration.model import events as table
 from orchestration.service import stacks
-from orchestration.service.orchestration import Orchestration
-from orchestration.service.work import Ref, Work
+from orchestration.service.transaction import Transaction
 
 _LISTING: Final = Listing(
     also=(
@@ -31,13 +32,13 @@ _LISTING: Final = Listing(
 _DEPTH_MAX: Final = 5
 
 
-async def list_events(state: Orchestration, call: Call[None]) -> Json:
+async def list_events(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the events of a stack, the oldest first."""
     stack = await find_stack(state, call)
     return {"events": await state.read(_listed, call, stack, _conditions(call))}
 
 
-async def list_events_of_resource(state: Orchestration, call: Call[None]) -> Json:
+async def list_events_of_resource(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the events of a resource."""
     stack = await find_stack(state, call)
     conditions = [*_conditions(call), table.c.name == call.path["resource_name"]]
@@ -57,8 +58,8 @@ def _conditions(call: Call[Any]) -> list[ColumnElement[bool]]:
 
 
 def _listed(
-    work: Work, call: Call[Any], stack: Ref, conditions: list[ColumnElement[bool]]
-) -> list[Ref]:
+    tx: Transaction, call: Call[Any], stack: Json, conditions: list[ColumnElement[bool]]
+) -> list[Json]:
     """Return a page of events, of a stack and of those within it as deep as a query asks."""
     depth = call.request.query_params.get("nested_depth", "0")
     if not depth.isdecimal():
@@ -66,34 +67,34 @@ def _listed(
     family = {stack["id"]: stack}
     level = [stack["id"]]
     for _ in range(min(int(depth[:3]), _DEPTH_MAX)):
-        found = [child for id_ in level for child in stacks.children(work, id_)]
+        found = [child for id_ in level for child in stacks.children(tx, id_)]
         family |= {child["id"]: child for child in found}
         level = [child["id"] for child in found]
     asked = select(table).where(table.c.stack_id.in_(list(family)), *conditions)
     descends = any(is_down for _, is_down in call.page.sort)
     if call.page.marker:
-        last = work.row(select(table.c.number).where(table.c.id == call.page.marker))
+        last = tx.row(select(table.c.number).where(table.c.id == call.page.marker))
         if last is None:
             raise EntityNotFound("Event", call.page.marker)
         number = last["number"]
         asked = asked.where(table.c.number < number if descends else table.c.number > number)
     order = table.c.number.desc() if descends else table.c.number
-    rows = work.rows(asked.order_by(order).limit(call.page.limit))
+    rows = tx.rows(asked.order_by(order).limit(call.page.limit))
     return [views.event(call, family[row["stack_id"]], row) for row in rows]
 
 
-async def get_event(state: Orchestration, call: Call[None]) -> Json:
+async def get_event(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show an event of a resource."""
     stack = await find_stack(state, call)
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         is_it = or_(table.c.id == call.path["event_id"])
         row = transaction.row(select(table).where(table.c.stack_id == stack["id"], is_it))
         if row is None:
             raise EntityNotFound("Event", call.path["event_id"])
         return {**views.event(call, stack, row), "resource_properties": {}}
 
-    return {"event": await state.read(work)}
+    return {"event": await state.read(run)}
 
 
 _OF_RESOURCE: Final = f"{ONE}/resources/{{resource_name}}/events"

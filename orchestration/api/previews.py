@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
+from atoll.json_types import Json
 from orchestration.engine.blueprint import Expected
-from orchestration.engine.planning import Do, Row
+from orchestration.engine.planner import Do, Row
 from orchestration.engine.preflight import Forecast
-from orchestration.service.work import Ref
 from orchestration.template.design import Design
 from orchestration.template.secrecy import masked
 from orchestration.template.values import as_json
 
 
-def planned(design: Design) -> list[Ref]:
+def planned(design: Design) -> list[Json]:
     """Return the resources that a new stack would have."""
     expected = Expected(design)
     return [
@@ -30,16 +30,16 @@ def planned(design: Design) -> list[Ref]:
     ]
 
 
-def _shown(values: Ref) -> Any:
+def _shown(values: Json) -> Any:
     return as_json(masked(values))
 
 
 _LISTS = {Do.CREATE: "added", Do.UPDATE: "updated", Do.KEEP: "unchanged", Do.RETIRE: "replaced"}
 
 
-def changes(stack: Ref, design: Design, forecast: Forecast) -> dict[str, list[Ref]]:
+def changes(stack: Json, design: Design, forecast: Forecast) -> dict[str, list[Json]]:
     """Return what a change would do to each resource."""
-    found: dict[str, list[Ref]] = {name: [] for name in _LISTS.values()}
+    found: dict[str, list[Json]] = {name: [] for name in _LISTS.values()}
     for name, step in forecast.steps.items():
         told = _told(stack, name, design.resources[name].type, step.row)
         if name in forecast.conditional:
@@ -50,7 +50,7 @@ def changes(stack: Ref, design: Design, forecast: Forecast) -> dict[str, list[Re
     return found
 
 
-def _told(stack: Ref, name: str, type_: str, row: Row | None) -> dict[str, Any]:
+def _told(stack: Json, name: str, type_: str, row: Row | None) -> dict[str, Any]:
     return {
         "resource_name": name,
         "resource_type": type_,

@@ -9,18 +9,19 @@ from sqlalchemy import select
 
 from atoll.failures import InvalidError
 from atoll.json_input import parse_json
-from atoll.web import Call, Json, Listing, Route
+from atoll.json_types import Json
+from atoll.web import Call, Listing, ResponseBody, Route
 from atoll.web.app import read_body
 from orchestration.api import views
 from orchestration.api.bodies import Mark
 from orchestration.api.calls import ONE, find_stack
-from orchestration.engine.making import Maker
-from orchestration.engine.planning import Action, Row, Status
+from orchestration.engine.planner import Action, Row, Status
+from orchestration.engine.resource_action import Maker
 from orchestration.errors import NotFound, ResourceNotFound
+from orchestration.facade import Orchestration
 from orchestration.model import resources as table
 from orchestration.service import resources, stacks
-from orchestration.service.orchestration import Orchestration
-from orchestration.service.work import Ref, Work
+from orchestration.service.transaction import Transaction
 from orchestration.template.limits import check
 from orchestration.template.secrecy import masked
 
@@ -31,30 +32,30 @@ _LISTING: Final = Listing(
 _DEPTH_MAX: Final = 5
 
 
-def _times(work: Work, stack_id: str) -> dict[str, Ref]:
+def _times(tx: Transaction, stack_id: str) -> dict[str, Json]:
     """Return when each resource was made and changed."""
     columns = (table.c.id, table.c.created_at, table.c.updated_at)
-    rows = work.rows(select(*columns).where(table.c.stack_id == stack_id))
+    rows = tx.rows(select(*columns).where(table.c.stack_id == stack_id))
     return {row["id"]: row for row in rows}
 
 
-def _listed(work: Work, call: Call[Any], stack: Ref, depth: int) -> list[Ref]:
+def _listed(tx: Transaction, call: Call[Any], stack: Json, depth: int) -> list[Json]:
     """Return the resources of a stack, and of those within it down to a depth."""
-    rows, times = resources.of_stack(work, stack["id"]), _times(work, stack["id"])
+    rows, times = resources.of_stack(tx, stack["id"]), _times(tx, stack["id"])
     found = [
         {**views.resource(call, stack, row, rows, times[row.id]), "stack_name": stack["name"]}
         for row in rows
         if not row.is_former
     ]
     if depth > 0:
-        for child in stacks.children(work, stack["id"]):
+        for child in stacks.children(tx, stack["id"]):
             outer = next((row.name for row in rows if row.id == child["parent_resource_id"]), "")
-            inner = _listed(work, call, child, depth - 1)
+            inner = _listed(tx, call, child, depth - 1)
             found += [{"parent_resource": outer, **one} for one in inner]
     return found
 
 
-async def list_resources(state: Orchestration, call: Call[None]) -> Json:
+async def list_resources(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the resources of a stack."""
     stack, query = await find_stack(state, call), call.request.query_params
     depth = query.get("nested_depth", "0")
@@ -74,42 +75,42 @@ async def list_resources(state: Orchestration, call: Call[None]) -> Json:
     return {"resources": found}
 
 
-def _found(work: Work, stack: Ref, name: str) -> tuple[Row, list[Row]]:
-    rows = [row for row in resources.of_stack(work, stack["id"]) if not row.is_former]
+def _found(tx: Transaction, stack: Json, name: str) -> tuple[Row, list[Row]]:
+    rows = [row for row in resources.of_stack(tx, stack["id"]) if not row.is_former]
     for row in rows:
         if name in (row.name, row.thing_id):
             return row, rows
     raise ResourceNotFound(name, stack["name"])
 
 
-async def get_resource(state: Orchestration, call: Call[None]) -> Json:
+async def get_resource(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show a resource."""
     stack, name = await find_stack(state, call), call.path["resource_name"]
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         row, rows = _found(transaction, stack, name)
         shown = views.resource(call, stack, row, rows, _times(transaction, stack["id"])[row.id])
         return {**shown, "description": "", "attributes": masked(row.state.attributes)}
 
-    return {"resource": await state.read(work)}
+    return {"resource": await state.read(run)}
 
 
-async def get_metadata(state: Orchestration, call: Call[None]) -> Json:
+async def get_metadata(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show the metadata of a resource."""
     stack, name = await find_stack(state, call), call.path["resource_name"]
 
-    def work(transaction: Work) -> Mapping[str, Any]:
+    def run(transaction: Transaction) -> Mapping[str, Any]:
         row = resources.find(transaction, _found(transaction, stack, name)[0].id)
         return row["extra_metadata"] if row else {}
 
-    return {"metadata": await state.read(work)}
+    return {"metadata": await state.read(run)}
 
 
 async def mark_resource(state: Orchestration, call: Call[Mark]) -> None:
     """Have a resource made anew at the stack's next update, or not."""
     stack, name = await find_stack(state, call), call.path["resource_name"]
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         stacks.check_idle(stack)
         row, _ = _found(transaction, stack, name)
         status = Status.FAILED if call.body.mark_unhealthy else Status.COMPLETE
@@ -117,7 +118,7 @@ async def mark_resource(state: Orchestration, call: Call[Mark]) -> None:
         told = {"action": Action.CHECK, "status": status, "reason": reason}
         resources.change(transaction, row.id, told)
 
-    await state.write(work)
+    await state.write(run)
 
 
 async def signal_resource(state: Orchestration, call: Call[None]) -> None:
@@ -134,18 +135,18 @@ async def take_signal(state: Orchestration, call: Call[None]) -> None:
     if not state.is_signal_code(resource_id, call.path["code"]):
         raise missing
 
-    def work(transaction: Work) -> tuple[Ref, Row] | None:
+    def run(transaction: Transaction) -> tuple[Json, Row] | None:
         kept = resources.find(transaction, resource_id)
         stack = stacks.get(transaction, kept["stack_id"]) if kept else None
         return (stack, resources.read(transaction, kept)) if kept and stack else None
 
-    found = await state.read(work)
+    found = await state.read(run)
     if found is None:
         raise missing
     await _signal(state, call, *found)
 
 
-async def _signal(state: Orchestration, call: Call[None], stack: Ref, row: Row) -> None:
+async def _signal(state: Orchestration, call: Call[None], stack: Json, row: Row) -> None:
     data = await read_body(call.request, SIGNAL_SIZE_BYTES_MAX)
     told = check(parse_json(data, "The signal")) if data.strip() else {}
     if not isinstance(told, dict):

@@ -12,17 +12,18 @@ from starlette.responses import RedirectResponse
 
 from atoll.booleans import WORDS, parse_boolean
 from atoll.failures import ConflictError, InvalidError
+from atoll.json_types import Json
 from atoll.quotas import limit_of, remaining
 from atoll.sql.paging import read_page
-from atoll.web import Call, Json, Limits, Listing, Route
-from orchestration.api import leaving, previews, views
+from atoll.web import Call, Limits, Listing, ResponseBody, Route
+from orchestration.api import abandon, previews, views
 from orchestration.api.bodies import Actions, NewStack, StackBody, StackChanges
 from orchestration.api.calls import ONE, STACKS, compute, find_stack, given_by, project_of, stack_of
-from orchestration.engine import settling
-from orchestration.engine.asking import Asker
+from orchestration.engine import completion
 from orchestration.engine.blueprint import build, check, check_references, design_or_none
+from orchestration.engine.client import Asker
 from orchestration.engine.nesting import check_nesting
-from orchestration.engine.planning import Action, Status
+from orchestration.engine.planner import Action, Status
 from orchestration.engine.preflight import Forecast, Preflight
 from orchestration.errors import (
     EntityNotFound,
@@ -31,13 +32,13 @@ from orchestration.errors import (
     StackExists,
     StackValidationFailed,
 )
+from orchestration.facade import Orchestration
 from orchestration.model import SUMMARY
 from orchestration.model import stacks as table
 from orchestration.service import exports, stacks
-from orchestration.service.orchestration import Orchestration
-from orchestration.service.rights import Rights, give_back, hand_over
 from orchestration.service.stacks import REVISION_HEADER
-from orchestration.service.work import Ref, Work
+from orchestration.service.transaction import Transaction
+from orchestration.service.trusts import Rights, give_back, hand_over
 from orchestration.template.design import Design, Facts, Given
 
 STACKS_QUOTA: Final = "stacks"
@@ -68,7 +69,7 @@ def is_asked(call: Call[Any], name: str) -> bool:
     return bool(parse_boolean(call.request.query_params.get(name, ""), WORDS))
 
 
-async def list_stacks(state: Orchestration, call: Call[None]) -> Json:
+async def list_stacks(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List stacks."""
     project_id, query = project_of(call), call.request.query_params
     found = select(*SUMMARY).where(table.c.project_id == project_id)
@@ -79,11 +80,11 @@ async def list_stacks(state: Orchestration, call: Call[None]) -> Json:
     if "stack_name" in query:
         found = found.where(table.c.name.in_(query.getlist("stack_name")))
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         page = read_page(transaction.connection, found, table, call.page)
         return [dict(row) for row in page.entries]
 
-    rows = [row for row in await state.read(work) if _is_tagged(call, row["tags"])]
+    rows = [row for row in await state.read(run) if _is_tagged(call, row["tags"])]
     shown = [views.summary(call, row) for row in rows]
     count = {"count": len(rows)} if is_asked(call, "with_count") else {}
     return {"stacks": shown, **count}
@@ -122,8 +123,8 @@ async def _checked(
 
 
 async def _with_rights(
-    state: Orchestration, call: Call[Any], work: Callable[[Work, Rights], Ref]
-) -> Ref:
+    state: Orchestration, call: Call[Any], work: Callable[[Transaction, Rights], Json]
+) -> Json:
     """Return what a transaction makes of the caller's rights, which it keeps if it commits."""
     identity = state.neighbours.identity
     rights = await hand_over(identity, call.caller)
@@ -138,7 +139,7 @@ async def _with_rights(
     return stack
 
 
-def _columns(body: StackBody) -> Ref:
+def _columns(body: StackBody) -> Json:
     """Return what a request says besides what the stack is to be."""
     told = {
         "timeout_min": body.timeout_mins,
@@ -148,17 +149,17 @@ def _columns(body: StackBody) -> Ref:
     return {name: value for name, value in told.items() if value is not None}
 
 
-async def create_stack(state: Orchestration, call: Call[NewStack]) -> Json:
+async def create_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBody:
     """Create a stack."""
     project_id, identity = project_of(call), state.neighbours.identity
-    body, things = await state.read(leaving.adopted, project_id, call.body)
+    body, things = await state.read(abandon.adopted, project_id, call.body)
     given = replace(await compute(state, call, given_by, body), things=things)
     limit = limit_of(await identity.quotas("orchestration", project_id), STACKS_QUOTA)
     await state.read(_check_new, project_id, body.stack_name, limit)
-    stack_id = await state.read(Work.new_id)
+    stack_id = await state.read(Transaction.new_id)
     design, _ = await _checked(state, call, given, body.stack_name, stack_id)
 
-    def work(transaction: Work, rights: Rights) -> Ref:
+    def run(transaction: Transaction, rights: Rights) -> Json:
         _check_new(transaction, project_id, body.stack_name, limit)
         facts = {"keeps_failures": True, **_columns(body)}
         return stacks.create(
@@ -172,24 +173,24 @@ async def create_stack(state: Orchestration, call: Call[NewStack]) -> Json:
             **facts,
         )
 
-    stack = await _with_rights(state, call, work)
+    stack = await _with_rights(state, call, run)
     return {"stack": {"id": stack["id"], "links": views.links(call, stack)}}
 
 
-def _check_new(work: Work, project_id: str, name: str, limit: int) -> None:
+def _check_new(tx: Transaction, project_id: str, name: str, limit: int) -> None:
     """See that a project may have one more stack, with a name.
 
     Raises:
         ConflictError: it may not.
     """
     mine = (table.c.project_id == project_id) & (table.c.deleted_at == "")
-    if work.row(select(table.c.id).where(mine, table.c.name == name)):
+    if tx.row(select(table.c.id).where(mine, table.c.name == name)):
         raise StackExists(name)
-    if remaining(limit, work.count(select(table.c.id).where(mine, table.c.parent_id == ""))) < 1:
+    if remaining(limit, tx.count(select(table.c.id).where(mine, table.c.parent_id == ""))) < 1:
         raise ConflictError(f"You have reached the maximum stacks per project, {limit}.")
 
 
-async def preview_stack(state: Orchestration, call: Call[NewStack]) -> Json:
+async def preview_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBody:
     """Show what a new stack would have."""
     project_of(call)
     given = await compute(state, call, given_by, call.body)
@@ -228,7 +229,7 @@ _PARTS: Final = {
 """Parts of a stack that are also found below its name, and by which method."""
 
 
-async def get_stack(state: Orchestration, call: Call[None]) -> Json:
+async def get_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show a stack."""
     stack = await find_stack(state, call)
     design = await design_or_none(state, stack)
@@ -247,7 +248,7 @@ async def change_stack(state: Orchestration, call: Call[StackChanges]) -> None:
 
 
 async def _new_given(
-    state: Orchestration, call: Call[StackChanges], stack: Ref, *, keeps_former: bool
+    state: Orchestration, call: Call[StackChanges], stack: Json, *, keeps_former: bool
 ) -> Given:
     """Return what a stack is to be after a change."""
     if not keeps_former:
@@ -281,7 +282,7 @@ async def _update(state: Orchestration, call: Call[StackChanges], *, keeps_forme
     design, _ = await _checked(state, call, given, stack["name"], stack["id"])
     _check_fixed(await design_or_none(state, stack), design)
 
-    def work(transaction: Work, rights: Rights) -> Ref:
+    def run(transaction: Transaction, rights: Rights) -> Json:
         fresh = stack_of(transaction, call)
         _check_changeable(fresh)
         # What was checked, here or by a change set, holds only for that revision.
@@ -291,26 +292,28 @@ async def _update(state: Orchestration, call: Call[StackChanges], *, keeps_forme
         facts = {**_columns(call.body), "about": design.template.about}
         return stacks.begin(transaction, fresh, Action.UPDATE, rights, given, **facts)
 
-    await _with_rights(state, call, work)
+    await _with_rights(state, call, run)
 
 
-def _check_changeable(stack: Ref) -> None:
+def _check_changeable(stack: Json) -> None:
     if stack["deleted_at"]:
         raise EntityNotFound("Stack", stack["name"])
     stacks.check_idle(stack)
 
 
-async def preview_replacement(state: Orchestration, call: Call[StackChanges]) -> Json:
+async def preview_replacement(state: Orchestration, call: Call[StackChanges]) -> ResponseBody:
     """Show what a whole new template would change."""
     return await _preview(state, call, keeps_former=False)
 
 
-async def preview_change(state: Orchestration, call: Call[StackChanges]) -> Json:
+async def preview_change(state: Orchestration, call: Call[StackChanges]) -> ResponseBody:
     """Show what a partial change would change."""
     return await _preview(state, call, keeps_former=True)
 
 
-async def _preview(state: Orchestration, call: Call[StackChanges], *, keeps_former: bool) -> Json:
+async def _preview(
+    state: Orchestration, call: Call[StackChanges], *, keeps_former: bool
+) -> ResponseBody:
     stack = await find_stack(state, call)
     given = await _new_given(state, call, stack, keeps_former=keeps_former)
     design, forecast = await _checked(state, call, given, stack["name"], stack["id"])
@@ -321,15 +324,15 @@ async def delete_stack(state: Orchestration, call: Call[None]) -> None:
     """Delete a stack, with all that it made."""
     await find_stack(state, call)
 
-    def work(transaction: Work, rights: Rights) -> Ref:
+    def run(transaction: Transaction, rights: Rights) -> Json:
         stack = stack_of(transaction, call)
         exports.check_delete(transaction, state.neighbours.region, stack["project_id"], stack["id"])
         return stacks.remove(transaction, stack, rights)
 
-    await _with_rights(state, call, work)
+    await _with_rights(state, call, run)
 
 
-async def act_on_stack(state: Orchestration, call: Call[Actions]) -> Json:
+async def act_on_stack(state: Orchestration, call: Call[Actions]) -> ResponseBody:
     """Check a stack, or cancel what is being done to it."""
     await find_stack(state, call)
     named = list(call.body.model_fields_set)
@@ -339,7 +342,7 @@ async def act_on_stack(state: Orchestration, call: Call[Actions]) -> Json:
     if name in ("suspend", "resume"):
         raise NotSupported(f"Stacks cannot {name} here; servers can be stopped and started.")
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         stack = stack_of(transaction, call)
         if name == "check":
             stacks.check_idle(stack)
@@ -349,15 +352,15 @@ async def act_on_stack(state: Orchestration, call: Call[Actions]) -> Json:
         if not is_open or stack["action"] not in (Action.CREATE, Action.UPDATE):
             raise NotSupported("Cancelling is only for a stack that is being created or updated.")
         if name == "cancel_update":
-            settling.undo(transaction, stack, "the user cancelled it")
+            completion.undo(transaction, stack, "the user cancelled it")
         else:
             stacks.stop(transaction, stack, f"Stack {stack['action']} was cancelled")
 
-    await state.write(work)
+    await state.write(run)
     return None
 
 
-async def get_outputs(state: Orchestration, call: Call[None]) -> Json:
+async def get_outputs(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the outputs of a stack."""
     stack = await find_stack(state, call)
     values, errors = await state.read(stacks.shown_outputs_of, stack)
@@ -365,7 +368,7 @@ async def get_outputs(state: Orchestration, call: Call[None]) -> Json:
     return {"outputs": [{k: v for k, v in one.items() if k != "output_value"} for one in found]}
 
 
-async def get_output(state: Orchestration, call: Call[None]) -> Json:
+async def get_output(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show an output of a stack."""
     stack, name = await find_stack(state, call), call.path["output_key"]
     values, errors = await state.read(stacks.shown_outputs_of, stack)

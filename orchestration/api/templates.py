@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from atoll import __version__
-from atoll.web import Call, Json, Listing, Route
+from atoll.web import Call, Listing, ResponseBody, Route
 from orchestration.api import views
 from orchestration.api.bodies import Asked
 from orchestration.api.calls import (
@@ -22,10 +22,10 @@ from orchestration.api.stacks import LARGE
 from orchestration.engine.blueprint import build
 from orchestration.engine.nesting import check_nesting
 from orchestration.errors import EntityNotFound, NotFound
-from orchestration.resources.kinds import every_kind
+from orchestration.facade import Orchestration
 from orchestration.resources.properties import schema_of
+from orchestration.resources.registry import every_kind
 from orchestration.service import stacks
-from orchestration.service.orchestration import Orchestration
 from orchestration.template import aws, hot
 from orchestration.template.design import Facts, Given
 from orchestration.template.secrecy import HIDDEN, masked
@@ -48,18 +48,18 @@ async def _given(state: Orchestration, call: Call[Any]) -> Given:
     return given
 
 
-async def get_template(state: Orchestration, call: Call[None]) -> Json:
+async def get_template(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show the template of a stack."""
     written = (await _given(state, call)).template
     return await compute(state, call, _shown_template, written)
 
 
-def _shown_template(written: Any) -> Json:
+def _shown_template(written: Any) -> ResponseBody:
     tree = read_tree(written)
     return {masked(name): masked(part) for name, part in tree.items()}
 
 
-async def get_environment(state: Orchestration, call: Call[None]) -> Json:
+async def get_environment(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show the parameters that were given for a stack; hidden ones stay hidden."""
     given = await compute(state, call, concealed, await _given(state, call))
     return {
@@ -75,12 +75,12 @@ def _shown(values: Mapping[str, Any]) -> dict[str, Any]:
     return {masked(name): HIDDEN if has_secret(one) else one for name, one in values.items()}
 
 
-async def get_files(state: Orchestration, call: Call[None]) -> Json:
+async def get_files(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show the files that were sent with the template of a stack."""
     return dict((await _given(state, call)).files)
 
 
-async def validate_template(state: Orchestration, call: Call[Asked]) -> Json:
+async def validate_template(state: Orchestration, call: Call[Asked]) -> ResponseBody:
     """See whether a template makes sense, and show its parameters."""
     project_id = project_of(call)
     given = await compute(state, call, given_by, call.body)
@@ -106,7 +106,7 @@ async def validate_template(state: Orchestration, call: Call[Asked]) -> Json:
     }
 
 
-async def list_types(_state: Orchestration, call: Call[None]) -> Json:
+async def list_types(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the types of resources."""
     project_of(call)
     query = call.request.query_params
@@ -126,7 +126,7 @@ def _kind(call: Call[Any]) -> Any:
     return every_kind()[name]
 
 
-async def get_type(_state: Orchestration, call: Call[None]) -> Json:
+async def get_type(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show a type of resources."""
     kind = _kind(call)
     attributes = {name: {"description": about} for name, about in kind.attributes.items()}
@@ -148,7 +148,7 @@ _HOT_TYPES: Final = {
 }
 
 
-async def get_template_of_type(_state: Orchestration, call: Call[None]) -> Json:
+async def get_template_of_type(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show a template with one resource of a type, whose properties are parameters."""
     kind = _kind(call)
     parameters = {
@@ -177,7 +177,7 @@ async def get_template_of_type(_state: Orchestration, call: Call[None]) -> Json:
     }
 
 
-async def list_template_versions(_state: Orchestration, call: Call[None]) -> Json:
+async def list_template_versions(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the kinds of templates that there are."""
     project_of(call)
     own = [f"heat_template_version.{one}" for one in (*HOT_VERSIONS, *HOT_NAMES)]
@@ -187,7 +187,7 @@ async def list_template_versions(_state: Orchestration, call: Call[None]) -> Jso
     return {"template_versions": found}
 
 
-async def list_functions(_state: Orchestration, call: Call[None]) -> Json:
+async def list_functions(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the functions that templates of a version can call."""
     project_of(call)
     name, _, version = call.path["template_version"].partition(".")
@@ -200,13 +200,13 @@ async def list_functions(_state: Orchestration, call: Call[None]) -> Json:
     return {"template_functions": found}
 
 
-async def get_build_info(_state: Orchestration, call: Call[None]) -> Json:
+async def get_build_info(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show which program this is."""
     project_of(call)
     return {"api": {"revision": __version__}, "engine": {"revision": __version__}}
 
 
-async def list_services(_state: Orchestration, call: Call[None]) -> Json:
+async def list_services(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the processes that work on stacks."""
     project_of(call)
     return {"services": []}

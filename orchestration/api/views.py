@@ -6,22 +6,22 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
+from atoll.json_types import Json
 from atoll.web import Call
-from orchestration.engine.planning import Row
+from orchestration.engine.planner import Row
 from orchestration.service.events import STACK_TYPE
-from orchestration.service.work import Ref
 from orchestration.template.design import Design
 from orchestration.template.secrecy import HIDDEN, masked
 from orchestration.template.values import ABSENT, as_json, as_text
 
 
-def path_of(stack: Ref) -> str:
+def path_of(stack: Json) -> str:
     """Return the path of a stack, below the service's root."""
     name = quote(stack["name"], safe="")
     return f"/v1/{stack['project_id']}/stacks/{name}/{stack['id']}"
 
 
-def links(call: Call[Any], stack: Ref, below: str = "") -> list[Ref]:
+def links(call: Call[Any], stack: Json, below: str = "") -> list[Json]:
     """Return the address of a stack, or of something of it."""
     found = [{"rel": "self", "href": call.url(f"{path_of(stack)}{below}")}]
     return [*found, {"rel": "stack", "href": call.url(path_of(stack))}] if below else found
@@ -32,7 +32,7 @@ def moment(time: str) -> str | None:
     return time or None
 
 
-def summary(call: Call[Any], stack: Ref) -> Ref:
+def summary(call: Call[Any], stack: Json) -> Json:
     """Return a stack in short."""
     return {
         "id": stack["id"],
@@ -51,7 +51,7 @@ def summary(call: Call[Any], stack: Ref) -> Ref:
     }
 
 
-def details(call: Call[Any], stack: Ref, design: Design | None, outputs: Sequence[Ref]) -> Ref:
+def details(call: Call[Any], stack: Json, design: Design | None, outputs: Sequence[Json]) -> Json:
     """Return a stack in full; parameters are missing where its template makes no sense."""
     return {
         **summary(call, stack),
@@ -75,7 +75,7 @@ def parameters_of(design: Design) -> dict[str, Any]:
 
 def outputs_of(
     design: Design | None, values: Mapping[str, Any], errors: Mapping[str, str]
-) -> list[Ref]:
+) -> list[Json]:
     """Return the outputs of a stack."""
     found = []
     for name, value in values.items():
@@ -89,7 +89,7 @@ def outputs_of(
     return found
 
 
-def resource(call: Call[Any], stack: Ref, row: Row, rows: Sequence[Row], times: Ref) -> Ref:
+def resource(call: Call[Any], stack: Json, row: Row, rows: Sequence[Row], times: Json) -> Json:
     """Return a resource."""
     users = [one.name for one in rows if row.id in one.needs and not one.is_former]
     return {
@@ -106,7 +106,7 @@ def resource(call: Call[Any], stack: Ref, row: Row, rows: Sequence[Row], times: 
     }
 
 
-def event(call: Call[Any], stack: Ref, row: Ref) -> Ref:
+def event(call: Call[Any], stack: Json, row: Json) -> Json:
     """Return an event."""
     below = f"/resources/{quote(row['name'], safe='')}/events/{row['id']}"
     return {
@@ -122,11 +122,11 @@ def event(call: Call[Any], stack: Ref, row: Ref) -> Ref:
     }
 
 
-def template_parameters(design_parameters: Mapping[str, Any]) -> dict[str, Ref]:
+def template_parameters(design_parameters: Mapping[str, Any]) -> dict[str, Json]:
     """Return the parameters of a template, for people who are to give values."""
     found = {}
     for name, one in design_parameters.items():
-        told: Ref = {
+        told: Json = {
             "Type": one.type,
             "Description": one.about,
             "Label": one.label or name,
@@ -140,7 +140,7 @@ def template_parameters(design_parameters: Mapping[str, Any]) -> dict[str, Ref]:
     return found
 
 
-def _constraint(one: Any) -> Ref:
+def _constraint(one: Any) -> Json:
     told = {
         "AllowedValues": list(one.choices),
         "AllowedPattern": one.pattern and one.pattern.text,

@@ -6,14 +6,8 @@ from typing import Any, Final
 
 from sqlalchemy import delete, insert, select, update
 
-from orchestration.cloudformation.asking import (
-    Account,
-    Answer,
-    changes,
-    reads,
-    stack_arn,
-)
-from orchestration.cloudformation.changing import (
+from atoll.json_types import Json
+from orchestration.cloudformation.actions import (
     NOTHING_TO_DO,
     change_of,
     heat_request,
@@ -21,7 +15,14 @@ from orchestration.cloudformation.changing import (
     path_of,
     planned_changes,
 )
-from orchestration.cloudformation.errors import Refusal
+from orchestration.cloudformation.context import (
+    Account,
+    Answer,
+    changes,
+    reads,
+    stack_arn,
+)
+from orchestration.cloudformation.errors import CloudFormationError
 from orchestration.cloudformation.forms import (
     CreateChangeSet,
     ExecuteChangeSet,
@@ -30,7 +31,7 @@ from orchestration.cloudformation.forms import (
 )
 from orchestration.model import change_sets as table
 from orchestration.service import stacks
-from orchestration.service.work import Ref, Work
+from orchestration.service.transaction import Transaction
 
 _NESTED: Final = "AWS::CloudFormation::Stack"
 CHANGE_SETS_MAX: Final = 100
@@ -55,12 +56,14 @@ async def create_change_set(account: Account, asked: CreateChangeSet) -> Answer:
     status = {"status": "CREATE_COMPLETE", "execution": "AVAILABLE", "reason": ""}
     nested = (one["ResourceChange"]["ResourceType"] == _NESTED for one in planned)
     if asked.include_nested_stacks and any(nested):
-        raise Refusal("ValidationError", "Change sets of nested stacks are not supported.")
+        raise CloudFormationError(
+            "ValidationError", "Change sets of nested stacks are not supported."
+        )
     wanted = {"path": path, "body": body, "revision": stack["revision"] if stack else None}
     if is_empty:
         status = {"status": "FAILED", "execution": "UNAVAILABLE", "reason": NOTHING_TO_DO}
 
-    def work(transaction: Work) -> str:
+    def run(transaction: Transaction) -> str:
         id_ = transaction.new_id()
         row = {
             "id": id_,
@@ -78,14 +81,14 @@ async def create_change_set(account: Account, asked: CreateChangeSet) -> Answer:
         mine = table.c.project_id == account.project_id
         if transaction.row(select(table.c.id).where(mine, same)):
             told = f"ChangeSet {asked.change_set_name} already exists"
-            raise Refusal("AlreadyExistsException", told)
+            raise CloudFormationError("AlreadyExistsException", told)
         transaction.connection.execute(insert(table).values(row))
         old = select(table.c.id).where(mine).order_by(table.c.created_at.desc(), table.c.id)
         gone = [one["id"] for one in transaction.rows(old.offset(CHANGE_SETS_MAX))]
         transaction.connection.execute(delete(table).where(table.c.id.in_(gone)))
         return id_
 
-    id_ = await account.state.write(work)
+    id_ = await account.state.write(run)
     return {
         "Id": _arn(account, asked.change_set_name, id_),
         "StackId": _stack_id(account, stack, asked.stack_name),
@@ -96,12 +99,12 @@ def _arn(account: Account, name: str, id_: str) -> str:
     return f"arn:openstack:heat::{account.project_id}:changeSet/{name}/{id_}"
 
 
-def _stack_id(account: Account, stack: Ref | None, name: str) -> str:
+def _stack_id(account: Account, stack: Json | None, name: str) -> str:
     """Return the id of a stack; one that is not there yet has no more than a name."""
     return stack_arn(stack) if stack else f"arn:openstack:heat::{account.project_id}:stacks/{name}"
 
 
-async def _find(account: Account, asked: OfChangeSet) -> Ref:
+async def _find(account: Account, asked: OfChangeSet) -> Json:
     """Return a change set by its ARN, or by its name and that of its stack."""
     named = asked.change_set_name
     is_it = table.c.id == named.rpartition("/")[2]
@@ -111,18 +114,18 @@ async def _find(account: Account, asked: OfChangeSet) -> Ref:
             stack = stack.partition("stacks/")[2].partition("/")[0]
         is_it = (table.c.name == named) & (table.c.stack_name == stack)
     mine = table.c.project_id == account.project_id
-    found = await account.state.read(Work.row, select(table).where(mine, is_it))
+    found = await account.state.read(Transaction.row, select(table).where(mine, is_it))
     if found is None:
-        raise Refusal("ChangeSetNotFound", f"ChangeSet [{named}] does not exist")
+        raise CloudFormationError("ChangeSetNotFound", f"ChangeSet [{named}] does not exist")
     return await account.state.read(_with_execution, found)
 
 
-def _with_execution(work: Work, row: Ref) -> Ref:
+def _with_execution(tx: Transaction, row: Json) -> Json:
     """Return a change set, as OBSOLETE if anything was done to its stack since it was created."""
     if row["execution"] != "AVAILABLE" or not row["stack_id"]:
         return row
-    stack = stacks.get(work, row["stack_id"])
-    revision = work.open(row["sealed_asked"], row["id"]).get("revision")
+    stack = stacks.get(tx, row["stack_id"])
+    revision = tx.open(row["sealed_asked"], row["id"]).get("revision")
     if stack is None:
         is_current = False
     elif revision is None:  # an earlier release created it
@@ -132,7 +135,7 @@ def _with_execution(work: Work, row: Ref) -> Ref:
     return row if is_current else {**row, "execution": "OBSOLETE"}
 
 
-def _summary(account: Account, row: Ref) -> dict[str, Any]:
+def _summary(account: Account, row: Json) -> dict[str, Any]:
     stack = f"arn:openstack:heat::{account.project_id}:stacks/{row['stack_name']}"
     told = {
         "ChangeSetName": row["name"],
@@ -150,7 +153,7 @@ def _summary(account: Account, row: Ref) -> dict[str, Any]:
 async def describe_change_set(account: Account, asked: OfChangeSet) -> Answer:
     """Show what a change set would do."""
     if asked.include_property_values:
-        raise Refusal("ValidationError", "IncludePropertyValues is not supported.")
+        raise CloudFormationError("ValidationError", "IncludePropertyValues is not supported.")
     row = await _find(account, asked)
     return {**_summary(account, row), "Changes": row["changes"], "Capabilities": []}
 
@@ -159,7 +162,7 @@ async def list_change_sets(account: Account, asked: OfStack) -> Answer:
     """List the change sets of a stack."""
     name = asked.stack_name.partition("stacks/")[2].partition("/")[0] or asked.stack_name
     mine = (table.c.project_id == account.project_id) & (table.c.stack_name == name)
-    found = await account.state.read(Work.rows, select(table).where(mine))
+    found = await account.state.read(Transaction.rows, select(table).where(mine))
     current = [await account.state.read(_with_execution, row) for row in found]
     return {"Summaries": [_summary(account, row) for row in current]}
 
@@ -169,25 +172,25 @@ async def execute_change_set(account: Account, asked: ExecuteChangeSet) -> Answe
     row = await _find(account, asked)
     if row["execution"] != "AVAILABLE":
         told = f"ChangeSet [{row['name']}] cannot be executed: it is {row['execution']}"
-        raise Refusal("InvalidChangeSetStatus", told)
-    wanted = await account.state.read(Work.open, row["sealed_asked"], row["id"])
+        raise CloudFormationError("InvalidChangeSetStatus", told)
+    wanted = await account.state.read(Transaction.open, row["sealed_asked"], row["id"])
     body = wanted["body"] | ({"disable_rollback": True} if asked.disable_rollback else {})
     if row["stack_id"]:
         stack = await account.find(row["stack_id"])
         # Without any update, a nested template or an import may have changed.
         if await planned_changes(account, stack, body) != row["changes"]:
             told = f"ChangeSet [{row['name']}] no longer describes what would happen"
-            raise Refusal("InvalidChangeSetStatus", told)
+            raise CloudFormationError("InvalidChangeSetStatus", told)
         revision = str(wanted.get("revision", stack["revision"]))
         await account.heat("PUT", wanted["path"], body, {stacks.REVISION_HEADER: revision})
     else:
         await account.heat("POST", wanted["path"], body)
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         done = update(table).where(table.c.id == row["id"]).values(execution="EXECUTE_COMPLETE")
         transaction.connection.execute(done)
 
-    await account.state.write(work)
+    await account.state.write(run)
     return {}
 
 
@@ -195,13 +198,13 @@ async def delete_change_set(account: Account, asked: OfChangeSet) -> Answer:
     """Forget a change set; it is no error if there is none."""
     try:
         row = await _find(account, asked)
-    except Refusal:
+    except CloudFormationError:
         return {}
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         transaction.connection.execute(delete(table).where(table.c.id == row["id"]))
 
-    await account.state.write(work)
+    await account.state.write(run)
     return {}
 
 

@@ -15,7 +15,7 @@ from starlette.responses import Response
 from atoll.log import request_id
 from atoll.web import Problem
 from compute.ec2.dialect import Ec2Dialect, parameters_of
-from orchestration.cloudformation.errors import Refusal
+from orchestration.cloudformation.errors import CloudFormationError
 from storage.s3.xml import Content, document
 
 VERSION: Final = "2010-05-15"
@@ -38,7 +38,7 @@ class QueryDialect(Ec2Dialect):
         except ValidationError as error:
             first = error.errors(include_url=False, include_input=False)[0]
             name = ".".join(str(one + 1) if isinstance(one, int) else one for one in first["loc"])
-            raise Refusal("ValidationError", f"{name}: {first['msg']}") from error
+            raise CloudFormationError("ValidationError", f"{name}: {first['msg']}") from error
 
     def write(self, value: object, status: int, action: str = "") -> Response:
         """Return an XML document."""

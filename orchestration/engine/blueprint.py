@@ -8,18 +8,19 @@ from typing import Any, Final
 
 import trio
 
+from atoll.json_types import Json
 from orchestration.errors import (
     EntityNotFound,
     RequestLimitExceeded,
     StackValidationFailed,
     at,
 )
-from orchestration.resources.kind import Kind
-from orchestration.resources.kinds import kind_of
+from orchestration.facade import Orchestration
 from orchestration.resources.properties import Find, Properties, read_properties, with_ids
+from orchestration.resources.registry import kind_of
+from orchestration.resources.resource_type import Kind
 from orchestration.service import stacks
-from orchestration.service.orchestration import Orchestration
-from orchestration.service.work import Ref, Work
+from orchestration.service.transaction import Transaction
 from orchestration.template.design import Design, Facts, Given
 from orchestration.template.values import UNKNOWN
 
@@ -27,7 +28,7 @@ RESOURCES_MAX: Final = 1000
 """Resources of a stack, Heat's limit."""
 
 
-async def design_for(state: Orchestration, stack: Ref) -> Design:
+async def design_for(state: Orchestration, stack: Json) -> Design:
     """Return what a stack is to be.
 
     Raises:
@@ -35,8 +36,8 @@ async def design_for(state: Orchestration, stack: Ref) -> Design:
     """
     project_id, region = stack["project_id"], state.neighbours.region
 
-    def read(work: Work) -> tuple[Given | None, Mapping[str, Any]]:
-        return stacks.given_of(work, stack), stacks.exports(work, project_id)
+    def read(tx: Transaction) -> tuple[Given | None, Mapping[str, Any]]:
+        return stacks.given_of(tx, stack), stacks.exports(tx, project_id)
 
     given, exports = await state.read(read)
     if given is None:
@@ -45,7 +46,7 @@ async def design_for(state: Orchestration, stack: Ref) -> Design:
     return await state.compute(project_id, build, given, facts, exports)
 
 
-async def design_or_none(state: Orchestration, stack: Ref) -> Design | None:
+async def design_or_none(state: Orchestration, stack: Json) -> Design | None:
     """Return what a stack is to be; None if that makes no sense, which its status explains."""
     try:
         return await design_for(state, stack)
@@ -134,7 +135,6 @@ async def check_references(
     """Check that the things exist which the properties name.
 
     Args:
-        design: of the stack.
         properties: as `check` returned them.
         find: returns ids of things that the template names.
 

@@ -1,4 +1,4 @@
-"""What the types of resources are handed: see `orchestration.resources.kind.Job`."""
+"""What the types of resources are handed: see `orchestration.resources.resource_type.Job`."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
 from atoll.failures import ConflictError
+from atoll.json_types import Json
 from atoll.world import Random, wall_s
-from orchestration.engine.asking import Asker
-from orchestration.engine.planning import Row
-from orchestration.engine.within import StacksWithin
-from orchestration.resources.kind import Children, Job, Store
+from orchestration.engine.client import Asker
+from orchestration.engine.nested import StacksWithin
+from orchestration.engine.planner import Row
+from orchestration.facade import Orchestration
+from orchestration.resources.resource_type import Children, Job, Store
 from orchestration.service import resources
-from orchestration.service.orchestration import Orchestration
-from orchestration.service.work import Ref
 from orchestration.template.design import Given
 
 NAME_LENGTH_MAX: Final = 200
@@ -30,7 +30,6 @@ class ResourceJob:
     Attributes:
         orchestration: where facts are noted.
         asker: asks with the user's rights.
-        row_id: of the resource.
         stack: its stack.
         begun_ms: when the thing began to be made or changed.
     """
@@ -52,7 +51,7 @@ class ResourceJob:
     orchestration: Orchestration
     asker: Asker
     row_id: str
-    stack: Ref
+    stack: Json
     begun_ms: int
 
     def __getitem__(self, name: str) -> Any:
@@ -121,7 +120,7 @@ class ResourceJob:
 
 
 def job_for(
-    orchestration: Orchestration, stack: Ref, given: Given, row: Row, asker: Asker, store: Store
+    orchestration: Orchestration, stack: Json, given: Given, row: Row, asker: Asker, store: Store
 ) -> ResourceJob:
     """Return the job for a resource as it is remembered."""
     start = f"{stack['name']}-{row.name}"[:NAME_LENGTH_MAX]

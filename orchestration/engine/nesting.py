@@ -13,10 +13,10 @@ from typing import Any, Final
 from orchestration.engine.blueprint import Expected, check_types
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed, at
 from orchestration.resources.groups import COUNT_MAX
-from orchestration.resources.kind import Kind
-from orchestration.resources.kinds import kind_of
 from orchestration.resources.nested import Stack, TemplateKind
 from orchestration.resources.properties import read_properties
+from orchestration.resources.registry import kind_of
+from orchestration.resources.resource_type import Kind
 from orchestration.service.tree import check_limits
 from orchestration.template.design import Design, Given
 from orchestration.template.limits import CHARACTERS_PER_STEP, STEPS_MAX, check_size, measure

@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from orchestration.errors import StackValidationFailed, at
-from orchestration.resources.kind import Kind
 from orchestration.resources.properties import read_properties
+from orchestration.resources.resource_type import Kind
 from orchestration.template.design import Design
 from orchestration.template.values import has_unknown
 

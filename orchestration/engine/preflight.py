@@ -12,18 +12,18 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from orchestration.engine.asking import Asker
+from atoll.json_types import Json
 from orchestration.engine.blueprint import build
+from orchestration.engine.client import Asker
 from orchestration.engine.job import job_for
-from orchestration.engine.planning import Board, Do, Present, Row, Step, assess
+from orchestration.engine.planner import Board, Do, Present, Row, Step, assess
 from orchestration.engine.store import StoreClient
 from orchestration.errors import StackValidationFailed, at
-from orchestration.resources.kinds import kind_of
+from orchestration.facade import Orchestration
 from orchestration.resources.nested import StackWithin
 from orchestration.resources.properties import read_properties, with_ids
+from orchestration.resources.registry import kind_of
 from orchestration.service import exports, resources, stacks
-from orchestration.service.orchestration import Orchestration
-from orchestration.service.work import Ref
 from orchestration.template.design import Design, Facts
 from orchestration.template.values import UNKNOWN, as_json, has_unknown
 
@@ -94,7 +94,7 @@ class Preflight:
         self._run = partial(orchestration.compute, asker.rights.project_id)
         self._region = orchestration.neighbours.region
 
-    async def forecast(self, design: Design, stack: Ref | None) -> Forecast:
+    async def forecast(self, design: Design, stack: Json | None) -> Forecast:
         """Return what it takes to reach a design, from a stack or from nothing.
 
         Raises:
@@ -130,7 +130,7 @@ class Preflight:
         ]
         return Forecast(steps=steps, removed=removed, conditional=conditional)
 
-    async def _examine(self, board: Board, stack: Ref, step: Step) -> Step:
+    async def _examine(self, board: Board, stack: Json, step: Step) -> Step:
         """Return a step, after the checks that need the services or a nested stack."""
         row, design = step.row, board.design
         if row is not None and step.do is Do.RETIRE and step.changed:
@@ -157,7 +157,7 @@ class Preflight:
                 "which would replace this one. Write it as before, or give the id."
             )
 
-    async def _examine_nested(self, design: Design, stack: Ref, row: Row, step: Step) -> bool:
+    async def _examine_nested(self, design: Design, stack: Json, row: Row, step: Step) -> bool:
         """Forecast the update of a nested stack; return whether it would change nothing.
 
         Raises:

@@ -14,8 +14,8 @@ from atoll.config import Config, ServerSettings
 from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError
 from atoll.times import format_time_ms
 from atoll.world import World, wall_s
-from orchestration.engine.asking import Asker
-from orchestration.resources.kind import RefusedError, StoreAnswer
+from orchestration.engine.client import Asker
+from orchestration.resources.resource_type import RefusedError, StoreAnswer
 from storage.auth.authenticator import ACCOUNT_PREFIX
 from storage.s3.signing.credential import Credential, sign
 
@@ -26,7 +26,7 @@ _IAM_VERSION: Final = "2010-05-08"
 
 
 class StoreClient:
-    """See `orchestration.resources.kind.Store`."""
+    """See `orchestration.resources.resource_type.Store`."""
 
     def __init__(
         self, world: World, config: Config, origin: str, region: str, asker: Asker

@@ -10,7 +10,6 @@ from typing import Any, Final
 from atoll.failures import ConflictError, InvalidError
 from orchestration.resources.cinder import Volume, VolumeAttachment, check_growth
 from orchestration.resources.interfaces import interfaces_of
-from orchestration.resources.kind import Job, Kind
 from orchestration.resources.marks import find_tagged
 from orchestration.resources.neutron import SecurityGroup, gone
 from orchestration.resources.nova import Server
@@ -22,6 +21,7 @@ from orchestration.resources.properties import (
     Property,
     read_properties,
 )
+from orchestration.resources.resource_type import Job, Kind
 
 _TAGS: Final = Property(
     type=LIST,

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from atoll.failures import ConflictError, InvalidError
 from orchestration.errors import StackValidationFailed
-from orchestration.resources.kind import Job, Kind, RefusedError
 from orchestration.resources.marks import MARK, find_marked
 from orchestration.resources.neutron import gone
 from orchestration.resources.properties import MAP, WHOLE, Property
+from orchestration.resources.resource_type import Job, Kind, RefusedError
 from orchestration.resources.unmarked import Unmarked
 
 _SERVICE: Final = "volume"

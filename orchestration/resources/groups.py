@@ -8,11 +8,11 @@ from itertools import count, islice
 from typing import Any, Final
 
 from atoll.failures import InvalidError
-from orchestration.resources.kind import Job
 from orchestration.resources.nested import StackWithin, group_of
 from orchestration.resources.properties import LIST, MAP, NUMBER, WHOLE, Property
+from orchestration.resources.resource_type import Job
 from orchestration.template.design import Given
-from orchestration.template.evaluating import pick
+from orchestration.template.evaluator import pick
 
 COUNT_MAX: Final = 1000
 """Members of a group."""

@@ -8,10 +8,10 @@ from typing import Any, Final
 
 from atoll.failures import ConflictError, InvalidError
 from atoll.world import Random
-from orchestration.resources.kind import Job, Kind
 from orchestration.resources.properties import ANY, LIST, MAP, WHOLE, Properties, Property
+from orchestration.resources.resource_type import Job, Kind
 from orchestration.template.declarations import HOT_TYPES
-from orchestration.template.evaluating import pick
+from orchestration.template.evaluator import pick
 from orchestration.template.parameters import Parameter
 from orchestration.template.values import as_text, has_unknown
 

@@ -6,9 +6,9 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from orchestration.resources.kind import Job, Kind, RefusedError
 from orchestration.resources.managed import managing
 from orchestration.resources.properties import ANY, LIST, MAP, Property
+from orchestration.resources.resource_type import Job, Kind, RefusedError
 from orchestration.resources.unmarked import NamedThing
 
 _POLICY: Final = Property(

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 from atoll.failures import ConflictError, InvalidError
-from orchestration.resources.kind import Job
 from orchestration.resources.managed import dropped_entries, release_entries
+from orchestration.resources.resource_type import Job
 
 DETACH_DEADLINE_S: Final = 300
 

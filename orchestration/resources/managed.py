@@ -10,8 +10,8 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from orchestration.resources.kind import Job
 from orchestration.resources.properties import UNCERTAIN
+from orchestration.resources.resource_type import Job
 
 
 def dropped_entries(job: Job, name: str) -> list[Any]:

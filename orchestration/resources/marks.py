@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from orchestration.resources.kind import Job
+from orchestration.resources.resource_type import Job
 
 MARK: Final = "stack_resource"
 """The metadata key that holds the mark of a server or volume."""

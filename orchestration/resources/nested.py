@@ -8,7 +8,6 @@ from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
 from atoll.failures import ConflictError, InvalidError
-from orchestration.resources.kind import Child, Job, Kind
 from orchestration.resources.properties import (
     ANY,
     LIST,
@@ -17,6 +16,7 @@ from orchestration.resources.properties import (
     Properties,
     Property,
 )
+from orchestration.resources.resource_type import Child, Job, Kind
 from orchestration.template.design import Given
 from orchestration.template.parameters import BOOLEAN, JSON, NUMBER, STRING
 from orchestration.template.parameters import LIST as TEXTS
@@ -196,8 +196,6 @@ def group_of(job: Job, names: list[str], definition: Mapping[str, Any], word: st
     """Return what a stack of equal resources is made from.
 
     Args:
-        job: of the group.
-        names: of the members.
         definition: type, properties and metadata of each.
         word: that becomes the name of each within its properties.
     """

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from ipaddress import ip_network
 from typing import Any, Final
 
-from orchestration.resources.kind import Job, Kind, RefusedError
 from orchestration.resources.managed import managing
 from orchestration.resources.marks import find_tagged
 from orchestration.resources.properties import LIST, MAP, TRUTH, WHOLE, Properties, Property
+from orchestration.resources.resource_type import Job, Kind, RefusedError
 from orchestration.resources.unmarked import Unmarked
 
 _SERVICE: Final = "network"

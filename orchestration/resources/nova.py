@@ -10,7 +10,6 @@ from urllib.parse import quote
 from atoll.failures import ConflictError
 from orchestration.errors import StackValidationFailed
 from orchestration.resources import interfaces
-from orchestration.resources.kind import Job, Kind, RefusedError
 from orchestration.resources.managed import claim_entries, managing
 from orchestration.resources.marks import MARK, find_marked
 from orchestration.resources.neutron import gone
@@ -22,6 +21,7 @@ from orchestration.resources.properties import (
     WHOLE,
     Property,
 )
+from orchestration.resources.resource_type import Job, Kind, RefusedError
 from orchestration.resources.unmarked import NamedThing
 
 _SERVICE: Final = "compute"

@@ -33,7 +33,6 @@ class Property:
         choices: the only values, if there are any.
         unsupported: values that are valid in Heat or AWS, but refused for new resources here.
         names: the kind of thing that its value names, by id or name; see `references`.
-        entries: of a list.
         members: of a map; without them, it may have any.
     """
 

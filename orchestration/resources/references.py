@@ -10,7 +10,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from orchestration.errors import StackValidationFailed
-from orchestration.resources.kind import RefusedError
+from orchestration.resources.resource_type import RefusedError
 
 _ID: Final = re.compile(r"[0-9a-fA-F]{8}(?:-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12}")
 
@@ -25,7 +25,6 @@ class Collection:
     Attributes:
         word: what messages call one of them.
         service: whose they are.
-        path: of the list.
         members: the list's name in JSON.
         filters_names: whether `?name=` selects by name.
         has_free_ids: whether ids may look like anything.

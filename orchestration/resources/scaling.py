@@ -8,9 +8,9 @@ from typing import Any, Final
 
 from atoll.failures import ConflictError, InvalidError
 from orchestration.resources.groups import COUNT_MAX, ROLLING, ResourceGroup, members_of
-from orchestration.resources.kind import Job, Kind
 from orchestration.resources.nested import group_of
 from orchestration.resources.properties import MAP, WHOLE, Property, read_properties
+from orchestration.resources.resource_type import Job, Kind
 from orchestration.template.design import Given
 
 CHANGE, EXACT, PERCENT = "change_in_capacity", "exact_capacity", "percent_change_in_capacity"

@@ -9,9 +9,9 @@ from urllib.parse import quote
 from xml.sax.saxutils import escape
 
 from atoll.failures import ConflictError
-from orchestration.resources.kind import Job, RefusedError
 from orchestration.resources.managed import managing
 from orchestration.resources.properties import ANY, LIST, MAP, TRUTH, Property
+from orchestration.resources.resource_type import Job, RefusedError
 from orchestration.resources.unmarked import NamedThing, Unmarked
 from orchestration.template.values import as_text
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from atoll.failures import ConflictError
-from orchestration.resources.kind import Job, Kind, RefusedError
+from orchestration.resources.resource_type import Job, Kind, RefusedError
 
 
 class Unmarked(Kind):

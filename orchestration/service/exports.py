@@ -8,29 +8,30 @@ from typing import Any
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from orchestration.errors import ExportInUse, StackValidationFailed
 from orchestration.model import stacks as table
 from orchestration.service import stacks
-from orchestration.service.work import Ref, Work
+from orchestration.service.transaction import Transaction
 from orchestration.template.design import Design, Facts, Later
 
 
-def check_delete(work: Work, region: str, project_id: str, stack_id: str) -> None:
+def check_delete(tx: Transaction, region: str, project_id: str, stack_id: str) -> None:
     """Check that no other stack imports from a stack or from those nested in it.
 
     Raises:
         ExportInUse: one does.
     """
     mine = select(table.c.id, table.c.parent_id, table.c.exports).where(_is_live(project_id))
-    every, tree = work.rows(mine), {stack_id}
+    every, tree = tx.rows(mine), {stack_id}
     while nested := {one["id"] for one in every if one["parent_id"] in tree} - tree:
         tree |= nested
     names = {name for one in every if one["id"] in tree for name in one["exports"]}
-    _check_unused(work, region, project_id, names, tree)
+    _check_unused(tx, region, project_id, names, tree)
 
 
 def check_update(
-    work: Work, region: str, project_id: str, stack: Ref | None, wanted: Mapping[str, Any]
+    tx: Transaction, region: str, project_id: str, stack: Json | None, wanted: Mapping[str, Any]
 ) -> None:
     """Check that a stack, or a new one, may export just these names and values.
 
@@ -41,12 +42,12 @@ def check_update(
     own = stack["exports"] if stack else {}
     if not own and not wanted:
         return
-    if taken := (wanted.keys() - own.keys()) & stacks.exports(work, project_id).keys():
+    if taken := (wanted.keys() - own.keys()) & stacks.exports(tx, project_id).keys():
         raise StackValidationFailed(f"Export with name {min(taken)} is already exported.")
     if stack:
-        values = stacks.outputs_of(work, stack)[0]
+        values = stacks.outputs_of(tx, stack)[0]
         changed = {name for name, output in own.items() if wanted.get(name) != values.get(output)}
-        _check_unused(work, region, project_id, changed, {stack["id"]})
+        _check_unused(tx, region, project_id, changed, {stack["id"]})
 
 
 def _is_live(project_id: str) -> Any:
@@ -54,18 +55,18 @@ def _is_live(project_id: str) -> Any:
 
 
 def _check_unused(
-    work: Work, region: str, project_id: str, names: set[str], exempt: Collection[str]
+    tx: Transaction, region: str, project_id: str, names: set[str], exempt: Collection[str]
 ) -> None:
     if not names:
         return
-    exported = stacks.exports(work, project_id)
-    for row in work.rows(select(table.c.id).where(_is_live(project_id))):
-        stack = None if row["id"] in exempt else stacks.get(work, row["id"])  # one at a time
-        if stack and (used := names & _imports(work, region, stack, exported)):
+    exported = stacks.exports(tx, project_id)
+    for row in tx.rows(select(table.c.id).where(_is_live(project_id))):
+        stack = None if row["id"] in exempt else stacks.get(tx, row["id"])  # one at a time
+        if stack and (used := names & _imports(tx, region, stack, exported)):
             raise ExportInUse(min(used), stack["name"])
 
 
-def _imports(work: Work, region: str, stack: Ref, exported: Mapping[str, Any]) -> set[str]:
+def _imports(tx: Transaction, region: str, stack: Json, exported: Mapping[str, Any]) -> set[str]:
     """Return the names that a stack imports, now or after a rollback."""
     names: set[str] = set()
 
@@ -75,7 +76,7 @@ def _imports(work: Work, region: str, stack: Ref, exported: Mapping[str, Any]) -
 
     facts = Facts(name=stack["name"], id=stack["id"], project_id=stack["project_id"], region=region)
     for column in ("sealed_wanted", "sealed_settled"):
-        given = stacks.given_of(work, stack, column)
+        given = stacks.given_of(tx, stack, column)
         if given is not None and "ImportValue" in str(given.template):
             with suppress(StackValidationFailed):  # the stack's own status reports that
                 design = Design(given, facts, record)

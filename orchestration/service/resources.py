@@ -8,11 +8,12 @@ from typing import Any
 
 from sqlalchemy import delete, insert, select, update
 
-from orchestration.engine.planning import Action, Do, Row, State, Status, Step
+from atoll.json_types import Json
+from orchestration.engine.planner import Action, Do, Row, State, Status, Step
 from orchestration.model import resources
-from orchestration.resources.kinds import resolve
+from orchestration.resources.registry import resolve
 from orchestration.service import events
-from orchestration.service.work import Ref, Work
+from orchestration.service.transaction import Transaction
 from orchestration.template.design import Design
 from orchestration.template.secrecy import mark_echoes, masked, redact
 from orchestration.template.values import has_secret
@@ -32,39 +33,39 @@ _COLUMNS = (
 )
 
 
-def of_stack(work: Work, stack_id: str) -> list[Row]:
+def of_stack(tx: Transaction, stack_id: str) -> list[Row]:
     """Return the resources of a stack, the oldest first."""
     mine = select(resources).where(resources.c.stack_id == stack_id)
-    found = work.rows(mine.order_by(resources.c.created_at, resources.c.id))
-    return [read(work, row) for row in found]
+    found = tx.rows(mine.order_by(resources.c.created_at, resources.c.id))
+    return [read(tx, row) for row in found]
 
 
-def find(work: Work, resource_id: str) -> Ref | None:
+def find(tx: Transaction, resource_id: str) -> Json | None:
     """Return a resource as it is kept; None if there is none."""
-    return work.row(select(resources).where(resources.c.id == resource_id))
+    return tx.row(select(resources).where(resources.c.id == resource_id))
 
 
-def read(work: Work, row: Ref) -> Row:
+def read(tx: Transaction, row: Json) -> Row:
     """Return a resource as decisions need it."""
-    state = State(**work.open(row["sealed_state"], row["id"]))
+    state = State(**tx.open(row["sealed_state"], row["id"]))
     return Row(**{name: row[name] for name in _COLUMNS}, needs=frozenset(row["needs"]), state=state)
 
 
-def apply(work: Work, stack: Ref, design: Design, step: Step) -> None:
+def apply(tx: Transaction, stack: Json, design: Design, step: Step) -> None:
     """Note that a step is taken."""
-    begun: dict[str, Any] = {"revision": stack["revision"], "begun_ms": work.now_ms, "reason": ""}
+    begun: dict[str, Any] = {"revision": stack["revision"], "begun_ms": tx.now_ms, "reason": ""}
     wanted: dict[str, Any] = {"needs": sorted(step.needs), "extra_metadata": _shown(step.metadata)}
     wanted["is_kept"] = step.policies.retains
     match step:
         case Step(do=Do.CREATE):
-            _create(work, stack, design, step, {**begun, **wanted})
+            _create(tx, stack, design, step, {**begun, **wanted})
         case Step(do=Do.REFUSE, row=None):
             failed = {**begun, "status": Status.FAILED, "reason": step.reason}
-            _create(work, stack, design, step, {**failed, "needs": sorted(step.needs)})
+            _create(tx, stack, design, step, {**failed, "needs": sorted(step.needs)})
         case Step(do=Do.UPDATE, row=Row() as row):
             type_ = design.resources[step.name].type  # a nested template may have another name
             change(
-                work,
+                tx,
                 row.id,
                 _begun(Action.UPDATE) | begun | wanted | {"type": type_},
                 kind=resolve(type_, design.given),
@@ -73,21 +74,21 @@ def apply(work: Work, stack: Ref, design: Design, step: Step) -> None:
             )
         case Step(do=Do.KEEP, row=Row() as row):
             kept = {**wanted, "revision": stack["revision"]}
-            update_silently(work, row.id, kept, **_remarked(row, step))
+            update_silently(tx, row.id, kept, **_remarked(row, step))
         case Step(do=Do.RETIRE, row=Row()):
-            _retire(work, stack, step)
+            _retire(tx, stack, step)
         case Step(do=Do.RESTORE, row=Row() as row):
-            _retire(work, stack, step)
-            change(work, row.id, _begun(Action.CHECK) | begun | wanted | {"is_former": False})
+            _retire(tx, stack, step)
+            change(tx, row.id, _begun(Action.CHECK) | begun | wanted | {"is_former": False})
         case Step(do=Do.DELETE, row=Row() as row):
-            change(work, row.id, _begun(Action.DELETE) | begun)
+            change(tx, row.id, _begun(Action.DELETE) | begun)
         case Step(do=Do.FORGET, row=Row() as row):
-            forget(work, row.id)
+            forget(tx, row.id)
         case Step(do=Do.CHECK, row=Row() as row):
-            change(work, row.id, _begun(Action.CHECK) | begun)
+            change(tx, row.id, _begun(Action.CHECK) | begun)
         case Step(do=Do.REFUSE, row=Row() as row):
             failed = {**begun, "status": Status.FAILED, "reason": step.reason}
-            change(work, row.id, {"action": Action.UPDATE, **failed})
+            change(tx, row.id, {"action": Action.UPDATE, **failed})
 
 
 def _shown(metadata: Mapping[str, Any]) -> dict[str, Any]:
@@ -95,12 +96,12 @@ def _shown(metadata: Mapping[str, Any]) -> dict[str, Any]:
     return {masked(name): masked(value) for name, value in metadata.items()}
 
 
-def _retire(work: Work, stack: Ref, step: Step) -> None:
+def _retire(tx: Transaction, stack: Json, step: Step) -> None:
     """Mark the step's present resource, if there is one, as replaced."""
     named = (resources.c.stack_id == stack["id"]) & (resources.c.name == step.name)
-    for row in work.rows(select(resources).where(named, ~resources.c.is_former)):
+    for row in tx.rows(select(resources).where(named, ~resources.c.is_former)):
         is_kept = step.policies.retains_replaced(was_retained=row["is_kept"])
-        update_silently(work, row["id"], {"is_former": True, "is_kept": is_kept})
+        update_silently(tx, row["id"], {"is_former": True, "is_kept": is_kept})
 
 
 def _remarked(row: Row, step: Step) -> dict[str, Any]:
@@ -114,16 +115,18 @@ def _begun(action: Action) -> dict[str, Any]:
     return {"action": action, "status": Status.IN_PROGRESS}
 
 
-def _create(work: Work, stack: Ref, design: Design, step: Step, facts: Mapping[str, Any]) -> None:
+def _create(
+    tx: Transaction, stack: Json, design: Design, step: Step, facts: Mapping[str, Any]
+) -> None:
     left = design.given.things.get(step.name, {})
     row = {
-        "id": work.new_id(),
+        "id": tx.new_id(),
         "stack_id": stack["id"],
         "name": step.name,
         "type": design.resources[step.name].type,
         "thing_id": left.get("id", ""),
-        "created_at": work.now(),
-        "updated_at": work.now(),
+        "created_at": tx.now(),
+        "updated_at": tx.now(),
         **_begun(Action.CREATE),
         **facts,
     }
@@ -134,57 +137,57 @@ def _create(work: Work, stack: Ref, design: Design, step: Step, facts: Mapping[s
         update_policy=step.policies.update,
         deletion_policy=step.policies.deletion,
     )
-    sealed = work.seal(asdict(state), row["id"])
-    work.connection.execute(insert(resources).values(sealed_state=sealed, **row))
-    events.note(work, stack["id"], row, row["reason"] or "state changed")
+    sealed = tx.seal(asdict(state), row["id"])
+    tx.connection.execute(insert(resources).values(sealed_state=sealed, **row))
+    events.note(tx, stack["id"], row, row["reason"] or "state changed")
 
 
-def change(work: Work, resource_id: str, changes: Mapping[str, Any], /, **state: Any) -> None:
+def change(tx: Transaction, resource_id: str, changes: Mapping[str, Any], /, **state: Any) -> None:
     """Change a resource, and note that it is in another state.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         resource_id: its id.
         changes: columns.
         state: changes of what else is remembered; see `State`.
     """
-    update_silently(work, resource_id, {**changes, "updated_at": work.now()}, **state)
-    row = find(work, resource_id)
+    update_silently(tx, resource_id, {**changes, "updated_at": tx.now()}, **state)
+    row = find(tx, resource_id)
     if row is not None:
-        events.note(work, row["stack_id"], row, row["reason"] or "state changed")
+        events.note(tx, row["stack_id"], row, row["reason"] or "state changed")
 
 
 def update_silently(
-    work: Work, resource_id: str, changes: Mapping[str, Any], /, **state: Any
+    tx: Transaction, resource_id: str, changes: Mapping[str, Any], /, **state: Any
 ) -> None:
     """Change what is kept of a resource, which is nobody's business."""
     values = dict(changes)
     if state or values.get("reason"):
-        row = find(work, resource_id)
+        row = find(tx, resource_id)
         if row is None:
             return
-        old = work.open(row["sealed_state"], resource_id)
+        old = tx.open(row["sealed_state"], resource_id)
         new = {**old, **state}
         if values.get("reason"):
             values["reason"] = redact(values["reason"], new["properties"], new["former"])
         if "attributes" in state:
             new["attributes"] = mark_echoes(dict(new["attributes"]), new["properties"])
-        values["sealed_state"] = work.seal(new, resource_id)
+        values["sealed_state"] = tx.seal(new, resource_id)
     if values:
         is_it = resources.c.id == resource_id
-        work.connection.execute(update(resources).where(is_it).values(values))
+        tx.connection.execute(update(resources).where(is_it).values(values))
 
 
-def remember(work: Work, resource_id: str, facts: Mapping[str, Any]) -> dict[str, Any]:
+def remember(tx: Transaction, resource_id: str, facts: Mapping[str, Any]) -> dict[str, Any]:
     """Add facts to what a resource's type has noted, and return all of it."""
-    row = find(work, resource_id)
+    row = find(tx, resource_id)
     if row is None:
         return dict(facts)
-    memory = {**work.open(row["sealed_state"], resource_id)["memory"], **facts}
-    update_silently(work, resource_id, {}, memory=memory)
+    memory = {**tx.open(row["sealed_state"], resource_id)["memory"], **facts}
+    update_silently(tx, resource_id, {}, memory=memory)
     return memory
 
 
-def forget(work: Work, resource_id: str) -> None:
+def forget(tx: Transaction, resource_id: str) -> None:
     """Forget a resource; its thing is gone, or stays by itself."""
-    work.connection.execute(delete(resources).where(resources.c.id == resource_id))
+    tx.connection.execute(delete(resources).where(resources.c.id == resource_id))

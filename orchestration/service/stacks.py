@@ -8,13 +8,14 @@ from typing import Any, Final
 
 from sqlalchemy import ColumnElement, delete, insert, select, update
 
-from orchestration.engine.planning import Action, Status
+from atoll.json_types import Json
+from orchestration.engine.planner import Action, Status
 from orchestration.errors import ActionInProgress, EntityNotFound, StackExists
 from orchestration.model import SUMMARY, change_sets, events, resources, stacks
 from orchestration.service import events as happened
 from orchestration.service import tree
-from orchestration.service.rights import Rights, read_rights
-from orchestration.service.work import Ref, Work
+from orchestration.service.transaction import Transaction
+from orchestration.service.trusts import Rights, read_rights
 from orchestration.template.design import NOTHING, Given
 from orchestration.template.secrecy import masked
 
@@ -24,9 +25,9 @@ REVISION_HEADER: Final = "x-atoll-stack-revision"
 """With this header, an update is refused unless the stack still has that revision."""
 
 
-def given_of(work: Work, stack: Ref, column: str = "sealed_wanted") -> Given | None:
+def given_of(tx: Transaction, stack: Json, column: str = "sealed_wanted") -> Given | None:
     """Return what was given for a stack: what it is to be, or (`sealed_settled`) last was."""
-    stored = work.open(stack[column], stack["id"])
+    stored = tx.open(stack[column], stack["id"])
     return None if stored is None else Given(**{"is_lenient": True} | stored)
 
 
@@ -35,34 +36,34 @@ def stored(given: Given) -> dict[str, Any]:
     return asdict(given)
 
 
-def rights_of(stack: Ref) -> Rights:
+def rights_of(stack: Json) -> Rights:
     """Return the rights with which a stack is worked on."""
     return read_rights(stack["rights"])
 
 
-def find(work: Work, project_id: str, identity: str) -> Ref:
+def find(tx: Transaction, project_id: str, identity: str) -> Json:
     """Return a project's stack by its id, or by its name unless it is deleted.
 
     Raises:
         EntityNotFound: there is none.
     """
     mine = stacks.c.project_id == project_id
-    found = work.row(select(stacks).where(mine, stacks.c.id == identity))
+    found = tx.row(select(stacks).where(mine, stacks.c.id == identity))
     if found is None:
         named = (stacks.c.name == identity) & (stacks.c.deleted_at == "")
-        found = work.row(select(stacks).where(mine, named))
+        found = tx.row(select(stacks).where(mine, named))
     if found is None:
         raise EntityNotFound("Stack", identity)
     return found
 
 
-def get(work: Work, stack_id: str) -> Ref | None:
+def get(tx: Transaction, stack_id: str) -> Json | None:
     """Return a stack by its id; None if there is none."""
-    return work.row(select(stacks).where(stacks.c.id == stack_id))
+    return tx.row(select(stacks).where(stacks.c.id == stack_id))
 
 
 def create(
-    work: Work,
+    tx: Transaction,
     given: Given,
     rights: Rights,
     *,
@@ -70,11 +71,11 @@ def create(
     name: str,
     about: str = "",
     **facts: Any,
-) -> Ref:
+) -> Json:
     """Note a new stack, which is then made.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         given: what it is to be.
         rights: with which it is made.
         stack_id: its new id.
@@ -86,35 +87,35 @@ def create(
         StackExists: another stack of the project has the name.
     """
     mine = (stacks.c.project_id == rights.project_id) & (stacks.c.deleted_at == "")
-    if work.row(select(stacks.c.id).where(mine, stacks.c.name == name)):
+    if tx.row(select(stacks.c.id).where(mine, stacks.c.name == name)):
         raise StackExists(name)
     row = {
         "id": stack_id,
         "name": name,
         "about": about,
         "project_id": rights.project_id,
-        "created_at": work.now(),
-        "sealed_wanted": work.seal(stored(given), stack_id),
+        "created_at": tx.now(),
+        "sealed_wanted": tx.seal(stored(given), stack_id),
         "timeout_min": TIMEOUT_MIN,
         **facts,
     }
-    work.connection.execute(insert(stacks).values(row))
+    tx.connection.execute(insert(stacks).values(row))
     action = Action.ADOPT if given.things else Action.CREATE
-    return begin(work, _found(work, stack_id), action, rights)
+    return begin(tx, _found(tx, stack_id), action, rights)
 
 
 def begin(
-    work: Work,
-    stack: Ref,
+    tx: Transaction,
+    stack: Json,
     action: Action,
     rights: Rights | None = None,
     given: Given | None = None,
     **facts: Any,
-) -> Ref:
+) -> Json:
     """Begin an action on a stack; what was done to it before ends.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         stack: its row.
         action: what is to be done.
         rights: with which; by default those that it has.
@@ -129,38 +130,38 @@ def begin(
         "undone": "",
         "cause": "",
         "revision": stack["revision"] + 1,
-        "deadline_ms": work.now_ms + minutes * 60_000,
+        "deadline_ms": tx.now_ms + minutes * 60_000,
         **facts,
     }
     if action not in (Action.CREATE, Action.ADOPT):
-        changes["updated_at"] = work.now()
+        changes["updated_at"] = tx.now()
     if rights is not None:
         changes["rights"] = rights.stored()
         if stack["rights"].get("is_own"):
             changes["former_rights"] = [*stack["former_rights"], stack["rights"]]
     if given is not None:
-        changes["sealed_wanted"] = work.seal(stored(given), stack["id"])
-    happened.prune(work, stack["id"])
-    return change(work, stack["id"], changes)
+        changes["sealed_wanted"] = tx.seal(stored(given), stack["id"])
+    happened.prune(tx, stack["id"])
+    return change(tx, stack["id"], changes)
 
 
-def change(work: Work, stack_id: str, changes: Mapping[str, Any]) -> Ref:
+def change(tx: Transaction, stack_id: str, changes: Mapping[str, Any]) -> Json:
     """Change a stack, and note its new state."""
-    work.connection.execute(update(stacks).where(stacks.c.id == stack_id).values(changes))
-    stack = _found(work, stack_id)
-    happened.note_stack(work, stack)
-    work.stale.add(stack_id)
+    tx.connection.execute(update(stacks).where(stacks.c.id == stack_id).values(changes))
+    stack = _found(tx, stack_id)
+    happened.note_stack(tx, stack)
+    tx.stale.add(stack_id)
     if stack["parent_id"]:
-        work.stale.add(stack["parent_id"])
+        tx.stale.add(stack["parent_id"])
     return stack
 
 
-def update_silently(work: Work, stack_id: str, changes: Mapping[str, Any]) -> None:
+def update_silently(tx: Transaction, stack_id: str, changes: Mapping[str, Any]) -> None:
     """Change what is nobody's business."""
-    work.connection.execute(update(stacks).where(stacks.c.id == stack_id).values(changes))
+    tx.connection.execute(update(stacks).where(stacks.c.id == stack_id).values(changes))
 
 
-def check_idle(stack: Ref) -> None:
+def check_idle(stack: Json) -> None:
     """See that nothing is being done to a stack.
 
     Raises:
@@ -170,7 +171,7 @@ def check_idle(stack: Ref) -> None:
         raise ActionInProgress(stack["name"], stack["action"])
 
 
-def remove(work: Work, stack: Ref, rights: Rights | None = None) -> Ref:
+def remove(tx: Transaction, stack: Json, rights: Rights | None = None) -> Json:
     """Stop all work in a stack's tree and begin to delete the stack, unless that has begun."""
     if stack["deleted_at"]:
         return stack
@@ -178,74 +179,74 @@ def remove(work: Work, stack: Ref, rights: Rights | None = None) -> Ref:
         return stack
     columns = select(stacks.c.id, stacks.c.action, stacks.c.status, stacks.c.revision)
     below = stacks.c.id.in_(tree.ids(stack["id"])) & (stacks.c.id != stack["id"])
-    for one in work.rows(columns.where(below, stacks.c.status != Status.COMPLETE)):
+    for one in tx.rows(columns.where(below, stacks.c.status != Status.COMPLETE)):
         if one["action"] != Action.DELETE and one["status"] == Status.IN_PROGRESS:
-            stop(work, one, f"Stack {one['action']} was stopped to delete the parent stack")
+            stop(tx, one, f"Stack {one['action']} was stopped to delete the parent stack")
         elif one["action"] == Action.DELETE:  # an earlier attempt, whose rights end now
             lent = rights and replace(rights, is_own=False)
-            begin(work, _found(work, one["id"]), Action.DELETE, lent)
-    return begin(work, stack, Action.DELETE, rights, NOTHING)
+            begin(tx, _found(tx, one["id"]), Action.DELETE, lent)
+    return begin(tx, stack, Action.DELETE, rights, NOTHING)
 
 
-def stop(work: Work, stack: Ref, reason: str) -> None:
+def stop(tx: Transaction, stack: Json, reason: str) -> None:
     """Fail the action that is in progress; with a new revision, whoever works on it gives up."""
     stopped = {"status": Status.FAILED, "reason": reason, "revision": stack["revision"] + 1}
-    change(work, stack["id"], stopped)
+    change(tx, stack["id"], stopped)
 
 
-def children(work: Work, stack_id: str) -> list[Ref]:
+def children(tx: Transaction, stack_id: str) -> list[Json]:
     """Return the stacks within a stack."""
     mine = (stacks.c.parent_id == stack_id) & (stacks.c.deleted_at == "")
-    return work.rows(select(*SUMMARY).where(mine))
+    return tx.rows(select(*SUMMARY).where(mine))
 
 
-def forget(work: Work, condition: ColumnElement[bool]) -> int:
+def forget(tx: Transaction, condition: ColumnElement[bool]) -> int:
     """Forget stacks for good, with all that was noted about them; return how many."""
-    ids = [row["id"] for row in work.rows(select(stacks.c.id).where(condition))]
+    ids = [row["id"] for row in tx.rows(select(stacks.c.id).where(condition))]
     for table in (events, resources):
-        work.connection.execute(delete(table).where(table.c.stack_id.in_(ids)))
-    work.connection.execute(delete(stacks).where(stacks.c.id.in_(ids)))
+        tx.connection.execute(delete(table).where(table.c.stack_id.in_(ids)))
+    tx.connection.execute(delete(stacks).where(stacks.c.id.in_(ids)))
     return len(ids)
 
 
-def purge(work: Work, project_id: str) -> None:
+def purge(tx: Transaction, project_id: str) -> None:
     """Forget all that a project has here; other services delete the things themselves."""
-    forget(work, stacks.c.project_id == project_id)
-    work.connection.execute(delete(change_sets).where(change_sets.c.project_id == project_id))
+    forget(tx, stacks.c.project_id == project_id)
+    tx.connection.execute(delete(change_sets).where(change_sets.c.project_id == project_id))
 
 
-def exports(work: Work, project_id: str) -> dict[str, Any]:
+def exports(tx: Transaction, project_id: str) -> dict[str, Any]:
     """Return what a project's stacks export: name → value."""
     mine = (stacks.c.project_id == project_id) & (stacks.c.deleted_at == "")
     found: dict[str, Any] = {}
     live = select(stacks.c.id, stacks.c.exports).where(mine, stacks.c.action != Action.DELETE)
-    for stack in work.rows(live):
-        values = outputs_of(work, _found(work, stack["id"]))[0] if stack["exports"] else {}
+    for stack in tx.rows(live):
+        values = outputs_of(tx, _found(tx, stack["id"]))[0] if stack["exports"] else {}
         for name, output in stack["exports"].items():
             found[name] = values.get(output)
     return found
 
 
-def shown_outputs_of(work: Work, stack: Ref) -> tuple[dict[str, Any], dict[str, str]]:
+def shown_outputs_of(tx: Transaction, stack: Json) -> tuple[dict[str, Any], dict[str, str]]:
     """Return `outputs_of` for an answer.
 
     The outputs of a top-level stack are how its author publishes a value, even a hidden one. Those
     of a nested stack only hand values to the parent, and stay hidden.
     """
-    values, errors = outputs_of(work, stack)
+    values, errors = outputs_of(tx, stack)
     if stack["parent_id"]:
         values = {name: masked(value) for name, value in values.items()}
     return values, errors
 
 
-def outputs_of(work: Work, stack: Ref) -> tuple[dict[str, Any], dict[str, str]]:
+def outputs_of(tx: Transaction, stack: Json) -> tuple[dict[str, Any], dict[str, str]]:
     """Return the values of a stack's outputs, and what is wrong with some of them."""
-    found = work.open(stack["sealed_outputs"], stack["id"])
+    found = tx.open(stack["sealed_outputs"], stack["id"])
     return (found["values"], found["errors"]) if found else ({}, {})
 
 
-def _found(work: Work, stack_id: str) -> Ref:
-    found = get(work, stack_id)
+def _found(tx: Transaction, stack_id: str) -> Json:
+    found = get(tx, stack_id)
     if found is None:
         raise EntityNotFound("Stack", stack_id)
     return found

@@ -6,9 +6,10 @@ from typing import Any, Final
 
 from sqlalchemy import Select, func, select
 
+from atoll.json_types import Json
 from orchestration.errors import RequestLimitExceeded
 from orchestration.model import resources, stacks
-from orchestration.service.work import Ref, Work
+from orchestration.service.transaction import Transaction
 
 NESTING_MAX: Final = 5
 RESOURCES_MAX: Final = 2000
@@ -37,11 +38,11 @@ def check_limits(*, depth: int = 0, resource_count: int = 0, size_bytes: int = 0
         )
 
 
-def lineage(work: Work, stack_id: str) -> list[Ref]:
+def lineage(tx: Transaction, stack_id: str) -> list[Json]:
     """Return the id and action of a stack, then of each stack above it."""
-    found: list[Ref] = []
+    found: list[Json] = []
     columns = select(stacks.c.id, stacks.c.parent_id, stacks.c.action)
-    while stack_id and (row := work.row(columns.where(stacks.c.id == stack_id))):
+    while stack_id and (row := tx.row(columns.where(stacks.c.id == stack_id))):
         found.append(row)
         stack_id = row["parent_id"]
     return found
@@ -54,14 +55,14 @@ def ids(stack_id: str) -> Select[Any]:
     return select(tree.union_all(below).c.id)
 
 
-def check(work: Work, stack_id: str) -> None:
+def check(tx: Transaction, stack_id: str) -> None:
     """Check the stored tree that a stack belongs to, after a transaction has added to it.
 
     Raises:
         RequestLimitExceeded: it is too large, so the transaction must be rolled back.
     """
-    above = lineage(work, stack_id)
-    members, execute = ids(above[-1]["id"]), work.connection.execute
+    above = lineage(tx, stack_id)
+    members, execute = ids(above[-1]["id"]), tx.connection.execute
     given = select(func.sum(func.length(stacks.c.sealed_wanted))).where(stacks.c.id.in_(members))
     states = select(func.count(), func.sum(func.length(resources.c.sealed_state)))
     is_current = resources.c.stack_id.in_(members) & ~resources.c.is_former

@@ -14,7 +14,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from orchestration.errors import StackValidationFailed
-from orchestration.template.evaluating import INDEX, Evaluator, Function, eager, expect, pick
+from orchestration.template.evaluator import INDEX, Evaluator, Function, eager, expect, pick
 from orchestration.template.hot import all_hold, any_holds, choose, equals, holding, negate
 from orchestration.template.substitution import join, replace, split
 from orchestration.template.values import UNKNOWN, as_text, derived, has_unknown

@@ -10,7 +10,7 @@ from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final, Protocol
 
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed, at
-from orchestration.template.evaluating import Evaluator, expect
+from orchestration.template.evaluator import Evaluator, expect
 from orchestration.template.hot import holding
 from orchestration.template.limits import Budget, check
 from orchestration.template.parameters import values_of
@@ -81,10 +81,7 @@ class Facts:
     """What templates can ask about their stack.
 
     Attributes:
-        name: of the stack.
-        id: of the stack.
         project_id: whose it is.
-        region: of the cloud.
     """
 
     name: str
@@ -314,7 +311,7 @@ class Design:
 
 
 class _Scope:
-    """See `orchestration.template.evaluating.Scope`; it remembers the resources asked for."""
+    """See `orchestration.template.evaluator.Scope`; it remembers the resources asked for."""
 
     def __init__(self, design: Design, things: Things | None) -> None:
         """Take the resources; conditions have none."""

@@ -14,7 +14,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed
-from orchestration.template.evaluating import Evaluator, Function, eager, expect, pick
+from orchestration.template.evaluator import Evaluator, Function, eager, expect, pick
 from orchestration.template.limits import CHARACTERS_PER_STEP
 from orchestration.template.substitution import fill, join, replace, split
 from orchestration.template.values import ABSENT, UNKNOWN, as_text, has_unknown

@@ -1,7 +1,7 @@
 """Limits on the size of values, and on the work of evaluating a template.
 
 Work is counted, not timed, so a template that was accepted once is also accepted on a busy host.
-docs/orchestration.md lists the limits.
+docs/reference/orchestration.md lists the limits.
 """
 
 from __future__ import annotations

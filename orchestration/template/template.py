@@ -10,10 +10,10 @@ from typing import Any, Final
 from orchestration.errors import InvalidTemplateVersion, StackValidationFailed, at
 from orchestration.template import aws, hot
 from orchestration.template.declarations import aws_parameter, check_counts, hot_parameter, renamed
-from orchestration.template.evaluating import Function
+from orchestration.template.evaluator import Function
 from orchestration.template.limits import check
 from orchestration.template.parameters import Parameter
-from orchestration.template.reading import read
+from orchestration.template.reader import read
 from orchestration.template.secrecy import redacting
 from orchestration.template.values import as_text, derived
 

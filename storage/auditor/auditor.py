@@ -89,7 +89,6 @@ class Auditor:
     Args:
         world: clock and threads.
         index: of the device, open for reading.
-        folder: of the device.
         replica: the same device, for writing.
         duty: is charged for what is read.
     """

@@ -46,9 +46,7 @@ async def audit_collections(index: Index, kind: Collections, number: int) -> Col
     On cancel: nothing has changed.
 
     Args:
-        index: of a device.
         kind: containers or accounts.
-        number: of the range.
     """
     findings = CollectionFindings()
     owners: list[bytes] = []

@@ -17,7 +17,7 @@ from storage.duties.duty import Duty
 from storage.model.index import IndexFailedError
 from storage.node.local_devices import LocalDevice
 from storage.node.node import Node
-from storage.proxy.payloads.side_by_side import FAILURES
+from storage.proxy.payloads.fanout import FAILURES
 from storage.settings import StorageSettings
 
 LOOK_INTERVAL_S = 60.0

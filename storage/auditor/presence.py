@@ -41,8 +41,6 @@ class Presence:
 
     Args:
         world: threads.
-        index: of the device.
-        payloads: of the device.
         replica: the same device, for writing.
         duty: is charged for the work.
     """

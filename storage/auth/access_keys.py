@@ -56,9 +56,7 @@ class AccessKeys:
     """The access keys of a cluster.
 
     Args:
-        engine: of the store.
         users: by name.
-        secret: of the cluster.
         world: randomness.
     """
 

@@ -41,7 +41,6 @@ class Use(NamedTuple):
 
     Attributes:
         method: the HTTP method.
-        path: of the request.
         service_token: the token of a service that acts for the user, if there is one.
     """
 
@@ -91,6 +90,5 @@ class Authenticator(Protocol):
         """Return the user of a token, or None if it is not valid.
 
         Args:
-            token: of the user.
             use: the request; some tokens are valid only for certain requests.
         """

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from atoll.edited import parse_toml
 from atoll.errors import OperatorError
+from atoll.text_files import parse_toml
 from atoll.world import FileTooLargeError, World, read_file
 from storage.auth.account_ids import account_id
 from storage.auth.authenticator import ACCOUNT_PREFIX
@@ -49,11 +49,7 @@ secret_key = "{secret_key}"
 
 
 class UsersFileError(OperatorError):
-    """The file of users cannot be used, and whoever wrote it must correct it.
-
-    Attributes:
-        path: of the file.
-    """
+    """The file of users cannot be used, and whoever wrote it must correct it."""
 
     def __init__(self, path: Path, reason: str) -> None:
         self.path = path

@@ -41,7 +41,6 @@ def read_row_stretch(snapshot: Snapshot, owner_id: bytes, start: bytes, stop: by
 
     Args:
         snapshot: to read.
-        owner_id: of the collection.
         start: the first name.
         stop: the name after the last one; empty for no limit.
 

@@ -71,7 +71,6 @@ class CollectionDigest(NamedTuple):
 
     Attributes:
         name_hash: of the container or account.
-        digest: of its record.
         rows: digest of its rows; None if it is deleted.
         versions: digest of its rows of versions.
         latest: the latest change of the record.

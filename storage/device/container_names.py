@@ -37,7 +37,6 @@ def names_in(
     Args:
         snapshot: to read.
         policy: storage policy.
-        account: of the container.
         container: its name.
         start: the `next` of the previous page; empty for the first page.
 

@@ -43,7 +43,6 @@ class DeviceDescription:
         is_filled: false while the device is new in a cluster that has data already, and so has no
             vote.
         has_index: false until the index is created; if the index is missing later, it was lost.
-        format_version: of the folder.
     """
 
     cluster_id: str
@@ -83,7 +82,6 @@ class DeviceFolder:
 
         Args:
             world: for a new device id.
-            cluster_id: of the cluster.
             number: its id in the rings.
             map_size_bytes: of the index; never changes.
             is_filled: false if the cluster may already hold data that this device should have.
@@ -224,7 +222,6 @@ class FolderWatch:
     """Notices when a device in use is failed or removed.
 
     Args:
-        folder: of the device.
         device_id: that the device had when it was opened.
     """
 

@@ -44,7 +44,6 @@ class RangeState(NamedTuple):
     """The state of one range. Sums are in the form of `storage.model.sums`; empty for none.
 
     Attributes:
-        number: of the range.
         records: sum of the records; for containers and accounts, including their rows.
         coded: sum of the writes whose payload is in fragments.
         held: sum of the writes of which the device has a fragment.
@@ -97,7 +96,6 @@ class MarkPage(NamedTuple):
     """A page of marks in the order of their keys.
 
     Attributes:
-        marks: of this page.
         next: where the next page begins; empty if there is none.
     """
 
@@ -106,12 +104,7 @@ class MarkPage(NamedTuple):
 
 
 class Damage(NamedTuple):
-    """A record whose payload is missing or damaged on a device.
-
-    Attributes:
-        key: of the ledger's entry.
-        version_id: of the record.
-    """
+    """A record whose payload is missing or damaged on a device."""
 
     key: bytes
     version_id: bytes
@@ -180,7 +173,6 @@ def marks_of_range(snapshot: Snapshot, policy: int, number: int, start: bytes) -
     Args:
         snapshot: to read.
         policy: storage policy.
-        number: of the range.
         start: the `next` of the previous page; empty for the first page.
     """
     leading = ring_key(policy)

@@ -41,11 +41,7 @@ _block_digest: Final = xxhash.xxh3_64_digest
 
 
 class PayloadDamagedError(Exception):
-    """A payload file is not what was written, or not any more; the disk is at fault.
-
-    Attributes:
-        path: of the file.
-    """
+    """A payload file is not what was written, or not any more; the disk is at fault."""
 
     def __init__(self, path: Path, reason: str) -> None:
         self.path = path

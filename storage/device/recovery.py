@@ -72,7 +72,6 @@ def enter(world: World, folder: Path, open_env: Callable[[], Any], *, writable: 
 
     Args:
         world: has the disk.
-        folder: of the index.
         open_env: opens its LMDB environment for commits that are not synced.
         writable: whether the caller is the writer, which needs a clean journal.
 

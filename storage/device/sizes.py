@@ -18,7 +18,6 @@ def payload_bytes(snapshot: Snapshot, policy: int, number: int) -> int:
     Args:
         snapshot: to read.
         policy: storage policy.
-        number: of the range.
 
     Raises:
         DamagedError: an entry failed its check.

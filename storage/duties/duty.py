@@ -43,7 +43,6 @@ class Duty:
     """One kind of background work. It charges the budget, shows its progress, and can be paused.
 
     Args:
-        name: of the duty.
         clock: monotonic time.
         budget: is charged for the work.
 

@@ -9,7 +9,7 @@ from typing import TypeVar
 import trio
 
 from storage.model.errors import StoreError
-from storage.proxy.payloads.side_by_side import FAILURES
+from storage.proxy.payloads.fanout import FAILURES
 
 T = TypeVar("T")
 

@@ -24,7 +24,7 @@ from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.agreement.leases import run_out
 from storage.proxy.agreement.quorum import blocking
-from storage.proxy.payloads.side_by_side import FAILURES
+from storage.proxy.payloads.fanout import FAILURES
 from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError

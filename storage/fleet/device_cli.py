@@ -46,8 +46,8 @@ def list_devices(data: Path, as_json: bool) -> None:
     import trio
 
     from atoll.world import real_world
-    from storage.fleet.look import look_at_fleet
     from storage.fleet.status import device_lines
+    from storage.fleet.status_query import look_at_fleet
     from storage.node.running import find_node, keep_quiet, read_config
 
     world = real_world()

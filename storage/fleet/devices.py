@@ -218,7 +218,6 @@ class Replacement:
 
     Args:
         running: the node.
-        number: of the device.
 
     Raises:
         RingInputError: there is no such device.

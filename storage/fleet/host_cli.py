@@ -20,7 +20,7 @@ def host(url: str, data: Path, bus: str, name: str) -> None:
     """Have the node in DIR run servers for the cloud at URL, such as http://10.0.0.1:5000."""
     from atoll.bus.settings import BusSettings
     from atoll.config.settings import address_complaint
-    from atoll.control.home import Home, Host, become_host, read_host
+    from atoll.control.location import Home, Host, become_host, read_host
     from atoll.errors import OperatorError
     from atoll.world import real_world
     from storage.node.running import read_config
@@ -50,7 +50,7 @@ def empty_host(data: Path) -> None:
     Raises:
         OperatorError: some cannot be moved.
     """
-    from atoll.control.home import read_host
+    from atoll.control.location import read_host
     from atoll.registry import DRAIN_HOST, load
     from atoll.world import real_world
 

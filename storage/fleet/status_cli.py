@@ -24,8 +24,8 @@ def status(data: Path, as_json: bool) -> None:
     from atoll.status import status_lines
     from atoll.supervisor.answer import ask
     from atoll.world import real_world
-    from storage.fleet.look import look_at_fleet
     from storage.fleet.status import fleet_lines
+    from storage.fleet.status_query import look_at_fleet
     from storage.node.running import find_node, keep_quiet, read_config
 
     folder, world = DataFolder(data.absolute()), real_world()

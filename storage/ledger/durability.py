@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from storage.ledger.stock import Stock
+from storage.ledger.copy_count import Stock
 
 _AGES = (("d", 86400), ("h", 3600), ("min", 60))
 

@@ -17,8 +17,8 @@ from blake3 import blake3
 
 from atoll.world import DiskError
 from storage.device.payload import PayloadDamagedError, PayloadFolder
-from storage.ledger.elsewhere import Elsewhere
-from storage.ledger.stock import RingStock, Stock
+from storage.ledger.copy_count import RingStock, Stock
+from storage.ledger.remote_devices import Elsewhere
 from storage.model.account import AccountRecord, read_account
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.collections import Collections

@@ -17,8 +17,7 @@ import trio
 
 from storage.device.comparison import ranges_mask
 from storage.device.ledger import RangeState, States
-from storage.ledger.entries import collections_of, fragments_of, marks_of
-from storage.ledger.stock import (
+from storage.ledger.copy_count import (
     RangeStock,
     RingStock,
     Shape,
@@ -27,6 +26,7 @@ from storage.ledger.stock import (
     count_alike,
     count_marks,
 )
+from storage.ledger.entries import collections_of, fragments_of, marks_of
 from storage.model.collections import Collections
 from storage.model.sums import RANGE_BITS, ring_key
 from storage.placement.voters import Placement, RingSize

@@ -23,8 +23,6 @@ class AccountRecord(NamedTuple):
     """An account's configuration, in one generation: a creation after a deletion begins a new one.
 
     Attributes:
-        version: of this form.
-        name: of the account.
         id: the prefix of its rows' keys; each generation has another id.
         generation: from 1; creating the account after a deletion begins the next one.
         created: timestamp of the creation.

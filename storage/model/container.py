@@ -59,9 +59,7 @@ class ContainerRecord(NamedTuple):
     """A container's configuration, in one generation: a creation after a deletion begins a new one.
 
     Attributes:
-        version: of this form.
         account: storage account.
-        name: of the container.
         id: the prefix of its rows' keys; each generation has another id.
         generation: from 1; creating the container after a deletion begins the next one.
         created: timestamp of the creation.

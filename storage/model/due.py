@@ -30,7 +30,6 @@ class Due(NamedTuple):
     """One entry.
 
     Attributes:
-        key: of the entry.
         kind: see `DueKind`.
         subject: prefix and write id of an object, owner and name of a row, policy and number of a
             range, or prefix and timestamp of a write.

@@ -43,13 +43,11 @@ class Event(NamedTuple):
         account: storage account.
         container: name of the container.
         container_id: of the container's present generation.
-        name: of the object.
         version: in hexadecimal, or `null`; empty if no versions are kept.
         size_bytes: of the object; 0 if it was deleted.
         etag: of the object; empty if it was deleted.
         requester: the user who sent the request; empty for anonymous users and for the system.
         source: address that the request came from.
-        request_id: of the request.
     """
 
     id: bytes
@@ -110,7 +108,6 @@ def event_of(
     """Return the event that a record causes; None for a change that has no event.
 
     Args:
-        container: of the object.
         record: as it is written.
         is_change: whether only its metadata is replaced.
     """

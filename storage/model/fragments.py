@@ -141,7 +141,6 @@ class Fragment(NamedTuple):
     """What a device knows of a fragment that it holds.
 
     Attributes:
-        version: of this form.
         policy: storage policy.
         name_hash: of account, container and object.
         write_id: of the write that the fragment belongs to.
@@ -150,7 +149,6 @@ class Fragment(NamedTuple):
         parity_count: m.
         piece_bytes: see `Layout`.
         size_bytes: of the whole payload.
-        seal: of the archive's file.
         identity: BLAKE3 of the archive.
         is_damaged: whether the archive failed its check and is in quarantine.
     """

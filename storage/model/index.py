@@ -129,7 +129,6 @@ class OpenIndex(Protocol):
         """Open the index.
 
         Args:
-            folder: of the index.
             map_size_bytes: from the device's description; the same for every process.
             writable: only for the disk process.
             create: whether to create missing tables.

@@ -37,13 +37,7 @@ class LinkError(Exception):
 
 
 class Link(NamedTuple):
-    """The target of a link.
-
-    Attributes:
-        account: of the target.
-        container: of the target.
-        name: of the target.
-    """
+    """The target of a link."""
 
     account: str
     container: str

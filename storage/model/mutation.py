@@ -121,7 +121,6 @@ class PutRow(NamedTuple):
         account_hash: name hash of the account.
         owner_hash: name hash of the container; for a row of an account, that of the account again.
         owner_id: id that the living owner must have; or the id of a container's versions.
-        name: of the row.
         row: of several rows of a name, the one with the newest timestamp wins.
         judged: the container's `latest` as the writer knew it. The row is refused if versioning was
             switched since. Empty if that does not matter.
@@ -270,7 +269,6 @@ class ClearFragmentDebt(NamedTuple):
     """Remove the note that a write's fragments must be checked, unless there is a new reason.
 
     Attributes:
-        key: of the debt.
         stamp: of the debt when it was read.
     """
 
@@ -282,7 +280,6 @@ class Promise(NamedTuple):
     """Promise to take nothing for a name that is older than the ballot of a round of agreement.
 
     Attributes:
-        key: of the name.
         ballot: greater than any that was promised before.
         is_deletion: only for a container, which then takes no rows until its record is newer than
             the ballot.
@@ -324,10 +321,7 @@ class OweRow(NamedTuple):
 
     Attributes:
         key: of the note; see `storage.model.due.owed_row_key`.
-        account: of the object.
         container: its name.
-        container_id: of that container.
-        name: of the object.
         created: timestamp of the version that was written.
     """
 

@@ -86,10 +86,8 @@ class ObjectRecord(NamedTuple):
     """Everything about one version of an object except its bytes.
 
     Attributes:
-        version: of this form.
         account: storage account.
         container: name of the container.
-        name: of the object.
         container_id: of the container it was written to; creating a container anew changes its id.
         write_id: of the write; never changes.
         created: timestamp of the write.

@@ -313,7 +313,6 @@ def parse_policy(text: str, number: int = 0) -> Policy:
             m). Options are `default`, `available` for reads that need no majority (see `Reads`),
             and `class=NAME` for a storage class of S3. Without a name, it is called "Policy-" and
             its number.
-        number: of the policy.
 
     Raises:
         PolicyError: the text is not valid.
@@ -367,7 +366,6 @@ def read_policies(disk: Disk, rings: Path) -> Policies | None:
     """Return the policies beside a node's rings; None if the folder is from before there were any.
 
     Args:
-        disk: of the node.
         rings: the folder of the rings.
 
     Raises:

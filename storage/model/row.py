@@ -61,8 +61,6 @@ class Row(NamedTuple):
         deleted: whether the name is deleted; the row stays until it is reclaimed.
         objects: 1 for an object; the number of objects for a container.
         size_bytes: of the object, or of all objects of the container.
-        etag: of the object.
-        content_type: of the object.
         policy: storage policy.
         extra: further facts: see `MODIFIED`, `VERSION`, `CREATED`, `COUNTED`, `MARKER`.
     """

@@ -23,7 +23,6 @@ class DamagedError(Exception):
     """A stored value, or the absence of one, failed its check; the disk is at fault.
 
     Attributes:
-        table: of the index.
         key: that was looked for.
     """
 

@@ -105,7 +105,6 @@ def version_row(record: ObjectRecord, policy: int, hidden: Timestamp | None = No
     """Return the row of a version.
 
     Args:
-        record: of the version.
         policy: storage policy.
         hidden: for a null version that was current, and so had no row: when another version
             replaced it.

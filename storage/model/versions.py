@@ -271,7 +271,6 @@ def find_fault(prefix: bytes, entries: Iterable[tuple[bytes, Any]]) -> str:
     """Check the summary and the pointers of a name against its records.
 
     Args:
-        prefix: of the name.
         entries: keys and unpacked fields of all entries with that prefix, in order.
 
     Returns:

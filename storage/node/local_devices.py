@@ -58,8 +58,6 @@ class LocalDevices:
     """All devices of this node.
 
     Args:
-        world: of the process.
-        folder: of the node.
         cluster: that the devices must belong to.
         identity: which node it is.
         replicas: of the whole cluster, by number; this class maintains those of this node.

@@ -166,7 +166,6 @@ async def open_node(
     """Open this node for one process, with connections to its disk processes.
 
     Args:
-        world: of the process.
         data: the data folder.
         config: settings.
         slot: distinguishes the processes of a node in timestamps.

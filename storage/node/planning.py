@@ -26,7 +26,6 @@ class Arrival(NamedTuple):
 
     Attributes:
         ring: name of its ring.
-        partition: of the ring.
         device: that receives it.
     """
 
@@ -59,7 +58,6 @@ def plan_change(rings: Rings, cluster_id: str, edit: Edit, now_hours: float) -> 
 
     Args:
         rings: of the cluster; no change may be under way.
-        cluster_id: of the cluster.
         edit: is applied to each ring.
         now_hours: hours since 1970.
 
@@ -132,7 +130,6 @@ def bytes_by_device(
     """Return how many bytes each device receives.
 
     Args:
-        plan: of the change.
         sizes: payload bytes of each partition of objects, by ring and partition.
         policies: of the cluster; a fragment has only a part of a payload's bytes.
     """

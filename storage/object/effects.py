@@ -42,7 +42,6 @@ def keep(
 
     Args:
         txn: to write in.
-        prefix: of the name.
         record: the record.
         head: the newest visible version before this change.
         is_listed: whether a null version has a version row.

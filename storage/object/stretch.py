@@ -43,12 +43,7 @@ _LEFT_ALONE = Branch("device: a stretch had a name that something was known of")
 
 
 class Agreed(NamedTuple):
-    """A range on which a majority agrees.
-
-    Attributes:
-        number: of the range.
-        digest: of its records.
-    """
+    """A range on which a majority agrees."""
 
     number: int
     digest: bytes

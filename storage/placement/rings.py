@@ -27,7 +27,6 @@ class Rings:
 
     Attributes:
         by_name: "accounts", "containers", and "objects-N" for each storage policy.
-        policies: of the cluster.
         file: the file that contains all of this.
         other: during a change, the rings that the cluster is moving to, or comes from.
     """
@@ -71,7 +70,6 @@ def ring_path(folder: Path, name: str) -> Path:
 
     Args:
         folder: the folder of the rings.
-        name: of the ring.
     """
     return folder / f"{name}{FIRST_SUFFIX}"
 
@@ -80,7 +78,6 @@ def load_ring(data: bytes, where: str) -> Ring:
     """Return the ring in a file's bytes.
 
     Args:
-        data: of the file.
         where: the source of the data, for messages.
 
     Raises:
@@ -118,7 +115,6 @@ def read_rings(disk: Disk, folder: Path) -> Rings:
 
     Args:
         disk: where they lie.
-        folder: of the rings.
 
     Raises:
         RefusedError: a ring or the list of policies is missing or damaged, or the same number
@@ -175,7 +171,6 @@ def check_successor(ours: Rings, file: RingsFile, cluster_id: str, where: str) -
     Args:
         ours: the rings that this node has.
         file: the new ones.
-        cluster_id: of the cluster.
         where: the source of the file, for messages.
 
     Raises:

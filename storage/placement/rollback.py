@@ -33,7 +33,6 @@ class CommitHistory:
     """What a node knows about the past of all devices.
 
     Args:
-        disk: of the node.
         path: the file that keeps this while none of the node's processes runs.
     """
 
@@ -47,7 +46,6 @@ class CommitHistory:
         """Record a device's commits; return why it must not be used, if it had more before.
 
         Args:
-            number: of the device.
             device_id: an emptied device has a new id, and so no past.
             commits: how many it has made; the last one may still be running, and may fail.
         """

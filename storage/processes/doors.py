@@ -18,7 +18,7 @@ from atoll.roles import RoleContext
 from atoll.world import World
 from atoll.world.shared_region import SharedRegion
 from storage.auth.access_keys import AccessKeys
-from storage.auth.several import Authenticators, SeveralKeys
+from storage.auth.chain import Authenticators, SeveralKeys
 from storage.auth.static_users import StaticUsers
 from storage.auth.users_file import read_users_file
 from storage.data_folder import StorageFolder
@@ -58,7 +58,6 @@ class Doors:
         """Open the doors; the files are read again whenever the operator asks for a reload.
 
         Args:
-            context: of the worker.
             node: open.
 
         Raises:

@@ -37,7 +37,7 @@ from storage.model.timestamp import ClockDriftError
 from storage.node.node import KEEPER_SLOT, Node, open_node
 from storage.node.report import ask_supervisor
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
-from storage.proxy.payloads.side_by_side import FAILURES
+from storage.proxy.payloads.fanout import FAILURES
 from storage.reaper.due import settle_due
 from storage.reaper.parts import PartSweeper
 from storage.reaper.reaper import reap
@@ -130,7 +130,6 @@ class Keeper:
         """Set up the duties.
 
         Args:
-            context: of the process.
             node: the node that it works for.
             probe: see `storage.device.probe`; in all real clusters it runs in a process of its own.
         """

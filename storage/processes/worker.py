@@ -11,7 +11,7 @@ import trio
 from atoll.access_log import AccessLog
 from atoll.config import DeviceSettings, LogSettings, MetricsSettings, ServerSettings
 from atoll.control.addresses import enabled_services
-from atoll.control.home import has_home
+from atoll.control.location import has_home
 from atoll.data_folder import DataFolder
 from atoll.hosting import host
 from atoll.http import Message, Receive, Scope, Send

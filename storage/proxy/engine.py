@@ -108,7 +108,6 @@ class Shown(NamedTuple):
     """What readers see of a sealed object, whose stored bytes differ from what they read.
 
     Attributes:
-        size_bytes: of the object.
         etag: of the object; None to use the MD5 of the stored bytes.
     """
 
@@ -279,7 +278,6 @@ class Engine(Protocol):
 
         Args:
             container: as `container` returned it.
-            name: of the object.
             version: a write id or `NULL_VERSION`, to get that version, which may be a delete
                 marker.
         """
@@ -340,7 +338,6 @@ class Engine(Protocol):
 
         Args:
             container: as `container` returned it.
-            name: of the object.
             attributes: see `Attributes`.
             body: read to its end, and then its `Trailer`.
             size_bytes: announced length, if any.
@@ -380,7 +377,6 @@ class Engine(Protocol):
 
         Args:
             container: as `container` returned it.
-            name: of the object.
             attributes: see `Attributes`.
             manifest: at least one byte.
             size_bytes: of the object as its readers see it.
@@ -408,7 +404,6 @@ class Engine(Protocol):
 
         Args:
             container: as `container` returned it.
-            name: of the object.
             change: takes the present record and returns its new attributes, or raises to change
                 nothing. It is called again if another change came between.
             version: a write id or `NULL_VERSION`; by default the current version.
@@ -467,7 +462,6 @@ class Engine(Protocol):
 
         Args:
             container: as `container` returned it.
-            name: of the object.
             version: a write id or `NULL_VERSION`.
             condition: judged on that version, even if it is a delete marker.
             bypass_governance: whether to ignore a retention of mode GOVERNANCE.

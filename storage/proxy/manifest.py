@@ -37,11 +37,9 @@ class Segment(NamedTuple):
     Attributes:
         number: the part number of the upload, or the place counted from 1; ascending in a manifest.
         container: of the object; empty if the bytes are inline in the manifest.
-        name: of the object.
         write_id: that the object must have, so that no other version is read; empty if any object
             with this ETag will do.
         size_bytes: how much it contributes to the composite.
-        etag: of the object.
         checksum: of the object, raw, in the composite's algorithm; empty for none.
         start: first byte used, counted in the object or in the inline bytes.
     """
@@ -85,7 +83,6 @@ class Manifest:
 
     Attributes:
         segments: as given.
-        size_bytes: of the composite.
         inline: as given.
         note: as given.
     """

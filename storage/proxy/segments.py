@@ -62,7 +62,6 @@ class Composites:
         """Return a context manager that opens a composite's payload.
 
         Args:
-            record: of the composite.
             stored: opens its manifest.
             unseal: has the keys of sealed segments.
             depth: how many other composites contain it.
@@ -186,9 +185,7 @@ class CompositePayload:
     """The bytes of a composite.
 
     Args:
-        composites: of the store.
         account: of the composite and its segments.
-        manifest: of the composite.
         unseal: has the keys of sealed segments.
         depth: how many other composites contain it.
 

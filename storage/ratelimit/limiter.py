@@ -49,7 +49,6 @@ class RateExceededError(Exception):
     """A request would have to wait for too long; the client sends too many.
 
     Attributes:
-        name: of the budget.
         wait_s: how long it would have to wait.
     """
 
@@ -93,7 +92,6 @@ class RateLimiter:
         """Take the next turn of a budget.
 
         Args:
-            name: of the budget.
             per_s: its rate in requests per second, more than 0.
 
         Returns:

@@ -43,7 +43,6 @@ class RateLimits:
 
     Args:
         engine: knows accounts and how many objects a container has.
-        limiter: of the node.
         settings: the limits.
 
     Attributes:
@@ -63,7 +62,6 @@ class RateLimits:
         """Wait for a request's turn. On cancel: the turn is lost.
 
         Args:
-            kind: of the request.
             account: the account that it accesses.
             container: the container that it accesses, if it exists.
 

@@ -76,8 +76,6 @@ class LocalUpload:
     behind; when it returns, it closes the file.
 
     Args:
-        payloads: of the device.
-        write_id: of the payload.
         world: threads and clock.
         steps: the steps under way, shared by all uploads: when each began, by the monotonic clock.
     """

@@ -14,7 +14,7 @@ from storage.model.errors import StoreError
 from storage.node.local_devices import LocalDevice
 from storage.node.node import Node
 from storage.placement.rings_file import Stage
-from storage.proxy.payloads.side_by_side import FAILURES
+from storage.proxy.payloads.fanout import FAILURES
 from storage.replicator.collection_return import CollectionReturn
 from storage.replicator.damage_repair import DamageRepair
 from storage.replicator.handoff_return import HandoffReturn, ReturnReport

@@ -95,10 +95,8 @@ class Filling:
         Args:
             peer: has the rows.
             others: the other voters of the container, without the peer and the device.
-            owner: of the rows.
             start: the first name.
             stop: the name after the last one; empty for no limit.
-            digest: of the peer's rows.
 
         Returns:
             How many rows were copied; 0 if they must be compared one by one.

@@ -34,7 +34,7 @@ from storage.model.timestamp import DRIFT_MS_MAX, at_milliseconds, milliseconds
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.agreement.quorum import majority
-from storage.proxy.payloads.side_by_side import FAILURES
+from storage.proxy.payloads.fanout import FAILURES
 from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
@@ -181,7 +181,6 @@ class Replicator:
         whatever device had its place before must have ended.
 
         Args:
-            report: of the pass.
             but_for_young: ignore records that were too young to be copied.
         """
         if self._waited_ms < self._settle_ms and not self._local.is_filled:

@@ -56,7 +56,6 @@ class _Collection(NamedTuple):
     Attributes:
         peer: holds the rows.
         others: the other voters of the collection, without the peer and the device.
-        owner: of the rows.
         container: the container that the rows belong to; None for an account.
         is_settled: tells, for a row's timestamp, whether it is too old to be taken back.
         report: collects the result.
@@ -76,7 +75,6 @@ class _Difference(NamedTuple):
     Attributes:
         start: the first name.
         stop: the name after the last one; empty for no limit.
-        digest: of the peer's rows.
         is_empty: whether the device has no rows there.
     """
 
@@ -130,8 +128,6 @@ class RowRepair:
 
         Args:
             peer: holds the collection.
-            kind: of the collection.
-            name_hash: of the collection.
             is_settled: tells, for a row's timestamp, whether it is too old to be taken back.
 
         Raises:
@@ -292,7 +288,6 @@ def names_listed(
     Args:
         container: the container that lists them.
         owner_id: owner of the rows: the container itself, or its list of versions.
-        names: of the rows.
     """
     found: dict[str, set[Timestamp]] = {}
     for name in names:
@@ -311,7 +306,6 @@ async def read_rows(
 
     Args:
         replica: the device that has them.
-        owner_id: of the collection.
         start: the first name.
         stop: the name after the last one; empty for no limit.
     """

@@ -45,7 +45,6 @@ class Handshake:
 
     Args:
         wire: new, with `HANDSHAKE_BYTES_MAX` as its limit.
-        identity: of this side.
         random: for the nonce.
         address: of the other side, for messages.
     """

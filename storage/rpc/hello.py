@@ -31,8 +31,6 @@ class Hello(NamedTuple):
     """How a side describes itself.
 
     Attributes:
-        cluster_id: of its cluster.
-        node_id: of its node.
         salt_fingerprint: of the salt that places names; see `salt_fingerprint`.
         rings: lineage and version of each ring that it has, by name.
         versions: the protocol versions that it supports, the preferred one first.

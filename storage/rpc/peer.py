@@ -28,7 +28,6 @@ class Peer:
 
     Args:
         world: network and random numbers.
-        identity: of this process.
         address: "host:port", or the path of a Unix socket.
         settings: limits.
         node_id: that the other side must have, if any.

@@ -58,7 +58,6 @@ class RpcServer:
 
     Args:
         world: random numbers.
-        identity: of this process.
         handlers: by name of the method.
         settings: limits.
         tls: if given, connections use TLS.

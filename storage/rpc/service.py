@@ -34,7 +34,6 @@ class Export(NamedTuple):
 
     Attributes:
         device_id: from the device's description; a call that names another device is refused.
-        replica: of the device.
     """
 
     device_id: str

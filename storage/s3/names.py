@@ -100,7 +100,6 @@ class BucketNames:
         it claims its name.
 
         Args:
-            name: of the bucket.
             identity: the caller's identity, if known.
             for_object: whether the request is for an object; see `Engine.recent_container`.
         """

@@ -31,7 +31,6 @@ class ServedRequests:
     """Counts the requests that one worker answers.
 
     Args:
-        engine: of the store.
         name: of this worker, unique in the cluster and the same after a restart.
     """
 

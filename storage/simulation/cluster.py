@@ -105,7 +105,6 @@ def draw_shape(random: Random, nodes: int | None = None) -> Shape:
     """Draw the size of a cluster.
 
     Args:
-        random: of the simulation.
         nodes: how many machines; by default one to four.
     """
     shapes = [one for one in SHAPES if nodes in (None, one.nodes)]
@@ -158,7 +157,6 @@ class Cluster:
 
     Args:
         shape: the size of the cluster.
-        random: of the simulation.
         faults: decides what goes wrong.
 
     Attributes:

@@ -33,7 +33,6 @@ class Disasters:
 
     Args:
         cluster: the cluster that suffers them.
-        random: of the simulation.
     """
 
     def __init__(self, cluster: Cluster, random: Random) -> None:

@@ -72,7 +72,6 @@ class FaultInjector:
     """Decides at each step of each process whether a fault happens.
 
     Args:
-        random: of the simulation.
         devices: number of devices.
         note: writes to the trace.
 

@@ -207,7 +207,6 @@ def _replicated(index: Index, owners: Collection[bytes]) -> dict[str, dict[bytes
     nobody reads these, so nobody repairs them.
 
     Args:
-        index: of a device.
         owners: ids of all living containers and accounts.
     """
     with index.snapshot() as snapshot:

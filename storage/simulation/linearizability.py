@@ -94,7 +94,6 @@ def judge(
     Args:
         operations: all operations on one thing, in any order.
         initial: the state before the first one.
-        model: of the thing.
         is_pure: tells which operations change nothing; those it misses only make the search longer.
         is_register: whether the thing is a register: each operation either changes nothing, or
             leaves a state that does not depend on the one before, except for what its own answer

@@ -146,9 +146,7 @@ class Machine:
         devices: numbers of its first devices, in the rings.
         workers: number of processes that serve clients.
         config: settings of its node.
-        random: of the simulation.
         internet: the network between the machines.
-        address: of its node.
         faults: decides what goes wrong.
         stops: pauses and continues processes.
 

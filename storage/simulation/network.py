@@ -53,7 +53,6 @@ class Internet:
     """The network between the machines.
 
     Args:
-        random: of the simulation.
         delay_s: the longest time that bytes are in transit.
 
     Attributes:

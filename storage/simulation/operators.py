@@ -45,7 +45,6 @@ class Operators:
 
     Args:
         cluster: the cluster.
-        random: of the simulation.
     """
 
     def __init__(self, cluster: Cluster, random: Random) -> None:

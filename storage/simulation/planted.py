@@ -24,8 +24,8 @@ from storage.auditor.auditor import Auditor
 from storage.device.folder import DeviceFolder
 from storage.device.memory_index import MemoryBatch
 from storage.device.transaction import Transaction
-from storage.ledger.stock import RangeStock
-from storage.ledger.stock import Shape as CodedShape
+from storage.ledger.copy_count import RangeStock
+from storage.ledger.copy_count import Shape as CodedShape
 from storage.model.mutation import Outcome, PutRow, Status
 from storage.model.row import Counters
 from storage.placement.rollback import CommitHistory

@@ -46,11 +46,9 @@ class Process:
     Args:
         name: for the trace.
         device: number of the device that it writes; -1 if it writes none.
-        random: of the simulation.
         internet: the network between the machines.
         host: its machine on the network.
         faults: decides what goes wrong.
-        clock: of the machine.
         stops: pauses and continues processes.
         see: returns the machine's disk; its argument is called before each disk operation.
 

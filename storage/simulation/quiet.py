@@ -16,9 +16,9 @@ from atoll.branch import branches
 from atoll.world import wall_s
 from atoll.world.interface import T
 from atoll.world.simulated import simulated_world
+from storage.ledger.copy_count import Stock
 from storage.ledger.fsck import Findings, Fsck, OpenDevice
 from storage.ledger.ledger import Ledger
-from storage.ledger.stock import Stock
 from storage.model.due import DueKind, read_due
 from storage.model.errors import OutcomeUnknownError, UnavailableError
 from storage.model.listing import Query

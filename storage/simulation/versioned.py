@@ -48,7 +48,6 @@ class VersionedWork:
     Args:
         client: sends the requests.
         checker: is told of every operation.
-        random: of the simulation.
         label: distinguishes the client's payloads from the others'.
         make_body: creates the body of an upload.
     """

@@ -100,12 +100,7 @@ class Mixture:
 
 
 def draw_mixture(random: Random, shape: Shape) -> Mixture:
-    """Draw a workload for a run.
-
-    Args:
-        random: of the simulation.
-        shape: of the cluster.
-    """
+    """Draw a workload for a run."""
     is_owned = random.random() < 0.4
     weights = {
         "put": 4,
@@ -159,7 +154,6 @@ class Client:
         number: distinguishes it from the others.
         cluster: the cluster that it uses.
         checker: is told of every operation.
-        random: of the simulation.
         mixture: what it does.
         note: writes to the trace.
 

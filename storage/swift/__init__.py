@@ -2,5 +2,5 @@
 
 The reference for its behaviour is OpenStack Swift itself with its standard pipeline (gatekeeper,
 healthcheck, listing_formats, tempauth, copy, proxy-server). Missing features are refused with 501,
-and `/info` does not name them; docs/swift.md lists them.
+and `/info` does not name them; docs/reference/swift.md lists them.
 """

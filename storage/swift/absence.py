@@ -34,8 +34,6 @@ async def hide(
 
     Args:
         engine: the store.
-        container: of the object.
-        name: of the object.
         removed: the deleted version. Neither it, nor its copy, nor an older version may become
             current.
     """

@@ -26,7 +26,6 @@ class Accounts:
     """Handles requests for accounts.
 
     Args:
-        engine: of the store.
         rules: the limits of metadata.
         settings: limits.
         clock: physical time.

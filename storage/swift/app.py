@@ -86,13 +86,11 @@ class SwiftApp:
     """The Swift API.
 
     Args:
-        engine: of the store.
         authenticator: knows users and tokens.
         settings: limits and names.
         world: clock and randomness.
         veto: knows what S3's rules forbid here.
         view: information about the node for operators' tools.
-        rate_limits: of the node.
         encryption: encrypts objects if their bucket wants it; without it nothing is encrypted.
         realms: the clusters with which containers can be synchronized.
 

@@ -59,7 +59,6 @@ def container_changes(
     """Return the changes of a container's values; an empty value removes an entry.
 
     Args:
-        headers: of the request.
         held: the stored values, by full name; empty for a new container.
         rules: the limits of metadata.
         owner: whether the caller is the account's owner; from others, many headers are ignored.

@@ -29,7 +29,6 @@ class Containers:
     """Handles requests for containers.
 
     Args:
-        engine: of the store.
         rules: the limits of metadata.
         settings: limits.
         realms: the clusters with which containers can be synchronized.

@@ -88,7 +88,6 @@ class Copies:
     """Handles copies.
 
     Args:
-        engine: of the store.
         gate: checks the permission for the location that is not in the request's path.
         objects: of the same API.
         uploads: stores manifests.

@@ -107,7 +107,6 @@ def read_query(parameters: Parameters, limit_max: int, *, of_objects: bool) -> Q
     """Return the query for a listing.
 
     Args:
-        parameters: of the request.
         limit_max: the maximum number of entries on a page, which is also the default.
         of_objects: whether objects are listed; only then does `path` have a meaning.
 

@@ -80,7 +80,6 @@ class MetadataRules:
         """Return the metadata in a request, by lower-case name without the prefix.
 
         Args:
-            headers: of the request.
             prefix: prefix of the headers' names, in lower case.
             text: whether names and values must be UTF-8.
 
@@ -154,7 +153,6 @@ def removals(headers: RequestHeaders, held: Mapping[str, str], level: str) -> di
     """Return the changes that X-Remove-… headers ask for, as far as the entries exist.
 
     Args:
-        headers: of the request.
         held: the stored values, by full name.
         level: "account" or "container".
     """

@@ -86,7 +86,6 @@ class Objects:
     """Handles requests for objects.
 
     Args:
-        engine: of the store.
         gate: checks the permission to read segments.
         rules: the limits of metadata.
         settings: limits.
@@ -222,8 +221,6 @@ class Objects:
 
         Args:
             request: the request to answer.
-            container: of the object.
-            name: of the object.
             status: the status code of the response.
             more: additional headers.
         """
@@ -289,8 +286,6 @@ class Objects:
 
         Args:
             request: the client's request.
-            container: of the link.
-            name: of the link.
             headers: contain the target and the metadata.
             condition: the condition on the existing object.
 

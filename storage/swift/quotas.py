@@ -45,7 +45,6 @@ def account_quota_changes(request: Request, policies: Policies) -> dict[str, str
 
     Args:
         request: a PUT or POST of the account.
-        policies: of the cluster.
 
     Raises:
         SwiftError: 403, the caller is not a reseller; 400, the value is not a number.

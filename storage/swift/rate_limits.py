@@ -41,7 +41,6 @@ class SwiftRateLimits:
 
         Args:
             method: the HTTP method.
-            target: of the request.
             container: the target's container, if it exists.
 
         Raises:

@@ -79,8 +79,6 @@ def select_asked(headers: RequestHeaders, record: ObjectRecord, random: Random) 
     """Return what a request's Range header selects, or None if no range can be satisfied.
 
     Args:
-        headers: of the request.
-        record: of the object.
         random: creates the boundaries of multipart responses.
     """
     asked, size_bytes = headers.get(b"range"), record.size_bytes
@@ -102,12 +100,7 @@ def select_asked(headers: RequestHeaders, record: ObjectRecord, random: Random) 
 
 
 def unsatisfiable(record: ObjectRecord, headers: list[Header]) -> Response:
-    """Return the response to a range that cannot be satisfied.
-
-    Args:
-        record: of the object.
-        headers: of the object.
-    """
+    """Return the response to a range that cannot be satisfied."""
     rest = [header for header in headers if header[0] != HTML[0]]
     size = (b"Content-Range", unsatisfied_range(record.size_bytes))
     return Response(416, [HTML, *rest, size], PAGES[416])

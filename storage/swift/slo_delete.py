@@ -57,7 +57,6 @@ class ManifestDeletions:
     """Handles `multipart-manifest=delete`.
 
     Args:
-        engine: of the store.
         gate: checks the permission for each object.
         objects: of the same API.
         rates: the rate limits, which apply to each object.

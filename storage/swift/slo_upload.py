@@ -92,8 +92,6 @@ class ManifestUploads:
 
         Args:
             request: the client's request.
-            container: of the object.
-            name: of the object.
             pieces: the entries of the manifest.
             headers: contain the metadata.
             condition: the condition on the existing object.

@@ -53,12 +53,7 @@ _SHOWN = (TARGET, TARGET_ACCOUNT, TARGET_ETAG, TARGET_SIZE)
 
 
 class Found(NamedTuple):
-    """An object and its container.
-
-    Attributes:
-        container: of the object.
-        record: of the object.
-    """
+    """An object and its container."""
 
     container: ContainerRecord
     record: ObjectRecord
@@ -114,7 +109,6 @@ class Symlinks:
     """Follows links, and creates new ones.
 
     Args:
-        engine: of the store.
         gate: checks the permission to read a target.
         settings: limits of names.
     """
@@ -177,8 +171,6 @@ class Symlinks:
 
         Args:
             caller: creates the link, and must be allowed to read the target of a static link.
-            container: of the link.
-            name: of the link.
             headers: contain the target.
 
         Raises:

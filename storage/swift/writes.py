@@ -36,7 +36,6 @@ class Writes:
     """Stores and deletes objects.
 
     Args:
-        engine: of the store.
         clock: physical time; retention periods begin with it.
         encryption: encrypts objects if their bucket wants it; without it nothing is encrypted.
     """
@@ -142,7 +141,6 @@ class Writes:
 
         Args:
             source: container of the object.
-            record: of the object.
             container: the container of the copy.
             name: the name of the copy.
             condition: the condition on the existing object at that name.

@@ -35,7 +35,6 @@ async def see_to_listing(store: Store, replica: LocalReplica, policy: int, numbe
         store: the engine.
         replica: a device that holds the range.
         policy: storage policy.
-        number: of the range.
 
     Raises:
         StoreError: no majority can say what the names are.
@@ -90,10 +89,7 @@ async def _see_to_name(
 
     Args:
         store: the engine.
-        account: of the object.
-        container_name: of the object.
         container_id: of the container; if another one has its name now, nothing is done.
-        name: of the object.
         records: the records that one device has of the name.
         versions: timestamps of other versions whose rows may be missing.
         newest: the newest timestamp among all these rows.

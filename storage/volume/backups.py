@@ -79,7 +79,6 @@ class Backup:
     """A backup.
 
     Attributes:
-        size_bytes: of the volume.
         made_s: when, in seconds since 1970.
         chunks: hashes of its parts; empty for zeroes.
     """

@@ -85,9 +85,7 @@ class VolumeClient:
         """Make a volume of a snapshot or of the present state. The source can be deleted then.
 
         Args:
-            name: of the source.
             new: the name of the clone, which appears whole or not at all.
-            snapshot: of the source.
             size_bytes: of the clone, if it is to be larger.
             into: the pool of the clone, if it is another.
         """
@@ -125,7 +123,6 @@ class VolumeClient:
         """Give a detached volume the size and content of a snapshot.
 
         Args:
-            name: of the volume.
             snapshot: of the source; None for its present state.
             source: a volume that is related by cloning; None for the volume itself.
         """
@@ -155,7 +152,6 @@ class VolumeClient:
         """Serve a volume on this node. While the attachment lasts, repeating gives the same.
 
         Args:
-            name: of the volume.
             attachment: a name for it.
             mode: what to do about other attachments that write.
             is_read_only: any number of these can be beside any others.

@@ -119,7 +119,6 @@ class Cluster(Protocol):
     Attributes:
         node: the name of this node.
         boot: differs after each start of its machine.
-        memory: of its machine.
         registers: has what volumes there are.
         segments: has the closed segments.
         lender: has the images that volumes begin with.

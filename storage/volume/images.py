@@ -42,7 +42,6 @@ def judge(head: bytes, size_bytes: int, told: str | None) -> tuple[str, int]:
 
     Args:
         head: its first bytes.
-        size_bytes: of its file.
         told: the format, if the user names one.
 
     Raises:

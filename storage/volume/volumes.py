@@ -65,7 +65,7 @@ class Volumes:
     """All volumes of a cluster, each known by its key, "POOL/NAME".
 
     Methods raise the errors of `storage.volume.errors`. On cancel: a change may be made, and
-    `storage.volume.upkeep` removes what was begun.
+    `storage.volume.maintenance` removes what was begun.
 
     Attributes:
         deleted: volumes that this node is to remove.

@@ -23,8 +23,6 @@ class Leftovers:
     """Checks the payload folders of one device, a few in each round.
 
     Args:
-        index: of the device.
-        payloads: of the device.
         world: clock.
         age_s_min: younger files may belong to a request under way.
 

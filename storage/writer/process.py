@@ -38,7 +38,6 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
     If the index is structurally damaged, the device is failed.
 
     Args:
-        context: of the role.
         open_index: opens the index of a device.
 
     Raises:

@@ -35,7 +35,6 @@ class DiskService:
     """Commits groups of mutations to one device.
 
     Args:
-        writer: of the device.
         world: for its threads and clock.
         quick_s: while a batch takes less than this for each `QUICK_GROUPS` groups, the next is
             committed without a thread. The next groups can wait in their sockets as well.

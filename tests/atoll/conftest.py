@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from toy_harness import Cloud
+
+from tests.atoll.toy_harness import Cloud
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from atoll.role import Order
 from atoll.roles import EXIT_REFUSED
 from atoll.supervisor.channel import Channel, pair
 from atoll.supervisor.forks import ForkedProcess, fork, forking
-from atoll.supervisor.held import hang_up
+from atoll.supervisor.hung import hang_up
 from atoll.world import real_world
 
 HERE = Path(__file__).parent
@@ -27,13 +27,11 @@ pytestmark = pytest.mark.slow
 @asynccontextmanager
 async def forks(root: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Path]:
     """Fork toy roles over a folder."""
-    monkeypatch.setenv(
-        "PYTHONPATH", os.pathsep.join([str(root), str(HERE), str(HERE.parent.parent)])
-    )
+    monkeypatch.setenv("PYTHONPATH", os.pathsep.join([str(root), str(HERE.parent.parent)]))
     disk = real_world().disk
     disk.make_folder(DataFolder(root).role_locks)
     with trio.fail_after(60):
-        async with forking(DataFolder(root).forks, "toy_cloud", disk) as where:
+        async with forking(DataFolder(root).forks, "tests.atoll.toy_cloud", disk) as where:
             yield where
 
 
@@ -42,7 +40,7 @@ async def begin(where: Path, root: Path, role: str) -> tuple[ForkedProcess, Chan
     ours, theirs = pair()
     config_fd = os.memfd_create("config")
     os.write(config_fd, load_config().dump())
-    order = Order(role, f"{role}-0", 0, root, "toy_cloud", config_fd, theirs.fileno())
+    order = Order(role, f"{role}-0", 0, root, "tests.atoll.toy_cloud", config_fd, theirs.fileno())
     process = await fork(where, order)
     theirs.close()
     os.close(config_fd)
@@ -98,6 +96,6 @@ async def test_a_child_that_stops_at_once_holds_up_no_order_for_ever(tmp_path, m
 
 
 async def test_nobody_to_fork_is_told_at_once(tmp_path: Path) -> None:
-    order = Order("disk", "disk-0", 0, tmp_path, "toy_cloud", 0, 0)
+    order = Order("disk", "disk-0", 0, tmp_path, "tests.atoll.toy_cloud", 0, 0)
     with pytest.raises(OSError, match="No such file"):
         await fork(tmp_path / "nobody", order)

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from toy_harness import wait_for
 
-from atoll.supervisor.held import hang_up, waits
+from atoll.supervisor.hung import hang_up, waits
+from tests.atoll.toy_harness import wait_for
 
 HELD = "import ctypes, time; ctypes.PyDLL(None).vfork(); time.sleep(3600)"
 """The kernel holds who calls vfork until its child becomes another program, as a disk would."""

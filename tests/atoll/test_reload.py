@@ -4,7 +4,8 @@ import os
 import signal
 
 import pytest
-from toy_harness import PATIENCE_S, Cloud, wait_for
+
+from tests.atoll.toy_harness import PATIENCE_S, Cloud, wait_for
 
 pytestmark = pytest.mark.slow
 

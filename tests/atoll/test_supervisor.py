@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 import trio
 import trio.testing
-from toy_harness import Cloud, wait_for
 
 from atoll.config import SupervisorSettings
 from atoll.metrics import exposition
@@ -22,6 +21,7 @@ from atoll.supervisor.child import Child, Surroundings
 from atoll.supervisor.policy import Phase
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.world import real_world
+from tests.atoll.toy_harness import Cloud, wait_for
 
 pytestmark = pytest.mark.slow
 
@@ -54,7 +54,7 @@ def test_second_up_prints_the_screen_again(cloud: Cloud) -> None:
     again = cloud.up()
     assert (again.returncode, again.stdout) == (0, first.stdout)
     assert cloud.supervisor() == supervisor
-    foreground = cloud.atoll("up", "--registry", "toy_cloud")
+    foreground = cloud.atoll("up", "--registry", "tests.atoll.toy_cloud")
     assert foreground.returncode == 2
     assert re.fullmatch(r"atoll: a cloud already runs on .*\n", foreground.stderr)
 
@@ -272,7 +272,9 @@ def test_second_ctrl_c_ends_it_at_once(cloud: Cloud) -> None:
 def test_taken_port_changes_nothing(cloud: Cloud) -> None:
     with socket.create_server(("127.0.0.1", 0), reuse_port=True) as taken:
         cloud.port = taken.getsockname()[1]
-        done = cloud.atoll("up", "--listen", f"127.0.0.1:{cloud.port}", "--registry", "toy_cloud")
+        done = cloud.atoll(
+            "up", "--listen", f"127.0.0.1:{cloud.port}", "--registry", "tests.atoll.toy_cloud"
+        )
     assert done.returncode == 2
     assert (
         done.stderr == f"atoll: cannot listen on 127.0.0.1:{cloud.port}: Address already in use\n"
@@ -291,7 +293,9 @@ def test_taken_port_changes_nothing(cloud: Cloud) -> None:
     ],
 )
 def test_bad_input_is_one_line(cloud: Cloud, flags: list[str], line: str) -> None:
-    done = cloud.atoll("up", "--registry", "toy_cloud", "--listen", "127.0.0.1:0", *flags)
+    done = cloud.atoll(
+        "up", "--registry", "tests.atoll.toy_cloud", "--listen", "127.0.0.1:0", *flags
+    )
     assert (done.returncode, done.stdout) == (2, "")
     errors = done.stderr.splitlines()
     assert len(errors) == 1, done.stderr

@@ -31,11 +31,11 @@ class ToySettings:
 
 
 ROLES = {
-    name: f"toy_cloud:{name}"
+    name: f"tests.atoll.toy_cloud:{name}"
     for name in ("disk", "keeper", "worker", "refusing", "crashing", "stubborn", "dreamy", "late")
 }
-BOOTSTRAP = ("toy_cloud:prepare",)
-CONFIG_SECTIONS: Mapping[str, str] = {**GROUND_SECTIONS, "toy": "toy_cloud:ToySettings"}
+BOOTSTRAP = ("tests.atoll.toy_cloud:prepare",)
+CONFIG_SECTIONS: Mapping[str, str] = {**GROUND_SECTIONS, "toy": "tests.atoll.toy_cloud:ToySettings"}
 METRIC_TABLES: tuple[str, ...] = ()
 log = get_logger()
 REQUESTS = Metric("atoll_toy_requests_total", "counter", "Lines answered.", ("method", "status"))

@@ -39,7 +39,7 @@ class Cloud:
     def __init__(self, root: Path) -> None:
         self.folder = DataFolder(root)
         self.port = 0
-        path = os.pathsep.join([str(HERE), str(HERE.parent.parent)])
+        path = str(HERE.parent.parent)
         self._environment = {**os.environ, "ATOLL_DATA": str(root), "PYTHONPATH": path}
 
     def atoll(self, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -84,7 +84,7 @@ class Cloud:
         return done
 
     def _up_arguments(self, flags: tuple[str, ...]) -> list[str]:
-        defaults = ["--registry", "toy_cloud", "--listen", f"127.0.0.1:{self.port}"]
+        defaults = ["--registry", "tests.atoll.toy_cloud", "--listen", f"127.0.0.1:{self.port}"]
         return ["up", *defaults, "--workers", "1", *flags]
 
     def status(self) -> dict[str, Any]:

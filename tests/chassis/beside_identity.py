@@ -11,11 +11,11 @@ from atoll.world import World
 
 __all__ = ["ASGI_SERVER", "CONFIG_SECTIONS", "METRIC_TABLES", "ROLES", "STORE"]
 
-SERVICES = {**registry.SERVICES, "library": (5999, "library.api:SERVICE")}
+SERVICES = {**registry.SERVICES, "library": (5999, "tests.chassis.library.api:SERVICE")}
 OF_CONTROL = "atoll.control.bootstrap:prepare"  # which plans the services of the real registry
 BOOTSTRAP = (
     *(one for one in registry.BOOTSTRAP if one != OF_CONTROL),
-    "beside_identity:prepare",
+    "tests.chassis.beside_identity:prepare",
 )
 
 

@@ -10,8 +10,8 @@ from atoll.world import World
 
 __all__ = ["ASGI_SERVER", "CONFIG_SECTIONS", "METRIC_TABLES", "ROLES", "STORE"]
 
-SERVICES = {"library": (5999, "library.api:SERVICE")}
-BOOTSTRAP = ("storage.processes.planning:prepare", "library_registry:prepare")
+SERVICES = {"library": (5999, "tests.chassis.library.api:SERVICE")}
+BOOTSTRAP = ("storage.processes.planning:prepare", "tests.chassis.library_registry:prepare")
 
 
 def prepare(config: Config, _data: Path, _world: World) -> Bootstrap:

@@ -15,7 +15,8 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from running_cloud import wait_for
+
+from tests.cloud.running_cloud import wait_for
 
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
 READY = "database system is ready to accept connections"

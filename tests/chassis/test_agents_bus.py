@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 import trio
-from bus_process import AGENTS, HOST, OWN, ROLE, SECRET, agent_bus, bus_process
 
 from atoll.bus import Bus, CallTimeoutError, Message
 from atoll.bus.credentials import Credential, issue
@@ -17,6 +16,7 @@ from atoll.bus.remote import HubAddress, RemoteBus
 from atoll.failures import ForbiddenError, TooLargeError, UnavailableError
 from atoll.world import World, real_world
 from atoll.world.simulated import simulated_world
+from tests.chassis.bus_process import AGENTS, HOST, OWN, ROLE, SECRET, agent_bus, bus_process
 
 OURS = issue(SECRET, ROLE, HOST)
 

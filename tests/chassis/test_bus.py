@@ -7,8 +7,6 @@ from typing import Any
 
 import pytest
 import trio
-from bus_process import AGENTS, OWN, QUEUE_LENGTH_MAX, SECRET, agent_bus, bus_process
-from rabbitmq import IS_INSTALLED, RabbitMQ, rabbitmq
 
 from atoll.bus import Bus, BusSettings, CallTimeoutError, Message, open_bus
 from atoll.bus.hub import Hub
@@ -16,6 +14,8 @@ from atoll.bus.memory import MemoryBus, topic_pattern
 from atoll.bus.remote import HubAddress, RemoteBus
 from atoll.failures import ConflictError, UnavailableError
 from atoll.world import real_world
+from tests.chassis.bus_process import AGENTS, OWN, QUEUE_LENGTH_MAX, SECRET, agent_bus, bus_process
+from tests.chassis.rabbitmq import IS_INSTALLED, RabbitMQ, rabbitmq
 from tests.tiers import needs
 
 PATIENCE_S = 30

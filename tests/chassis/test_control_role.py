@@ -6,7 +6,6 @@ import os
 import signal
 import socket
 import ssl
-import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -19,16 +18,12 @@ from atoll.bus import Message
 from atoll.config import load_config
 from atoll.control.agents import open_agent_bus
 from atoll.world import real_world
-
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from running_cloud import RunningCloud, wait_for
-
+from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
 
-REGISTRY = ("--registry", "library_registry", "--workers", "1")
+REGISTRY = ("--registry", "tests.chassis.library_registry", "--workers", "1")
 MEMORY_MIB_MAX = 160
 TOKEN = json.dumps({"user_id": "u", "project_id": "p", "roles": ["reader", "member"]})
 
@@ -37,7 +32,6 @@ TOKEN = json.dumps({"user_id": "u", "project_id": "p", "roles": ["reader", "memb
 @needs("process")
 def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RunningCloud]:
     """A cloud that has not been started; its processes find the library."""
-    monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parent))
     cloud = RunningCloud(tmp_path / "data")
     yield cloud
     cloud.end()

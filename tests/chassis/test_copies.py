@@ -9,11 +9,11 @@ from threading import Event, Thread
 import pytest
 import trio
 
-from atoll.control.copies.copying import Copying
-from atoll.control.copies.shelf import COPIES, PIECE_SIZE_BYTES, PIECES, Shelf
-from atoll.control.copies.snapshot import fingerprint, take_snapshot
-from atoll.control.copies.thinning import DAY_S, HOUR_S, superfluous
-from atoll.control.home import Home, Homes
+from atoll.control.backups.duty import Copying
+from atoll.control.backups.repository import COPIES, PIECE_SIZE_BYTES, PIECES, Shelf
+from atoll.control.backups.retention import DAY_S, HOUR_S, superfluous
+from atoll.control.backups.snapshot import fingerprint, take_snapshot
+from atoll.control.location import Home, Homes
 from atoll.failures import NotFoundError
 from atoll.object_store import OpenObject, StoredObject
 from atoll.sealer import UnsealError

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 import trio
 import trio.testing
-from library.model import SCHEMA, books, shelves
 from sqlalchemy import Connection, Table, func, insert, select, update
 from sqlalchemy.exc import DBAPIError, IntegrityError
 
@@ -21,6 +20,7 @@ from atoll.sql import (
 )
 from atoll.sql.integrity import is_duplicate, is_reference
 from atoll.world import real_world
+from tests.chassis.library.model import SCHEMA, books, shelves
 
 
 @pytest.fixture

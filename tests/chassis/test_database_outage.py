@@ -4,8 +4,6 @@ from pathlib import Path
 
 import pytest
 import trio
-from asgi_client import ask
-from identity_cloud import QUICK
 
 from atoll.cluster import create_cluster, write_cluster
 from atoll.config import Config
@@ -16,6 +14,8 @@ from atoll.registry import SERVICES, load
 from atoll.roles import RoleContext
 from atoll.sql import DatabaseError
 from atoll.world import real_world
+from tests.chassis.asgi_client import ask
+from tests.identity.identity_cloud import QUICK
 
 PATIENCE_S = 120
 USER = {"id": "nobody", "password": "wrong"}
@@ -38,8 +38,8 @@ async def test_all_services_wait_for_it(tmp_path: Path, monkeypatch: pytest.Monk
             ):
                 await trio.sleep(0.05)
 
-    monkeypatch.setattr("compute.beginning.IMAGE_DEADLINE_S", 0)  # no store will take it
-    monkeypatch.setattr("orchestration.engine.running.LOOK_S", 0.2)
+    monkeypatch.setattr("compute.defaults.first_start.IMAGE_DEADLINE_S", 0)  # no store will take it
+    monkeypatch.setattr("orchestration.engine.runner.LOOK_S", 0.2)
     world, services = real_world(), {name: load(path) for name, (_, path) in SERVICES.items()}
     write_cluster(world.disk, tmp_path, create_cluster(world))
     config = Config().replace("the test", QUICK)

@@ -2,7 +2,6 @@
 
 import json
 import sqlite3
-import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -10,24 +9,27 @@ from typing import Any
 import pytest
 import requests
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from running_cloud import RunningCloud, wait_for
-
-from identity.folder import IdentityFolder
+from identity.roster.folder import IdentityFolder
 from storage.node.running import run_on_cloud
+from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
 
-FLAGS = ("--registry", "beside_identity", "--workers", "1", "--set", "control.listen=127.0.0.1:0")
+FLAGS = (
+    "--registry",
+    "tests.chassis.beside_identity",
+    "--workers",
+    "1",
+    "--set",
+    "control.listen=127.0.0.1:0",
+)
 
 
 @pytest.fixture
 @needs("process")
 def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RunningCloud]:
     """A cloud whose processes find the library."""
-    monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parent))
     cloud = RunningCloud(tmp_path / "data")
     cloud.start(*FLAGS)
     yield cloud

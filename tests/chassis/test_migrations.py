@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from library.model import SCHEMA, books, shelves
 from sqlalchemy import Connection, insert, inspect, text
 
 from atoll.errors import RefusedError
@@ -13,6 +12,7 @@ from atoll.sql.engines import Engines
 from atoll.sql.migration import EMPTY, current_revision, downgrade, upgrade
 from atoll.sql.opening import open_engines
 from atoll.world import real_world
+from tests.chassis.library.model import SCHEMA, books, shelves
 
 
 @pytest.fixture

@@ -5,8 +5,6 @@ from pathlib import Path
 
 import pytest
 import trio
-from library.model import SCHEMA
-from library.service import SHELVES
 from sqlalchemy import Connection
 
 from atoll.bus import Body
@@ -17,6 +15,8 @@ from atoll.outbox import deliver_outbox, send_notifications
 from atoll.reconciler import Duties
 from atoll.sql import Database, DatabaseSettings, notify, open_database
 from atoll.world import real_world
+from tests.chassis.library.model import SCHEMA
+from tests.chassis.library.service import SHELVES
 
 
 class Listener(MemoryBus):

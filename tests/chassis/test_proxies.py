@@ -1,7 +1,6 @@
 """What proxies say of a request counts where they are trusted, and nowhere else."""
 
 import pytest
-from asgi_client import ask
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse
 from starlette.types import Receive, Scope, Send
@@ -10,6 +9,7 @@ from atoll.config import Config
 from atoll.control.proxies import BehindProxies
 from atoll.errors import ConfigError
 from atoll.web.call import origin
+from tests.chassis.asgi_client import ask
 
 PUBLIC = "https://cloud.example.org"
 

@@ -1,9 +1,8 @@
 """The pages and the OpenAPI document that follow from a table of routes."""
 
-from library.api import SERVICE
-
 from atoll.web.openapi import openapi
 from atoll.web.reference import pages, reference
+from tests.chassis.library.api import SERVICE
 
 
 def test_each_operation_has_a_line_with_its_permission() -> None:
@@ -13,7 +12,10 @@ def test_each_operation_has_a_line_with_its_permission() -> None:
         "`library:create_shelf` | member@project |"
     ) in page
     assert page.count("\n| `") == len(SERVICE.routes)
-    assert set(pages({"library": (5999, "library.api:SERVICE")})) == {"library.md", "library.json"}
+    assert set(pages({"library": (5999, "tests.chassis.library.api:SERVICE")})) == {
+        "library.md",
+        "library.json",
+    }
 
 
 def test_the_document_says_what_an_operation_takes() -> None:

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 import trio
-from saga_trial import try_saga
 from sqlalchemy import Connection, update
 
 from atoll.saga import Facts, Saga, Sagas, Step
@@ -14,6 +13,7 @@ from atoll.saga.model import SCHEMA, sagas
 from atoll.saga.running import OngoingError
 from atoll.sql import DatabaseSettings, open_database
 from atoll.world import real_world
+from tests.chassis.saga_trial import try_saga
 
 World = set[str]
 

@@ -4,14 +4,14 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from library.model import SCHEMA
-from library.service import BOOKS, SHELVES
 from sqlalchemy import Connection
 
 from atoll.failures import ConflictError, InvalidError, NotFoundError
 from atoll.listing import Filter, Page
 from atoll.sql import Database, DatabaseSettings, open_database
 from atoll.world import real_world
+from tests.chassis.library.model import SCHEMA
+from tests.chassis.library.service import BOOKS, SHELVES
 
 HISTORY = {"id": "1", "name": "history", "room": 1}
 

@@ -2,14 +2,14 @@
 
 import pytest
 import trio
-from library.model import SCHEMA
-from library.service import SHELVES
 
 from atoll.failures import NotFoundError
 from atoll.sql import DatabaseSettings, open_database
 from atoll.sql.runner import TransactionRunner
 from atoll.sql.transaction import SYSTEM, Caller, Transaction
 from atoll.world import real_world
+from tests.chassis.library.model import SCHEMA
+from tests.chassis.library.service import SHELVES
 
 SHELF = SHELVES.table
 WORLD = real_world()

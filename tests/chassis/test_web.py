@@ -6,9 +6,6 @@ from pathlib import Path
 
 import pytest
 import trio
-from asgi_client import Answer, ask
-from library.api import SERVICE
-from library.service import BOOKS, SHELVES
 
 from atoll.config import Config
 from atoll.control.chassis import open_chassis
@@ -18,6 +15,9 @@ from atoll.data_folder import DataFolder
 from atoll.roles import RoleContext
 from atoll.supervisor.nodes import NodeAddresses, write_nodes
 from atoll.world import real_world
+from tests.chassis.asgi_client import Answer, ask
+from tests.chassis.library.api import SERVICE
+from tests.chassis.library.service import BOOKS, SHELVES
 
 Ask = Callable[..., Awaitable[Answer]]
 

@@ -14,13 +14,13 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TypeAlias
 
-from clients import CLIENTS
+from tests.clients.clients import CLIENTS
 
 Row: TypeAlias = Mapping[str, str]
 """What became of a feature with a version of a client: client, version, feature, outcome; door."""
 
 ROOT = Path(__file__).parents[2]
-PAGES = {door: ROOT / "docs" / f"{door}.md" for door in ("s3", "swift")}
+PAGES = {door: ROOT / "docs/reference" / f"{door}.md" for door in ("s3", "swift")}
 """The page of each door; the tests of its clients lie in a folder of the same name."""
 RESULTS = ROOT / "build" / "client_results.json"
 BEGIN, END = "<!-- clients: begin -->\n", "<!-- clients: end -->\n"

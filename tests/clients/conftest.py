@@ -9,17 +9,13 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from clients import CLIENTS, FEATURES, ROOT
-from running_cloud import RunningCloud
-
+from tests.clients.clients import CLIENTS, FEATURES, ROOT
+from tests.cloud.running_cloud import RunningCloud
 from tests.tiers import needs
 
 RESULTS_VARIABLE = "ATOLL_CLIENT_RESULTS"

@@ -7,8 +7,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from client_table import BEGIN, END, PAGES, Row, merge, passes, render, rows_of
-from clients import CLIENTS
+
+from tests.clients.client_table import BEGIN, END, PAGES, Row, merge, passes, render, rows_of
+from tests.clients.clients import CLIENTS
 
 HERE = Path(__file__).parent
 ADVICE = "run tests/clients, then `make docs`; take out by hand what no test claims any more"

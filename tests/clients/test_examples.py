@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from clients import ROOT
-from running_cloud import RunningCloud
 
+from tests.clients.clients import ROOT
+from tests.cloud.running_cloud import RunningCloud
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

@@ -1,15 +1,12 @@
 """Fixtures of the tests against real clouds."""
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from running_cloud import RunningCloud
 
+from tests.cloud.running_cloud import RunningCloud
 from tests.tiers import needs
-
-sys.path.append(str(Path(__file__).parents[1] / "storage" / "device"))  # for lmdb_pages
 
 LONG = "a folder whose path is longer than what the kernel takes as the address of a Unix socket"
 

@@ -7,8 +7,8 @@ import time
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from running_cloud import RunningCloud
-from swift_client import Answer, Broken, Login, SwiftClient
+from tests.cloud.running_cloud import RunningCloud
+from tests.cloud.swift_client import Answer, Broken, Login, SwiftClient
 
 SIZES_BYTES = (0, 1, 100, 5_000, 16_384, 16_385, 65_536, 200_000, 1_048_577, 3_000_000)
 SIZE_WEIGHTS = (4, 4, 30, 30, 5, 5, 5, 8, 4, 3)

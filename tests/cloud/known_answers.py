@@ -4,8 +4,8 @@ import random
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from running_cloud import RunningCloud
-from swift_client import Answer, Broken, Login, SwiftClient
+from tests.cloud.running_cloud import RunningCloud
+from tests.cloud.swift_client import Answer, Broken, Login, SwiftClient
 
 OBJECTS = 150
 _CONTAINERS = ("one", "two", "three")

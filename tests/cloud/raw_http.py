@@ -3,7 +3,7 @@
 import socket
 import struct
 
-from running_cloud import RunningCloud
+from tests.cloud.running_cloud import RunningCloud
 
 SILENCE_S = 20.0
 

@@ -15,8 +15,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import trio
-from shared_forks import WITH_FORKS, forks
-from told_secrets import secrets_in, told_secrets
 
 from atoll.compiled import INTERPRETED
 from atoll.data_folder import DataFolder
@@ -24,6 +22,8 @@ from atoll.supervisor.answer import ask
 from atoll.supervisor.lock import holder
 from atoll.world import real_world
 from storage.data_folder import StorageFolder
+from tests.cloud.shared_forks import WITH_FORKS, forks
+from tests.cloud.told_secrets import secrets_in, told_secrets
 from tests.schedule import wait_for_compiler
 
 ATOLL = [sys.executable, "-c", "from atoll.cli import main; main()"]

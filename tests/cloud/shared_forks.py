@@ -29,7 +29,7 @@ main()
 _FORKS = """
 import sys
 from atoll.supervisor.forks import main
-import identity.api.service, identity.follower
+import identity.declaration, identity.roster.follower
 main("atoll.registry", int(sys.argv[1]), "large-pages")
 """
 WITH_FORKS = [sys.executable, "-c", _PROGRAM]

@@ -5,7 +5,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 import trio
-from running_cloud import RunningCloud
 
 from atoll.world import World, real_world
 from storage.auditor.auditor import Auditor, AuditReport
@@ -17,6 +16,7 @@ from storage.model.object import TABLE, ObjectRecord, Where
 from storage.model.seal import unpack
 from storage.model.versions import decode_entry
 from storage.writer.leftovers import Leftovers
+from tests.cloud.running_cloud import RunningCloud
 
 
 @dataclass

@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
-from running_cloud import RunningCloud
+from tests.cloud.running_cloud import RunningCloud
 
 TIMEOUT_S = 60.0
 

@@ -6,7 +6,8 @@ from typing import Any
 import boto3
 import pytest
 from botocore.config import Config
-from running_cloud import RunningCloud, wait_for
+
+from tests.cloud.running_cloud import RunningCloud, wait_for
 
 pytestmark = pytest.mark.slow
 

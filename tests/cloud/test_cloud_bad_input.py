@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 import pytest
-from raw_http import RawConnection, exchange
-from running_cloud import RunningCloud, wait_for
-from stopped_device import stopped_device
-from swift_client import Login, SwiftClient, log_in
 
+from tests.cloud.raw_http import RawConnection, exchange
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.stopped_device import stopped_device
+from tests.cloud.swift_client import Login, SwiftClient, log_in
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from running_cloud import RunningCloud
-from swift_client import SwiftClient, log_in
+
+from tests.cloud.running_cloud import RunningCloud
+from tests.cloud.swift_client import SwiftClient, log_in
 
 pytestmark = pytest.mark.slow
 

@@ -9,8 +9,9 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from running_cloud import RunningCloud, wait_for
-from swift_client import SwiftClient
+
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.swift_client import SwiftClient
 
 pytestmark = pytest.mark.slow
 

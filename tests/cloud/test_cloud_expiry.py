@@ -4,9 +4,10 @@ import time
 from functools import partial
 
 import pytest
-from running_cloud import RunningCloud, wait_for
-from stopped_device import stopped_device
-from swift_client import SwiftClient
+
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.stopped_device import stopped_device
+from tests.cloud.swift_client import SwiftClient
 
 pytestmark = pytest.mark.slow
 

@@ -8,9 +8,10 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from running_cloud import RunningCloud
-from stopped_device import stopped_device
-from swift_client import SwiftClient
+
+from tests.cloud.running_cloud import RunningCloud
+from tests.cloud.stopped_device import stopped_device
+from tests.cloud.swift_client import SwiftClient
 
 pytestmark = pytest.mark.slow
 

@@ -7,9 +7,10 @@ of its time. Compiled code makes cycles of its own, so this needs a real cloud.
 import re
 
 import pytest
-from running_cloud import RunningCloud, wait_for
-from swift_client import Login, SwiftClient
-from test_cloud_s3 import s3_client
+
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.swift_client import Login, SwiftClient
+from tests.cloud.test_cloud_s3 import s3_client
 
 pytestmark = pytest.mark.slow
 

@@ -9,11 +9,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from known_answers import answers, fill
-from lmdb_pages import PAGE_SIZE_BYTES, Part, regions
-from running_cloud import STORE, RunningCloud, wait_for
-from stopped_device import stopped_device
-from swift_client import Answer, Login, SwiftClient, log_in
+
+from tests.cloud.known_answers import answers, fill
+from tests.cloud.running_cloud import STORE, RunningCloud, wait_for
+from tests.cloud.stopped_device import stopped_device
+from tests.cloud.swift_client import Answer, Login, SwiftClient, log_in
+from tests.storage.device.lmdb_pages import PAGE_SIZE_BYTES, Part, regions
 
 pytestmark = pytest.mark.slow
 

@@ -8,10 +8,11 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 
 import pytest
-from journal import Version, Writer
-from running_cloud import RunningCloud, wait_for
-from stopped_device import stopped_device
-from swift_client import Broken, SwiftClient, log_in
+
+from tests.cloud.journal import Version, Writer
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.stopped_device import stopped_device
+from tests.cloud.swift_client import Broken, SwiftClient, log_in
 
 pytestmark = pytest.mark.slow
 

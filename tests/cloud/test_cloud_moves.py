@@ -4,9 +4,9 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from running_cloud import RunningCloud
-from swift_client import SwiftClient
 
+from tests.cloud.running_cloud import RunningCloud
+from tests.cloud.swift_client import SwiftClient
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

@@ -5,8 +5,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from running_cloud import RunningCloud, wait_for
-from swift_client import Broken, SwiftClient
+
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.swift_client import Broken, SwiftClient
 
 pytestmark = pytest.mark.slow
 

@@ -7,8 +7,9 @@ from contextlib import contextmanager
 from subprocess import run
 
 import pytest
-from swift_client import SwiftClient
-from volume_commands import qemu_io, volume
+
+from tests.cloud.swift_client import SwiftClient
+from tests.cloud.volume_commands import qemu_io, volume
 
 pytestmark = [pytest.mark.long, pytest.mark.root]
 

@@ -1,8 +1,9 @@
 """Workers share a quota: each gives back what it took and did not spend."""
 
 import pytest
-from running_cloud import RunningCloud
-from swift_client import SwiftClient, log_in
+
+from tests.cloud.running_cloud import RunningCloud
+from tests.cloud.swift_client import SwiftClient, log_in
 
 pytestmark = pytest.mark.slow
 ROUNDS, OBJECTS = 4, 3

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 import trustme
-from running_cloud import RunningCloud, wait_for
-from swift_client import Broken, Login, SwiftClient, log_in
+
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.swift_client import Broken, Login, SwiftClient, log_in
 
 pytestmark = pytest.mark.slow
 

@@ -9,8 +9,8 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
-from running_cloud import RunningCloud, wait_for
 
+from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

@@ -8,8 +8,9 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from running_cloud import RunningCloud
-from swift_client import SwiftClient
+
+from tests.cloud.running_cloud import RunningCloud
+from tests.cloud.swift_client import SwiftClient
 
 pytestmark = pytest.mark.slow
 

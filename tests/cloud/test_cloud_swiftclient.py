@@ -12,8 +12,9 @@ from io import BytesIO
 from pathlib import Path
 
 import pytest
-from running_cloud import RunningCloud
 from swiftclient.client import ClientException, Connection
+
+from tests.cloud.running_cloud import RunningCloud
 
 pytestmark = pytest.mark.slow
 

@@ -6,9 +6,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from running_cloud import RunningCloud, wait_for
-from swift_client import SwiftClient
 
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.swift_client import SwiftClient
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

@@ -3,11 +3,11 @@
 from pathlib import Path
 
 import pytest
-from told_secrets import secrets_in, secrets_of, told_secrets
 
 from atoll.cluster import create_cluster, write_cluster
 from atoll.world import real_world
-from identity.tokens.sealing import TOKEN_PREFIX
+from identity.tokens.encryption import TOKEN_PREFIX
+from tests.cloud.told_secrets import secrets_in, secrets_of, told_secrets
 
 
 def test_secrets_are_found(tmp_path: Path) -> None:

@@ -14,9 +14,6 @@ from pathlib import Path
 import pytest
 import trio
 from blake3 import blake3
-from running_cloud import ATOLL, RunningCloud, wait_for
-from swift_client import SwiftClient, log_in
-from volume_commands import ask, is_refused, options, qemu_io, run, volume
 
 from atoll.world import real_world
 from storage.node.running import read_config
@@ -27,6 +24,9 @@ from storage.volume.errors import VolumeError
 from storage.volume.images import HEAD_BYTES, judge
 from storage.volume.model import SCRATCH_POOL, Origin
 from storage.volume.printing import attach_lines
+from tests.cloud.running_cloud import ATOLL, RunningCloud, wait_for
+from tests.cloud.swift_client import SwiftClient, log_in
+from tests.cloud.volume_commands import ask, is_refused, options, qemu_io, run, volume
 
 MIB = 2**20
 

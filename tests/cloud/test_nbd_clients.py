@@ -7,12 +7,12 @@ from urllib.parse import urlsplit
 from uuid import uuid4
 
 import pytest
-from guest_kernel import ENVIRONMENT, run_in_guest
-from running_cloud import RunningCloud
-from volume_commands import ask, qemu_io, run
 
 from storage.volume.model import AttachmentInfo
 from storage.volume.printing import attach_lines
+from tests.cloud.guest_kernel import ENVIRONMENT, run_in_guest
+from tests.cloud.running_cloud import RunningCloud
+from tests.cloud.volume_commands import ask, qemu_io, run
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

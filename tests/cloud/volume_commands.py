@@ -12,10 +12,10 @@ from typing import Any, TypeVar
 from urllib.parse import parse_qs, urlsplit
 
 import trio
-from running_cloud import RunningCloud, wait_for
 
 from atoll.world import real_world
 from storage.volume.client import VolumeClient
+from tests.cloud.running_cloud import RunningCloud, wait_for
 
 T = TypeVar("T")
 

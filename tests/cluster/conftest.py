@@ -1,15 +1,10 @@
 """One cluster of four nodes that as many tests as possible share."""
 
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from running_cluster import RunningCluster
-
+from tests.cluster.running_cluster import RunningCluster
 from tests.tiers import needs
 
 

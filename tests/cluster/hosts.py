@@ -10,13 +10,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from running_cloud import RunningCloud
-
 from atoll.config import Config
 from atoll.data_folder import DataFolder
 from atoll.supervisor.nodes import NodeAddresses, write_nodes
 from atoll.world import real_world
 from storage.processes.local_cluster import prepare
+from tests.cloud.running_cloud import RunningCloud
 
 HOSTS = 4
 RPC_PORT = 7000

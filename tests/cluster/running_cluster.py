@@ -12,8 +12,9 @@ from typing import Any
 
 import boto3
 import botocore.config
-from faulty_disk import FaultyDisk
-from running_cloud import RunningCloud, wait_for
+
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cluster.faulty_disk import FaultyDisk
 
 NODES = 4
 DEVICES = 8

@@ -7,10 +7,11 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from subprocess import CompletedProcess
 
 import pytest
-from running_cloud import wait_for
-from running_cluster import COLD, RunningCluster, RunningNode
-from swift_client import SwiftClient
-from writing import writing
+
+from tests.cloud.running_cloud import wait_for
+from tests.cloud.swift_client import SwiftClient
+from tests.cluster.running_cluster import COLD, RunningCluster, RunningNode
+from tests.cluster.writing import writing
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 

@@ -7,9 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from running_cloud import wait_for
-from running_cluster import RunningCluster
-from swift_client import SwiftClient, log_in
+
+from tests.cloud.running_cloud import wait_for
+from tests.cloud.swift_client import SwiftClient, log_in
+from tests.cluster.running_cluster import RunningCluster
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 

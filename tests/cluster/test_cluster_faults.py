@@ -5,9 +5,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from faulty_disk import FaultyDisk
-from running_cluster import RunningCluster
-from writing import HICCUP_S_MAX, PATIENCE_S, writing
+
+from tests.cluster.faulty_disk import FaultyDisk
+from tests.cluster.running_cluster import RunningCluster
+from tests.cluster.writing import HICCUP_S_MAX, PATIENCE_S, writing
 
 pytestmark = [pytest.mark.long, pytest.mark.slow, pytest.mark.root]
 

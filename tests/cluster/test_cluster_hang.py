@@ -4,11 +4,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from faulty_disk import FaultyDisk
-from journal import Writer
-from running_cloud import RunningCloud, wait_for
-from swift_client import SwiftClient, log_in
-from writing import HICCUP_S_MAX, PATIENCE_S
+
+from tests.cloud.journal import Writer
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.swift_client import SwiftClient, log_in
+from tests.cluster.faulty_disk import FaultyDisk
+from tests.cluster.writing import HICCUP_S_MAX, PATIENCE_S
 
 pytestmark = [pytest.mark.long, pytest.mark.slow, pytest.mark.root]
 

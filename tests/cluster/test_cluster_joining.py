@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 import trustme
-from running_cloud import RunningCloud, wait_for
-from swift_client import SwiftClient, log_in
 
 from atoll.cluster import create_cluster
 from atoll.world import real_world
 from storage.node.founding import join_token
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.swift_client import SwiftClient, log_in
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

@@ -5,8 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from botocore.exceptions import ClientError
-from running_cloud import wait_for
-from running_cluster import RunningCluster, RunningNode
+
+from tests.cloud.running_cloud import wait_for
+from tests.cluster.running_cluster import RunningCluster, RunningNode
 
 pytestmark = pytest.mark.slow
 

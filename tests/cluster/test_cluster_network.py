@@ -5,8 +5,9 @@ import shutil
 from collections.abc import Iterator
 
 import pytest
-from hosts import Host, hosts, start
-from writing import HICCUP_S_MAX, writing
+
+from tests.cluster.hosts import Host, hosts, start
+from tests.cluster.writing import HICCUP_S_MAX, writing
 
 pytestmark = [pytest.mark.slow, pytest.mark.root]
 

@@ -4,9 +4,10 @@ import random
 import shutil
 
 import pytest
-from running_cloud import wait_for
-from running_cluster import RunningCluster, RunningNode
-from writing import HICCUP_S_MAX, PATIENCE_S, writing
+
+from tests.cloud.running_cloud import wait_for
+from tests.cluster.running_cluster import RunningCluster, RunningNode
+from tests.cluster.writing import HICCUP_S_MAX, PATIENCE_S, writing
 
 pytestmark = pytest.mark.slow
 

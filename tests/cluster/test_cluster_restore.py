@@ -11,10 +11,10 @@ from itertools import count
 from urllib.parse import urlsplit
 
 import pytest
-from running_cloud import RunningCloud, wait_for
-from test_cluster_joining import FLAGS, PATIENCE_S, free_address
 
 from atoll.control.cli import TIME
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cluster.test_cluster_joining import FLAGS, PATIENCE_S, free_address
 
 pytestmark = pytest.mark.long
 

@@ -3,11 +3,12 @@
 from pathlib import Path
 
 import pytest
-from journal import Writer
-from running_cloud import ATOLL, wait_for
-from swift_client import SwiftClient, log_in
-from test_cluster_joining import FLAGS, PATIENCE_S, free_address, nodes  # noqa: F401
-from writing import Writing
+
+from tests.cloud.journal import Writer
+from tests.cloud.running_cloud import ATOLL, wait_for
+from tests.cloud.swift_client import SwiftClient, log_in
+from tests.cluster.test_cluster_joining import FLAGS, PATIENCE_S, free_address, nodes  # noqa: F401
+from tests.cluster.writing import Writing
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 

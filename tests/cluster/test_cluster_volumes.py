@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from running_cloud import wait_for
-from running_cluster import RunningCluster, RunningNode
-from volume_commands import ask, is_refused, qemu_io, volume, writing_guest
 
 from storage.volume.model import Mode
+from tests.cloud.running_cloud import wait_for
+from tests.cloud.volume_commands import ask, is_refused, qemu_io, volume, writing_guest
+from tests.cluster.running_cluster import RunningCluster, RunningNode
 
 
 def attach(node: RunningNode, name: str, mode: Mode = Mode.ALONE) -> str:

@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from faulty_disk import FaultyDisk
-from running_cloud import RunningCloud, wait_for
-from volume_commands import ask, qemu_io, writing_guest
 
 from storage.volume.segments.layout import Layout
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.volume_commands import ask, qemu_io, writing_guest
+from tests.cluster.faulty_disk import FaultyDisk
 
 pytestmark = pytest.mark.long
 

@@ -5,10 +5,10 @@ import signal
 import subprocess
 
 import pytest
-from running_cloud import RunningCloud, wait_for
-from volume_commands import ask, qemu_io
 
 from storage.volume.model import Mode
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.volume_commands import ask, qemu_io
 
 BLOCKS = 6000
 

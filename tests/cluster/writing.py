@@ -4,10 +4,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from journal import Writer
-from running_cloud import RunningCloud, wait_for
-from running_cluster import COLD
-from swift_client import SwiftClient, log_in
+from tests.cloud.journal import Writer
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.swift_client import SwiftClient, log_in
+from tests.cluster.running_cluster import COLD
 
 PATIENCE_S = 120
 HICCUP_S_MAX = 15.0

@@ -14,8 +14,9 @@ from urllib.parse import urlsplit
 
 import pytest
 import trustme
-from real_user import until
-from rigs import LibvirtRig, QemuRig
+
+from tests.compute.real_user import until
+from tests.compute.rigs import LibvirtRig, QemuRig
 
 VCSIM = Path(__file__).parents[2] / "build" / "vcsim" / "vcsim"
 _IP = """#!/bin/sh

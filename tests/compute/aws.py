@@ -11,31 +11,32 @@ from typing import Any
 import boto3
 import pytest
 import trio
-from asgi_client import ask
 from botocore.awsrequest import AWSResponse
 from botocore.config import Config as BotoConfig
 from botocore.exceptions import ClientError
-from identity_cloud import IdentityCloud, Person, accounts_of, open_cloud
-from nova import no_tap
 from sqlalchemy import select
 
 from atoll.cluster import read_cluster
 from atoll.control.gateway import Gateway
 from atoll.object_store import Account
+from atoll.sql.transaction import SYSTEM
 from atoll.world import real_world
 from compute.agent.agent import Agent
-from compute.agent.following import Following
-from compute.api.declaration import SERVICE as COMPUTE
-from compute.driver.simulated import SimulatedDriver
-from compute.ec2.service import SERVICE as EC2
+from compute.agent.sync import Following
+from compute.declaration import SERVICE as COMPUTE
+from compute.ec2.declaration import SERVICE as EC2
 from image.api import SERVICE as IMAGE
-from net.api.service import SERVICE as NETWORK
-from net.service.net import Net
+from net.declaration import SERVICE as NETWORK
+from net.facade import Net
+from tests.chassis.asgi_client import ask
+from tests.compute.nova import no_tap
+from tests.compute.simulated_driver import SimulatedDriver
+from tests.identity.identity_cloud import IdentityCloud, Person, accounts_of, open_cloud
+from tests.volume.simulated_driver import SimulatedDriver as SimulatedDisks
 from volume.agent.agent import Agent as VolumeAgent
-from volume.api.service import SERVICE as VOLUME
-from volume.driver.simulated import SimulatedDriver as SimulatedDisks
+from volume.declaration import SERVICE as VOLUME
 from volume.model import hosts
-from volume.service.work import ITSELF, Work
+from volume.service.transaction import Transaction
 
 HOST = "host1"
 PATIENCE_S = 60
@@ -210,7 +211,7 @@ async def aws_cloud(
         )
         nursery.start_soon(keeper.run)
         with trio.fail_after(PATIENCE_S):
-            while not await cloud.apps["volume"].state.read(ITSELF, has_hosts):
+            while not await cloud.apps["volume"].state.read(SYSTEM, has_hosts):
                 await trio.sleep(0.02)
         made = AwsCloud(cloud, Gateway(cloud.apps, {}), *(None,) * 3, disks)  # type: ignore[arg-type]
         made.bucket = accounts_of(cloud.engine).project("demo")
@@ -220,9 +221,9 @@ async def aws_cloud(
         nursery.cancel_scope.cancel()
 
 
-def has_hosts(work: Work) -> bool:
+def has_hosts(tx: Transaction) -> bool:
     """Return whether the volume service has heard of a host."""
-    return work.row(select(hosts)) is not None
+    return tx.row(select(hosts)) is not None
 
 
 async def upload_image(cloud: AwsCloud, name: str) -> None:

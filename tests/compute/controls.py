@@ -7,20 +7,20 @@ from dataclasses import replace
 from pathlib import Path
 
 import trio
-from rigs import CLOUD, Tap
 
 from atoll.bus import Message
 from atoll.bus.memory import MemoryBus
 from atoll.failures import UnavailableError
 from atoll.world import World
 from compute.agent.agent import Agent
-from compute.agent.door import Door
-from compute.agent.following import Following
+from compute.agent.listener import Door
 from compute.agent.steps import TakeTap
+from compute.agent.sync import Following
 from compute.driver.interface import Driver, Phase
-from compute.report import Report
-from compute.report import parse as parse_report
-from compute.wanted import CHANGED, CONTROL, Document, Guest, dump
+from compute.protocol.desired_state import CHANGED, CONTROL, Document, Guest, dump
+from compute.protocol.reports import Report
+from compute.protocol.reports import parse as parse_report
+from tests.compute.rigs import CLOUD, Tap
 
 HOST = "host1"
 

@@ -9,13 +9,13 @@ from typing import Any
 import trio
 
 from atoll.failures import ConflictError, InvalidError, NotFoundError, UnavailableError
-from compute.networks import Address, Asked, Interfaces, Owner, Port
-from compute.volumes import Attachment, Image, NewImage, Source
+from compute.clients.networks import Address, Asked, Interfaces, Owner, Port
+from compute.clients.volumes import Attachment, Image, NewImage, Source
 
 
 @dataclass(frozen=True)
 class Volume:
-    """As much of `volume.volumes.Volume` as servers read."""
+    """As much of `volume.facade.Volume` as servers read."""
 
     id: str
     status: str
@@ -311,7 +311,7 @@ class Wires:
 
 
 class Networks:
-    """The network of some wires, as `compute.networks.Networks` asks for it."""
+    """The network of some wires, as `compute.clients.networks.Networks` asks for it."""
 
     def __init__(self, wires: Wires) -> None:
         self.check, self.plug, self.unplug = wires.check, wires.plug, wires.unplug

@@ -9,9 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import trio
-from asgi_client import Answer, ask
-from neighbours import Images, Networks, Shelf, Wires
-from rigs import Tap
 from starlette.requests import Request
 
 from atoll.bus import Bus
@@ -24,12 +21,15 @@ from atoll.policy import Caller
 from atoll.roles import RoleContext
 from atoll.world import World, real_world
 from compute.agent.agent import Agent
-from compute.agent.door import Door
-from compute.agent.following import Following
+from compute.agent.listener import Door
+from compute.agent.sync import Following
 from compute.api.service import service
 from compute.driver.interface import Driver
-from compute.driver.simulated import SimulatedDriver
-from compute.service.compute import Compute, Neighbours
+from compute.facade import Compute, Neighbours
+from tests.chassis.asgi_client import Answer, ask
+from tests.compute.neighbours import Images, Networks, Shelf, Wires
+from tests.compute.rigs import Tap
+from tests.compute.simulated_driver import SimulatedDriver
 
 PATIENCE_S = 60
 

@@ -7,11 +7,11 @@ import sys
 from pathlib import Path
 
 import trio
-from rigs import CLOUD, guest
 
 from atoll.world import real_world
 from compute.driver.qemu import open_qemu
 from compute.settings import ComputeSettings
+from tests.compute.rigs import CLOUD, guest
 
 
 async def main(folder: Path) -> None:

@@ -8,11 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from running_cloud import RunningCloud, wait_for
-
-from compute.names import FIRST_FLAVOR, FIRST_IMAGE, FIRST_KEY_PAIR, ssh_config
-from identity.folder import IdentityFolder
-from net.names import FIRST_PORT
+from compute.defaults.names import FIRST_FLAVOR, FIRST_IMAGE, FIRST_KEY_PAIR, ssh_config
+from identity.roster.folder import IdentityFolder
+from net.defaults.names import FIRST_PORT
+from tests.cloud.running_cloud import RunningCloud, wait_for
 
 PATIENCE_S = 240
 FLAGS = (

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from compute.names import FIRST_FLAVOR, FIRST_IMAGE, FIRST_KEY_PAIR, ssh_config
-from identity.folder import IdentityFolder
-from net.names import FIRST_PORT
+from compute.defaults.names import FIRST_FLAVOR, FIRST_IMAGE, FIRST_KEY_PAIR, ssh_config
+from identity.roster.folder import IdentityFolder
+from net.defaults.names import FIRST_PORT
 
 PATIENCE_S = 300
 NOVA, NEUTRON, GLANCE = "/compute/v2.1", "/network/v2.0", "/image/v2"

@@ -16,14 +16,14 @@ from pathlib import Path
 from typing import Protocol
 
 import trio
-from exports import Export
 
 from atoll.world import real_world
-from compute.driver.choosing import find_driver
 from compute.driver.interface import Driver
-from compute.driver.simulated import SimulatedDriver
+from compute.driver.loader import find_driver
+from compute.protocol.desired_state import Disk, Guest, Power
 from compute.settings import ComputeSettings
-from compute.wanted import Disk, Guest, Power
+from tests.compute.exports import Export
+from tests.compute.simulated_driver import SimulatedDriver
 
 CLOUD = "c" * 32
 PATIENCE_S = 200
@@ -55,7 +55,7 @@ exit
 
 @dataclass(frozen=True)
 class Tap:
-    """A tap that leads nowhere; see `net.taps.Tap`."""
+    """A tap that leads nowhere; see `net.protocol.taps.Tap`."""
 
     fd: int
     mac: str = "02:00:00:00:00:01"

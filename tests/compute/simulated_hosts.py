@@ -8,7 +8,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
 
 import trio
 
@@ -25,12 +24,10 @@ BOOTSTRAP = tuple(
 @contextmanager
 def simulated_cloud(data: Path, *flags: str) -> Iterator[Any]:
     """Have such a cloud running."""
-    from real_cloud import FLAGS
-    from running_cloud import RunningCloud
+    from tests.cloud.running_cloud import RunningCloud
+    from tests.compute.real_cloud import FLAGS
 
-    here = Path(__file__).parent
-    with patch.dict(os.environ, PYTHONPATH=f"{here}{os.pathsep}{here.with_name('chassis')}"):
-        cloud = RunningCloud(data)
+    cloud = RunningCloud(data)
     try:
         cloud.start(*FLAGS, *flags, "--registry", __name__)
         yield cloud
@@ -40,7 +37,7 @@ def simulated_cloud(data: Path, *flags: str) -> Iterator[Any]:
 
 async def main(context: Any) -> None:
     """Be the control process, with the hosts inside."""
-    from compute.api import declaration
+    from compute import declaration
 
     declaration.SERVICE = replace(
         declaration.SERVICE, open=partial(with_hosts, declaration.SERVICE.open)
@@ -50,14 +47,13 @@ async def main(context: Any) -> None:
 
 @asynccontextmanager
 async def with_hosts(open_compute: Any, context: Any) -> AsyncIterator[Any]:
-    from nova import no_tap
-
     from compute.agent.agent import Agent
-    from compute.agent.door import Door
-    from compute.agent.following import Following
-    from compute.driver.simulated import SimulatedDriver
+    from compute.agent.listener import Door
+    from compute.agent.sync import Following
+    from tests.compute.nova import no_tap
+    from tests.compute.simulated_driver import SimulatedDriver
+    from tests.volume.simulated_driver import SimulatedDriver as SimulatedDisks
     from volume.agent.agent import Agent as VolumeAgent
-    from volume.driver.simulated import SimulatedDriver as SimulatedDisks
 
     data, world, bus, disks = context.data, context.world, context.bus, SimulatedDisks()
     if (stored := data / "simulated-disks.json").exists():  # in a released version's folder

@@ -8,7 +8,6 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-sys.path.append(str(ROOT))
 CGROUPS = runpy.run_path(str(ROOT / "compute/driver/qemu/cgroups.py"))  # its package needs trio
 STARTS = Path("/tmp/starts")
 

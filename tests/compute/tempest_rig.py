@@ -13,13 +13,12 @@ from configparser import ConfigParser
 from pathlib import Path
 from typing import Any
 
-from real_cloud import CLIENTS
-from real_user import GLANCE, NEUTRON, User
-from running_cloud import RunningCloud
-
 from compute.api.versions import MICROVERSIONS
-from compute.names import FIRST_IMAGE
-from net.names import PUBLIC
+from compute.defaults.names import FIRST_IMAGE
+from net.defaults.names import PUBLIC
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import CLIENTS
+from tests.compute.real_user import GLANCE, NEUTRON, User
 from volume.api.versions import MICROVERSIONS as OF_VOLUMES
 
 Configuration = dict[str, dict[str, Any]]

@@ -9,9 +9,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from adapted_rigs import VsphereRig
 from lxml import etree
-from rigs import CLOUD, PATIENCE_S, SimulatedRig, guest, new_id
 
 from atoll.errors import OperatorError
 from atoll.world import real_world
@@ -19,6 +17,8 @@ from compute.driver.adapted.adapters import Adapters, link_of
 from compute.driver.adapted.hypervisor import Bridged
 from compute.driver.interface import DriverError, Phase
 from compute.driver.qemu.folder import GuestFolder
+from tests.compute.adapted_rigs import VsphereRig
+from tests.compute.rigs import CLOUD, PATIENCE_S, SimulatedRig, guest, new_id
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 EXPERIMENTAL = 0x88B5  # a type of frames that nobody else sends

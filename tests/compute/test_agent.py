@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 import trio
-from controls import Control, agent
-from rigs import CLOUD, guest, new_id
 
 from atoll.agent import liveness
 from atoll.world import World, real_world
 from compute.agent.shutdown import shut_down
 from compute.agent.steps import STARTS_AT_ONCE
 from compute.driver.interface import Phase
-from compute.driver.simulated import SimulatedDriver
-from compute.wanted import Disk, Guest, Power
+from compute.protocol.desired_state import Disk, Guest, Power
+from tests.compute.controls import Control, agent
+from tests.compute.rigs import CLOUD, guest, new_id
+from tests.compute.simulated_driver import SimulatedDriver
 
 
 @pytest.fixture

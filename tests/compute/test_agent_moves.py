@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 import trio
-from controls import Control, agent
-from rigs import guest, new_id
 
 from atoll.world import real_world
 from compute.agent.agent import Agent
-from compute.agent.door import Door
+from compute.agent.listener import Door
 from compute.driver.interface import Phase
-from compute.driver.simulated import SimulatedDriver
-from compute.wanted import Disk, Guest, Migration
+from compute.protocol.desired_state import Disk, Guest, Migration
+from tests.compute.controls import Control, agent
+from tests.compute.rigs import guest, new_id
+from tests.compute.simulated_driver import SimulatedDriver
 
 pytestmark = pytest.mark.slow
 DISK = Disk(id=new_id(), uri="nbd+unix:///root?socket=/none")

@@ -4,7 +4,6 @@ import hashlib
 import json
 import os
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,11 +11,9 @@ from urllib.request import Request, urlopen
 
 import boto3
 import pytest
-from bundler import MANIFEST, bundle
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from running_cloud import RunningCloud, wait_for
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.compute.bundler import MANIFEST, bundle
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 

@@ -1,18 +1,15 @@
 """What a real guest sees when its server is suspended, grown and rescued."""
 
 import json
-import sys
 from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from real_cloud import FLAGS, end, is_over, process_of
-from real_user import BOOT, NOVA, User, until
-from running_cloud import RunningCloud
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import FLAGS, end, is_over, process_of
+from tests.compute.real_user import BOOT, NOVA, User, until
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 SAME_ADDRESS = ("--set", "control.listen=127.0.0.1:5000")

@@ -3,7 +3,6 @@
 import os
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
@@ -11,11 +10,9 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright.sync_api import Page, expect, sync_playwright
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from real_cloud import FLAGS, end
-from real_user import PATIENCE_S, User, until
-from running_cloud import RunningCloud
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import FLAGS, end
+from tests.compute.real_user import PATIENCE_S, User, until
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 PATIENCE_MS = 1000 * PATIENCE_S

@@ -3,7 +3,6 @@
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -11,13 +10,11 @@ from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from postgresql import postgresql
-from rabbitmq import rabbitmq
-from real_cloud import FLAGS, OURS, Client, end, is_over, processes
-from real_user import User, until
-from running_cloud import RunningCloud, wait_for
+from tests.chassis.postgresql import postgresql
+from tests.chassis.rabbitmq import rabbitmq
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.compute.real_cloud import FLAGS, OURS, Client, end, is_over, processes
+from tests.compute.real_user import User, until
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

@@ -3,24 +3,30 @@
 import os
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from real_cloud import is_over, process_of
-from real_user import BOOT, COUNT, GLANCE, NEUTRON, NOVA, PATIENCE_S, RECOUNT, User, until
-from two_hosts import TwoHosts, two_hosts
-
 from atoll.supervisor.lock import holder
 from atoll.world import real_world
 from compute.agent.lease import Lease
-from compute.agent.place import guests_folder, watchdog_lock
-from compute.wanted import FENCE_S
+from compute.agent.paths import guests_folder, watchdog_lock
+from compute.protocol.desired_state import FENCE_S
+from tests.compute.real_cloud import is_over, process_of
+from tests.compute.real_user import (
+    BOOT,
+    COUNT,
+    GLANCE,
+    NEUTRON,
+    NOVA,
+    PATIENCE_S,
+    RECOUNT,
+    User,
+    until,
+)
+from tests.compute.two_hosts import TwoHosts, two_hosts
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

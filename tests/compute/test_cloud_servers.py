@@ -4,7 +4,6 @@ import os
 import re
 import signal
 import socket
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -13,10 +12,8 @@ import pytest
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import Message, Request
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from real_cloud import FLAGS, PATIENCE_S, Client, end, is_over, process_of
-from running_cloud import RunningCloud, wait_for
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.compute.real_cloud import FLAGS, PATIENCE_S, Client, end, is_over, process_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 

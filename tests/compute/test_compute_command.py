@@ -1,14 +1,11 @@
 """`atoll compute`, against a running cloud with two simulated hosts."""
 
-import sys
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from real_user import User, until
-from simulated_hosts import simulated_cloud
+from tests.compute.real_user import User, until
+from tests.compute.simulated_hosts import simulated_cloud
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

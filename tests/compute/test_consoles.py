@@ -14,7 +14,7 @@ from atoll.failures import ConflictError
 from compute.console.tokens import LIFE_S, Access, console_url, new_token, read_token
 from compute.console.viewers import serve_viewer
 from compute.driver.interface import Console
-from compute.streams import Buffered, SocketEnd
+from compute.driver.streams import Buffered, SocketEnd
 
 KEY, NOW_S = bytes(32), 1_800_000_000
 ACCESS = Access("0d2b1f3a-1111-4222-8333-444455556666", Console.VNC)

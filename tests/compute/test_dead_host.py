@@ -3,8 +3,9 @@
 from pathlib import Path
 
 import pytest
-from nova import no_tap, nova
-from test_server_moves import eventually, new_server
+
+from tests.compute.nova import no_tap, nova
+from tests.compute.test_server_moves import eventually, new_server
 
 
 @pytest.mark.slow

@@ -1,17 +1,14 @@
 """Debian with an unchanged cloud-init, as tools/long/debian.sh builds it."""
 
-import sys
 from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from real_cloud import FLAGS, Client, end
-from real_user import User
-from running_cloud import RunningCloud
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import FLAGS, Client, end
+from tests.compute.real_user import User
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from dataclasses import replace
@@ -10,21 +9,17 @@ from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-sys.path.append(str(Path(__file__).parents[1] / "volume"))  # for disk_rigs
-
-from disk_rigs import MIB, files_driver
-from rigs import CLOUD, QemuRig, guest, new_id
-from running_cloud import RunningCloud
-
 from atoll.world import real_world
 from compute.driver.libvirt.description import disk_xml, qemu_uid
 from compute.driver.qemu.devices import export_of, socket_of
 from compute.driver.qemu.folder import GuestFolder, open_folders
-from compute.wanted import Disk
+from compute.protocol.desired_state import Disk
 from storage.volume.nbd import grants
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.rigs import CLOUD, QemuRig, guest, new_id
+from tests.volume.disk_rigs import MIB, files_driver
 from volume.driver.store import StoreDriver
-from volume.wanted import Open
+from volume.protocol import Open
 
 REAL = [pytest.mark.sandbox, pytest.mark.slow]
 

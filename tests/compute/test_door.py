@@ -8,7 +8,7 @@ import trustme
 
 from atoll.node_tls import NodesSettings
 from atoll.world import real_world
-from compute.agent.door import Door, knock
+from compute.agent.listener import Door, knock
 
 TICKET, OTHER = "ab" * 32, "cd" * 32
 

@@ -10,15 +10,15 @@ from typing import Any
 
 import pytest
 import trio
-from aws import PATIENCE_S, AwsCloud, aws_cloud
-from bundler import IV, MANIFEST, bundle, encrypted, run
-from identity_cloud import Person
 
 from atoll.failures import UnavailableError
 from compute.ec2 import records
 from compute.ec2.image_copies import INTERRUPTED
 from compute.ec2.records import Fact
 from identity.service.limits import set_of_project
+from tests.compute.aws import PATIENCE_S, AwsCloud, aws_cloud
+from tests.compute.bundler import IV, MANIFEST, bundle, encrypted, run
+from tests.identity.identity_cloud import Person
 
 pytestmark = pytest.mark.slow
 

@@ -14,15 +14,15 @@ from starlette.requests import Request
 from atoll.failures import InvalidError
 from atoll.sql import DatabaseSettings, open_database
 from atoll.world import real_world
+from compute.ec2.declaration import ROUTES
 from compute.ec2.dialect import Ec2Dialect, tree
-from compute.ec2.errors import Refusal, code_of
+from compute.ec2.errors import Ec2Error, code_of
 from compute.ec2.forms import Filter, Listed
 from compute.ec2.ids import IMAGE, VOLUME, Id, ShortIds, check_form, kind_of
 from compute.ec2.instances import StartInstances
 from compute.ec2.key_pairs import read_public_key
 from compute.ec2.listing import Listing, narrow, page
 from compute.ec2.model import SCHEMA
-from compute.ec2.service import ROUTES
 from net.errors import GroupNotFound
 
 THINGS = Listing(
@@ -50,7 +50,7 @@ def test_dotted_names_are_lists_and_structures() -> None:
     "names", [("A", "A"), ("A", "A.1"), ("A.1", "A"), ("A.1.B", "A.1"), (".".join("A" * 50),)]
 )
 def test_names_that_contradict_each_other(names: tuple[str, ...]) -> None:
-    with pytest.raises(Refusal):
+    with pytest.raises(Ec2Error):
         tree([(name, "") for name in names])
 
 
@@ -96,7 +96,7 @@ def test_a_page_goes_on_after_the_last_one_whatever_was_deleted() -> None:
 def test_ids() -> None:
     assert kind_of("vol-0123456789abcdef0") is VOLUME
     for wrong in ("vol-1", "vol-0123456789ABCDEF0", "i-0123456789abcdef0", "", "vol-"):
-        with pytest.raises(Refusal, match="Invalid id"):
+        with pytest.raises(Ec2Error, match="Invalid id"):
             check_form(VOLUME, wrong)
 
 
@@ -115,7 +115,7 @@ async def test_ids_stay_and_are_nobody_elses(tmp_path: Path) -> None:
         assert (
             await ids.shorten(f"Volume {second} is lost.") == f"Volume {settled['all'][0]} is lost."
         )
-        with pytest.raises(Refusal, match="does not exist"):
+        with pytest.raises(Ec2Error, match="does not exist"):
             await ids.find(IMAGE, settled["all"][0].replace("vol", "ami"))
 
 
@@ -158,7 +158,7 @@ def test_public_keys_in_all_formats() -> None:
     ],
 )
 def test_what_is_no_public_key(data: bytes) -> None:
-    with pytest.raises(Refusal, match="Key is not in valid format"):
+    with pytest.raises(Ec2Error, match="Key is not in valid format"):
         read_public_key(data)
 
 
@@ -183,7 +183,7 @@ def form(query: bytes = b"") -> Request:
     ],
 )
 def test_wrong_parameters_are_named(data: bytes, code: str, reason: str) -> None:
-    with pytest.raises(Refusal) as refusal:
+    with pytest.raises(Ec2Error) as refusal:
         Ec2Dialect().read(StartInstances, form(), data)
     assert refusal.value.code == code
     assert reason in str(refusal.value)
@@ -192,7 +192,7 @@ def test_wrong_parameters_are_named(data: bytes, code: str, reason: str) -> None
 def test_an_action_is_named_in_the_query_or_in_the_body() -> None:
     assert Ec2Dialect().action(form(b"Action=A"), b"") == "A"
     assert Ec2Dialect().action(form(), b"Version=1&Action=A") == "A"
-    with pytest.raises(Refusal, match="Action"):
+    with pytest.raises(Ec2Error, match="Action"):
         Ec2Dialect().action(form(), b"{}")
 
 

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 import trio
-from aws import Aws, AwsCloud, aws_cloud
-from identity_cloud import Person
+
+from tests.compute.aws import Aws, AwsCloud, aws_cloud
+from tests.identity.identity_cloud import Person
 
 pytestmark = pytest.mark.slow
 ONE = {"InstanceType": "m1.nano", "MinCount": 1, "MaxCount": 1}

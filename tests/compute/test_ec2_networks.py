@@ -5,12 +5,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from asgi_client import ask
-from aws import Aws, AwsCloud, aws_cloud
 
 from atoll.world import real_world
 from storage.auth.users_file import create_users_file
 from storage.data_folder import StorageFolder
+from tests.chassis.asgi_client import ask
+from tests.compute.aws import Aws, AwsCloud, aws_cloud
 
 pytestmark = pytest.mark.slow
 

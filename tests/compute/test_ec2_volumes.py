@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 import trio
-from aws import PATIENCE_S, Aws, AwsCloud, aws_cloud
+
+from tests.compute.aws import PATIENCE_S, Aws, AwsCloud, aws_cloud
 
 pytestmark = pytest.mark.slow
 

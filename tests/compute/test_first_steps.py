@@ -7,18 +7,14 @@ without leaving a trace.
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from real_cloud import CLIENTS, FLAGS, end, processes, traces
-from running_cloud import RunningCloud
-
-from compute.names import ssh_config
+from compute.defaults.names import ssh_config
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import CLIENTS, FLAGS, end, processes, traces
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 

@@ -7,8 +7,14 @@ from pathlib import Path
 
 import pytest
 import trio
-from adapted_rigs import VsphereRig, XenRig
-from rigs import (
+
+from atoll.errors import OperatorError
+from compute.driver.interface import Console, Driver, DriverError, Feature, Found, Phase
+from compute.driver.loader import ENTRY_POINTS, find_driver
+from compute.driver.streams import Buffered, SocketEnd
+from compute.protocol.desired_state import Guest
+from tests.compute.adapted_rigs import VsphereRig, XenRig
+from tests.compute.rigs import (
     CLOUD,
     PATIENCE_S,
     LibvirtRig,
@@ -19,12 +25,6 @@ from rigs import (
     has_booted,
     new_id,
 )
-
-from atoll.errors import OperatorError
-from compute.driver.choosing import ENTRY_POINTS, find_driver
-from compute.driver.interface import Console, Driver, DriverError, Feature, Found, Phase
-from compute.streams import Buffered, SocketEnd
-from compute.wanted import Guest
 
 QEMU = pytest.param("qemu", marks=[pytest.mark.sandbox, pytest.mark.guest, pytest.mark.slow])
 ADAPTED = {"xen": XenRig, "vsphere": VsphereRig}

@@ -4,7 +4,6 @@ from dataclasses import replace
 from itertools import product
 
 import pytest
-from rigs import guest, new_id
 
 from compute.agent.plan import (
     CutPower,
@@ -21,7 +20,8 @@ from compute.agent.plan import (
     plan,
 )
 from compute.driver.interface import Found, Phase
-from compute.wanted import Disk, Guest, Power
+from compute.protocol.desired_state import Disk, Guest, Power
+from tests.compute.rigs import guest, new_id
 
 STEPS_MAX = 10
 ROOT = Disk(id=new_id(), uri="nbd+unix:///root?socket=/none")

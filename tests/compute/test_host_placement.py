@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from compute.placement.choosing import FILTERS, Candidate, Request, choose, explain
+from compute.service.scheduler import FILTERS, Candidate, Request, choose, explain
 
 HOST = Candidate(
     name="a",

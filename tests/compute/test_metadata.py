@@ -1,7 +1,6 @@
 """What guests are told, as cloud-init and others ask for it."""
 
 import json
-import sys
 from base64 import b64decode, b64encode
 from io import BytesIO
 from pathlib import Path
@@ -10,13 +9,10 @@ from typing import Any
 import pytest
 from pycdlib import PyCdlib
 
-sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
-
-from nova import Nova, nova
-
+from compute.clients.networks import Address, Port
 from compute.metadata.documents import Facts, look_up, on_drive, served
 from compute.metadata.drive import build_drive
-from compute.networks import Address, Port
+from tests.compute.nova import Nova, nova
 
 BLOB = b"\0\0\0\x0bssh-ed25519\0\0\0\x20" + bytes(32)
 KEY = f"ssh-ed25519 {b64encode(BLOB).decode()} me"

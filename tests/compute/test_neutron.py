@@ -1,21 +1,17 @@
 """Servers get their interfaces from the cloud's networks, as Neutron's users see them."""
 
-import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("chassis", "net")]
-
-from neutron import Neutron as Cloud
-from neutron import neutron
-from rigs import new_id
-
 from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
-from compute.networks import Asked, Interfaces, Owner
-from compute.neutron import Neutron
+from compute.clients.networks import Asked, Interfaces, Owner
+from compute.clients.neutron import Neutron
+from tests.compute.rigs import new_id
+from tests.net.neutron import Neutron as Cloud
+from tests.net.neutron import neutron
 
 
 @dataclass

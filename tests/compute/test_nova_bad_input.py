@@ -7,11 +7,11 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 import pytest
-from nova import Nova, nova
 
 from compute.api import proxies
 from compute.api.service import ROUTES
 from compute.api.versions import MICROVERSIONS
+from tests.compute.nova import Nova, nova
 from tests.services.refusals import NOTHING, example
 
 pytestmark = pytest.mark.long

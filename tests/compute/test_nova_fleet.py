@@ -1,7 +1,6 @@
 """Aggregates, bookings and drift; and the parts of the API that tempest does not reach."""
 
 import random
-import sys
 import uuid
 from base64 import b64encode, encodebytes
 from collections.abc import AsyncIterator
@@ -12,17 +11,15 @@ import trio
 from cryptography.x509 import load_pem_x509_certificate
 from sqlalchemy import select
 
-sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
-
-from nova import Nova, nova
-from test_server_moves import eventually
-
+from atoll.sql.transaction import SYSTEM
 from compute import model
-from compute.placement.choosing import Request, choose_each
+from compute.protocol.desired_state import Guest, Power
 from compute.service import duties, servers
-from compute.service.fleet import placing
-from compute.service.work import ITSELF, Work
-from compute.wanted import Guest, Power
+from compute.service.hosts import allocations
+from compute.service.scheduler import Request, choose_each
+from compute.service.transaction import Transaction
+from tests.compute.nova import Nova, nova
+from tests.compute.test_server_moves import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -45,7 +42,7 @@ async def test_parallel_clients_book_no_room_twice(cloud: Nova) -> None:
 
 
 async def test_the_shortlist_has_whom_all_hosts_would_choose(cloud: Nova) -> None:
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         pick = random.Random(1).choice
         for number in range(120):
             transaction.insert(
@@ -57,7 +54,7 @@ async def test_the_shortlist_has_whom_all_hosts_would_choose(cloud: Nova) -> Non
                 memory_mib=pick(range(0, 8192, 512)),
                 labels=pick(({"ssd": ["yes"]}, *[{}] * 9)),
             )
-        everybody = placing._candidates(transaction, select(model.hosts), {})
+        everybody = allocations._candidates(transaction, select(model.hosts), {})
         for _ in range(40):
             ids = "klmnopqr"[: pick((1, 3, 8))]
             request = Request(
@@ -69,10 +66,10 @@ async def test_the_shortlist_has_whom_all_hosts_would_choose(cloud: Nova) -> Non
                     ("", "affinity", "anti-affinity", "soft-affinity", "soft-anti-affinity")
                 ),
             )
-            short = placing._shortlist(transaction, request, len(ids))
+            short = allocations._shortlist(transaction, request, len(ids))
             assert choose_each(short, request, ids) == choose_each(everybody, request, ids)
 
-    await cloud.compute.write(ITSELF, work)
+    await cloud.compute.write(SYSTEM, run)
 
 
 async def test_aggregates_make_zones_and_keep_hosts_for_some(cloud: Nova) -> None:
@@ -167,7 +164,7 @@ async def test_the_newest_microversion(cloud: Nova) -> None:
         "instance_uuid"
     ] == id_
     boot = {"state": "failed", "step": "runcmd", "exit_code": 3, "message": ""}
-    await cloud.compute.write(ITSELF, servers.change, id_, first_boot=boot)
+    await cloud.compute.write(SYSTEM, servers.change, id_, first_boot=boot)
     shown = await alice.get(f"{path}?with_first_boot")
     assert shown["fault"]["message"] == "The first boot failed in runcmd with exit code 3."
     assert shown["atoll:first_boot"] == boot
@@ -176,7 +173,7 @@ async def test_the_newest_microversion(cloud: Nova) -> None:
     assert [one["result"] for one in events] == ["Success"] * 4
     cloud.wires.ports.clear()
     await duties.check_ports(cloud.compute)
-    assert await cloud.compute.read(ITSELF, servers.interfaces_of, id_) == []
+    assert await cloud.compute.read(SYSTEM, servers.interfaces_of, id_) == []
     await admin.do(
         "PUT", "os-quota-sets/alice?user_id=alice-user", {"quota_set": {"cores": 1}}, 200
     )

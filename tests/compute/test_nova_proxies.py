@@ -1,8 +1,9 @@
 """Nova's proxies pass requests to other services, and translate their errors."""
 
 import pytest
-from asgi_client import ask
-from aws import aws_cloud
+
+from tests.chassis.asgi_client import ask
+from tests.compute.aws import aws_cloud
 
 
 @pytest.mark.slow

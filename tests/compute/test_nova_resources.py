@@ -1,20 +1,16 @@
 """Flavors, key pairs, groups, limits and hosts, as Nova's clients know them."""
 
 import subprocess
-import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 from pydantic import ValidationError
 
-sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
-
-from asgi_client import ask
-from nova import Nova, nova
-
 from compute.api.servers.bodies import ServerChanges
 from compute.service.key_pairs import generate
+from tests.chassis.asgi_client import ask
+from tests.compute.nova import Nova, nova
 
 
 @pytest.fixture

@@ -3,17 +3,23 @@
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from real_cloud import FLAGS, OURS, Client, end, is_over, process_of, processes, traces
-from running_cloud import ATOLL, RunningCloud, wait_for
+from tests.cloud.running_cloud import ATOLL, RunningCloud, wait_for
+from tests.compute.real_cloud import (
+    FLAGS,
+    OURS,
+    Client,
+    end,
+    is_over,
+    process_of,
+    processes,
+    traces,
+)
 
 pytestmark = [pytest.mark.long, pytest.mark.slow, pytest.mark.sandbox]
 

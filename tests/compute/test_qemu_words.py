@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from rigs import CLOUD, Tap, guest, new_id
 
 from atoll.errors import OperatorError
 from compute.driver.qemu import users as users_module
@@ -14,7 +13,8 @@ from compute.driver.qemu.command_line import command_line
 from compute.driver.qemu.devices import device_id, device_name, disk_node, explain
 from compute.driver.qemu.folder import Spec
 from compute.driver.qemu.users import GuestUsers
-from compute.wanted import Disk, Document, dump, parse
+from compute.protocol.desired_state import Disk, Document, dump, parse
+from tests.compute.rigs import CLOUD, Tap, guest, new_id
 
 FDS = {"qmp": 3, "qmp2": 4, "serial": 5, "console.log": 6, "pid": 7, "log": 8}
 

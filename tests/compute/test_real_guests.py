@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 import trio
-from rigs import CLOUD, PATIENCE_S, QemuRig, guest, has_booted
 
 from atoll.errors import OperatorError
 from compute.driver.interface import Driver, DriverError, Phase
 from compute.driver.qemu.folder import CONSOLE_SIZE_BYTES_MAX, SPEC
 from compute.driver.qemu.program import runs_guests
 from compute.driver.qemu.users import ROOTS_FIRST, GuestUsers
+from tests.compute.rigs import CLOUD, PATIENCE_S, QemuRig, guest, has_booted
 
 pytestmark = [pytest.mark.sandbox, pytest.mark.slow]
 NOBODY, LENT = 65534, 300_000

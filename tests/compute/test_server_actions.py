@@ -1,15 +1,12 @@
 """What is done to servers that are there, with hosts that are simulated."""
 
-import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 import trio
 
-sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
-
-from nova import PATIENCE_S, Nova, nova
+from tests.compute.nova import PATIENCE_S, Nova, nova
 
 
 @pytest.fixture

@@ -1,7 +1,6 @@
 """Servers that grow, move and come back on two simulated hosts, also when steps fail."""
 
 import math
-import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -11,19 +10,17 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
-
-from nova import PATIENCE_S, Nova, no_tap, nova
-
 from atoll.failures import ConflictError
 from atoll.saga import Step
+from atoll.sql.transaction import SYSTEM
 from compute.agent.shutdown import shut_down
 from compute.driver.interface import DriverError, Found, Phase
-from compute.driver.simulated import SimulatedDriver
 from compute.service import duties
-from compute.service.fleet import hearing, hosts
-from compute.service.sagas import evacuating, live_migration, rescuing, resizing, running, shelving
-from compute.service.work import ITSELF
+from compute.service.hosts import hosts, reports
+from compute.service.sagas import base, live_migration, rescue, resize, shelve
+from compute.service.sagas import evacuate as evacuating
+from tests.compute.nova import PATIENCE_S, Nova, no_tap, nova
+from tests.compute.simulated_driver import SimulatedDriver
 
 pytestmark = pytest.mark.slow
 LIVE = ("os-migrateLive", {})
@@ -102,9 +99,9 @@ class Server:
         """End the agent of a host, long ago; its guests go on."""
 
         async def is_down() -> bool:
-            await self.cloud.compute.write(ITSELF, hosts.change, host, heard_ms=1)
+            await self.cloud.compute.write(SYSTEM, hosts.change, host, heard_ms=1)
             await trio.sleep(0.2)  # a last report may be on its way
-            return not await self.cloud.compute.read(ITSELF, hosts.is_heard, host)
+            return not await self.cloud.compute.read(SYSTEM, hosts.is_heard, host)
 
         self.cloud.running[host].cancel()
         await eventually(is_down)
@@ -179,7 +176,7 @@ async def test_the_servers_of_a_silent_host_start_elsewhere(
     monkeypatch.setattr(cloud.compute.contact, "is_steady", lambda _now_ms: False)
     await server.silence("a")
     assert (await duties.watch(cloud.compute))["stranded"] == 0, "control may have been deaf"
-    await cloud.compute.write(ITSELF, hosts.change, "b", vcpus_used=32)
+    await cloud.compute.write(SYSTEM, hosts.change, "b", vcpus_used=32)
     monkeypatch.setattr(cloud.compute.contact, "is_steady", lambda _now_ms: True)
     await duties.watch(cloud.compute)
     assert "1 lacks 1 vCPU" in (await cloud.alice.becomes(server.id, "ERROR"))["fault"]["message"]
@@ -197,12 +194,12 @@ async def test_a_rescued_server_leaves_a_dead_host_too(
 ) -> None:
     cloud = server.cloud
     await server.do("rescue", {}, "RESCUE")
-    await cloud.compute.write(ITSELF, hosts.change, "b", vcpus_used=32)
+    await cloud.compute.write(SYSTEM, hosts.change, "b", vcpus_used=32)
     await server.silence("a")
     monkeypatch.setattr(cloud.compute.contact, "is_steady", lambda _now_ms: True)
     await duties.watch(cloud.compute)
     assert "1 lacks 1 vCPU" in (await cloud.alice.becomes(server.id, "RESCUE"))["fault"]["message"]
-    await cloud.compute.write(ITSELF, hosts.change, "b", vcpus_used=0)
+    await cloud.compute.write(SYSTEM, hosts.change, "b", vcpus_used=0)
     monkeypatch.setattr(evacuating, "REST_MS", -2000)
     await duties.watch(cloud.compute)
     await cloud.alice.becomes(server.id, "RESCUE")
@@ -213,7 +210,7 @@ async def test_a_rescued_server_leaves_a_dead_host_too(
 
 async def test_a_host_that_shuts_down_keeps_its_servers_and_gets_no_more(tmp_path: Path) -> None:
     async def is_known() -> bool:
-        return (await cloud.compute.read(ITSELF, hosts.get, "a"))["facts"]["is_stopping"]
+        return (await cloud.compute.read(SYSTEM, hosts.get, "a"))["facts"]["is_stopping"]
 
     async with nova(tmp_path) as cloud:
         driver, image_id = SimulatedDriver(boot_s=0, answer_s=0.02), cloud.shelf.new_image().id
@@ -264,7 +261,7 @@ async def test_suspend_shelve_rescue_and_rebuild(server: Server) -> None:
 def twice(step: Step, *, fails: bool = False) -> Step:
     """Return a step as crashes make it."""
 
-    async def do(job: running.Job, facts: Any) -> Any:
+    async def do(job: base.Job, facts: Any) -> Any:
         await step.do(job, facts)
         added = await step.do(await job.write(lambda *_: None), facts)
         if fails:
@@ -277,10 +274,10 @@ def twice(step: Step, *, fails: bool = False) -> Step:
 @pytest.mark.parametrize(
     ("saga", "action", "count"),
     [
-        (resizing.RESIZE, "migrate", 4),
+        (resize.RESIZE, "migrate", 4),
         (live_migration.MIGRATE, "os-migrateLive", 1),
-        (rescuing.RESCUE, "rescue", 3),
-        (shelving.SHELVE, "shelve", 3),
+        (rescue.RESCUE, "rescue", 3),
+        (shelve.SHELVE, "shelve", 3),
     ],
 )
 async def test_a_saga_that_fails_at_any_step_leaves_all_as_it_was(
@@ -335,7 +332,7 @@ async def test_a_guest_that_cannot_run_says_why_until_it_can(
     async def refuse(*_arguments: object) -> None:
         raise DriverError(server.id, "Cannot allocate memory")
 
-    monkeypatch.setattr(hearing, "TROUBLE_MS_MAX", 0)
+    monkeypatch.setattr(reports, "TROUBLE_MS_MAX", 0)
     monkeypatch.setattr(server.cloud.hosts["a"], "start", refuse)
     shown = await server.do("reboot", {"type": "HARD"}, "ERROR")
     assert shown["fault"]["message"] == "Its host cannot run it: Cannot allocate memory."
@@ -367,7 +364,7 @@ async def test_an_evacuation_that_gave_up_is_tried_again(
 
     cloud = server.cloud
     await server.silence("a")
-    monkeypatch.setattr(running, "TRIES_MAX", 1)
+    monkeypatch.setattr(base, "TRIES_MAX", 1)
     monkeypatch.setattr(cloud.shelf, "take_over", refuse)
     assert "no majority" in (await server.do("evacuate", {}, "ERROR"))["fault"]["message"]
     assert "b" not in await server.guests(), "nothing starts before the fence stands"

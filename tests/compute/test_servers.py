@@ -1,17 +1,13 @@
 """Nova's API as clients use it, with hosts that are simulated."""
 
-import sys
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 import pytest
 import trio
 
-sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
-
-from nova import PATIENCE_S, Nova, nova
-
-from compute.service.sagas import running
+from compute.service.sagas import base
+from tests.compute.nova import PATIENCE_S, Nova, nova
 
 
 @pytest.fixture
@@ -188,19 +184,19 @@ async def test_many_builds_take_turns_and_none_waits_for_a_slow_one(
 
     async def plug(*_: object) -> None:
         began_s.append(trio.current_time())
-        if len(began_s) > running.TURNS:
+        if len(began_s) > base.TURNS:
             all_wait.set()
         await trio.sleep_forever()
 
     monkeypatch.setattr(cloud.compute.neighbours.networks, "plug", plug)
-    monkeypatch.setattr(running, "TURN_S", 1.0)
+    monkeypatch.setattr(base, "TURN_S", 1.0)
     cloud.limits.given["alice"] = {"instances": -1}
     await cloud.simulate("large", vcpus=64)
     asked_s, image = trio.current_time(), cloud.shelf.new_image()
-    await cloud.alice.create(imageRef=image.id, flavorRef="42", min_count=running.TURNS + 1)
+    await cloud.alice.create(imageRef=image.id, flavorRef="42", min_count=base.TURNS + 1)
     with trio.fail_after(PATIENCE_S):
         await all_wait.wait()
-    assert began_s[-1] - asked_s >= running.TURN_S
+    assert began_s[-1] - asked_s >= base.TURN_S
 
 
 async def test_quotas_hold_for_many_at_once(cloud: Nova) -> None:

@@ -4,19 +4,16 @@ TEMPEST='test_server_rescue' pytest tests/compute/test_tempest_compute.py    run
 """
 
 import subprocess
-import sys
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from real_user import GLANCE, NOVA, User, until
-from running_cloud import RunningCloud
-from simulated_hosts import simulated_cloud
-from tempest_rig import QUICK_LOGINS, Configuration, configuration, judge, run
-from two_hosts import two_hosts
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_user import GLANCE, NOVA, User, until
+from tests.compute.simulated_hosts import simulated_cloud
+from tests.compute.tempest_rig import QUICK_LOGINS, Configuration, configuration, judge, run
+from tests.compute.two_hosts import two_hosts
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox(deadline_s=8 * 3600)]
 

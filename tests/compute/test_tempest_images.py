@@ -2,15 +2,12 @@
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from simulated_hosts import simulated_cloud
-from tempest_rig import QUICK_LOGINS, configuration, judge, run
+from tests.compute.simulated_hosts import simulated_cloud
+from tests.compute.tempest_rig import QUICK_LOGINS, configuration, judge, run
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

@@ -3,9 +3,10 @@
 from pathlib import Path
 
 import pytest
-from real_user import User, until
-from tempest_rig import QUICK_LOGINS, configuration, judge, run
-from two_hosts import two_hosts
+
+from tests.compute.real_user import User, until
+from tests.compute.tempest_rig import QUICK_LOGINS, configuration, judge, run
+from tests.compute.two_hosts import two_hosts
 
 pytestmark = [pytest.mark.long, pytest.mark.slow, pytest.mark.sandbox(deadline_s=1800)]
 

@@ -1,20 +1,16 @@
 """The XML that `atoll volume attach` prints, in a real libvirt."""
 
 import shutil
-import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from rigs import PATIENCE_S, LibvirtRig
-from running_cloud import RunningCloud, wait_for
-from volume_commands import ask, run
-
 from storage.volume.model import AttachmentInfo
 from storage.volume.printing import attach_lines
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.volume_commands import ask, run
+from tests.compute.rigs import PATIENCE_S, LibvirtRig
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

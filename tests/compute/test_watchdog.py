@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 import trio
-from rigs import CLOUD, PATIENCE_S, QemuRig, guest
 
 from atoll.agent import liveness
 from atoll.world import real_world
 from compute.agent import watchdog
 from compute.agent.lease import Lease
 from compute.driver.interface import Phase
+from tests.compute.rigs import CLOUD, PATIENCE_S, QemuRig, guest
 
 
 @pytest.fixture

@@ -6,15 +6,12 @@ The second machine has a network and a /run of its own, and a cable to the sandb
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from real_cloud import FLAGS, end, is_over
-from running_cloud import RunningCloud, wait_for
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.compute.real_cloud import FLAGS, end, is_over
 
 ONE, TWO = "198.18.0.1", "198.18.0.2"
 OFFICE = "198.19.0.1"

@@ -1,6 +1,5 @@
 """A cloud with a dashboard in this process: all services are real, and its hosts are simulated."""
 
-import sys
 from collections.abc import AsyncIterator, Callable, Iterator
 from functools import partial
 from hashlib import sha256
@@ -13,11 +12,13 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser
 
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("chassis", "compute", "cloud")]
-
-from dashboard_cloud import ALL_BUT_THE_STORE, QCOW2, DashboardCloud, dashboard_cloud
-from walking import Walk, chromium
-
+from tests.dashboard.dashboard_cloud import (
+    ALL_BUT_THE_STORE,
+    QCOW2,
+    DashboardCloud,
+    dashboard_cloud,
+)
+from tests.dashboard.walking import Walk, chromium
 from tests.tiers import needs
 
 

@@ -9,10 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import trio
-from asgi_client import ask
-from controls import no_tap
-from identity_cloud import IdentityCloud, Person, open_cloud
-from text_browser import PATIENCE_S, Browser
 
 from atoll.cluster import read_cluster
 from atoll.control.gateway import Gateway
@@ -22,11 +18,10 @@ from atoll.registry import SERVICES, load
 from atoll.web import ServiceContext
 from atoll.world import World, real_world
 from compute.agent.agent import Agent as ComputeAgent
-from compute.agent.door import Door
-from compute.agent.following import Following
-from compute.driver.simulated import SimulatedDriver
+from compute.agent.listener import Door
+from compute.agent.sync import Following
 from dashboard.admin.api import SERVICE as ADMIN
-from dashboard.service import SERVICE as DASHBOARD
+from dashboard.declaration import SERVICE as DASHBOARD
 from storage.processes.front import Front
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.s3.app import S3App
@@ -34,8 +29,13 @@ from storage.s3.encryption.keyring import Keyring
 from storage.s3.settings import S3Settings
 from storage.swift.app import SwiftApp
 from storage.swift.settings import SwiftSettings
+from tests.chassis.asgi_client import ask
+from tests.compute.controls import no_tap
+from tests.compute.simulated_driver import SimulatedDriver
+from tests.dashboard.text_browser import PATIENCE_S, Browser
+from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
+from tests.volume.simulated_driver import SimulatedDriver as SimulatedDisks
 from volume.agent.agent import Agent as VolumeAgent
-from volume.driver.simulated import SimulatedDriver as SimulatedDisks
 
 HOST = "host1"
 ALL_BUT_THE_STORE = tuple(SERVICES.keys() - {"admin", "dashboard"})

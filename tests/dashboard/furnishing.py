@@ -1,7 +1,7 @@
 """Gives a project something of every kind, through the dashboard's own forms."""
 
-from dashboard_cloud import QCOW2, DashboardCloud
-from text_browser import Browser
+from tests.dashboard.dashboard_cloud import QCOW2, DashboardCloud
+from tests.dashboard.text_browser import Browser
 
 TEMPLATE = """heat_template_version: 2021-04-16
 description: A disk for the shop

@@ -1,4 +1,4 @@
-"""Takes the pictures of docs/dashboard.md: `pictures.py FOLDER`, which `make docs` runs.
+"""Takes the pictures of docs/reference/dashboard.md: `pictures.py FOLDER`, which `make docs` runs.
 
 With `--all` it takes every page: wide and narrow, light and dark.
 """
@@ -10,13 +10,8 @@ from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-sys.path += [
-    str(Path(__file__).parents[1] / one)
-    for one in ("chassis", "compute", "cloud", "identity", "storage")
-]
-
-from furnishing import furnish
-from walking import Walk, chromium, cloud_apart, real_store
+from tests.dashboard.furnishing import furnish
+from tests.dashboard.walking import Walk, chromium, cloud_apart, real_store
 
 SIZES = {1280: 920, 390: 844}
 FOLDER, IS_ALL = Path(sys.argv[1]), "--all" in sys.argv

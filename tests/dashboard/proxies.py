@@ -1,4 +1,4 @@
-"""Runs nginx or Apache with the lines that docs/dashboard.md gives for it."""
+"""Runs nginx or Apache with the lines that docs/reference/dashboard.md gives for it."""
 
 import re
 import socket
@@ -8,9 +8,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from running_cloud import wait_for
+from tests.cloud.running_cloud import wait_for
 
-MANUAL = Path(__file__).parents[2] / "docs/dashboard.md"
+MANUAL = Path(__file__).parents[2] / "docs/reference/dashboard.md"
 _TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 _MODULES = ("mpm_event", "authz_core", "headers", "proxy", "proxy_http")
 

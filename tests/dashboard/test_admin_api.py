@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 import requests
-from dashboard_cloud import DashboardCloud
-from running_cloud import wait_for
-from walking import real_store
 
 from atoll.bus import Message
 from dashboard.admin import capacity
+from tests.cloud.running_cloud import wait_for
+from tests.dashboard.dashboard_cloud import DashboardCloud
+from tests.dashboard.walking import real_store
 
 
 async def test_records_are_kept_once_and_only_the_latest(

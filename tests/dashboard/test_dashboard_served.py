@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 import requests
 import trustme
-from running_cloud import RunningCloud
 
 from atoll.world import real_world
 from identity.bootstrap import first_passwords, secret_of
+from tests.cloud.running_cloud import RunningCloud
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

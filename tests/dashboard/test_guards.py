@@ -8,15 +8,15 @@ from typing import Any
 
 import lxml.html
 import pytest
-from dashboard_cloud import DashboardCloud
-from furnishing import furnish
-from text_browser import Browser, Page, form_of
 
 from atoll.client.errors import error_message
 from dashboard.commands import command
+from dashboard.declaration import ROUTES
+from dashboard.formatting import memory, moment, plain, size
 from dashboard.rendering import STATIC
-from dashboard.service import ROUTES
-from dashboard.telling import memory, moment, plain, size
+from tests.dashboard.dashboard_cloud import DashboardCloud
+from tests.dashboard.furnishing import furnish
+from tests.dashboard.text_browser import Browser, Page, form_of
 
 MARKUP = "=1+1\"'><x-evil x-evil>&amp;{{ 7*191 }}{name}--></textarea></title><x-evil>"
 

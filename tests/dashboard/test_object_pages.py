@@ -6,13 +6,13 @@ from typing import Any
 from urllib.parse import urlencode
 
 import pytest
-from asgi_client import ask
-from dashboard_cloud import DashboardCloud
-from text_browser import Page
 
 from atoll.web import HttpError
 from dashboard.pages.objects.details import as_text
 from dashboard.store.s3 import checksum_of
+from tests.chassis.asgi_client import ask
+from tests.dashboard.dashboard_cloud import DashboardCloud
+from tests.dashboard.text_browser import Page
 
 
 @pytest.fixture

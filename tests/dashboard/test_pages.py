@@ -9,14 +9,19 @@ from decimal import Decimal
 from pathlib import Path
 
 import pytest
-from dashboard_cloud import ALL_BUT_THE_STORE, QCOW2, DashboardCloud, dashboard_cloud
-from furnishing import TEMPLATE
-from text_browser import Browser
 
 from compute.service.states import STATUS_OF_STATE, STATUS_OF_TASK
+from dashboard.formatting import SERVER_STATUSES, parse_time
 from dashboard.pages.usage import KINDS, Used, cost_of
-from dashboard.telling import SERVER_STATUSES, parse_time
-from identity.totp import STEP_S, _code
+from identity.credentials.totp import STEP_S, _code
+from tests.dashboard.dashboard_cloud import (
+    ALL_BUT_THE_STORE,
+    QCOW2,
+    DashboardCloud,
+    dashboard_cloud,
+)
+from tests.dashboard.furnishing import TEMPLATE
+from tests.dashboard.text_browser import Browser
 
 
 async def test_signing_in_and_out(small: DashboardCloud) -> None:

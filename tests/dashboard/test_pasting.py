@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser
-from running_cloud import wait_for
 
-from compute.console.service import LIBRARIES, OWN
+from compute.console.declaration import LIBRARIES, OWN
+from tests.cloud.running_cloud import wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.sandbox]
 

@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 import requests
 from playwright.sync_api import expect
-from real_cloud import FLAGS, end
-from running_cloud import RunningCloud
-from walking import Walk, entrance, real_store
+
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import FLAGS, end
+from tests.dashboard.walking import Walk, entrance, real_store
 
 pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.sandbox]
 

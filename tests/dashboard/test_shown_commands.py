@@ -12,9 +12,10 @@ from urllib.parse import unquote
 
 import pytest
 import trio
-from dashboard_cloud import QCOW2, DashboardCloud, dashboard_cloud
-from furnishing import TEMPLATE, furnish
-from text_browser import PATIENCE_S, Browser, Page, form_of
+
+from tests.dashboard.dashboard_cloud import QCOW2, DashboardCloud, dashboard_cloud
+from tests.dashboard.furnishing import TEMPLATE, furnish
+from tests.dashboard.text_browser import PATIENCE_S, Browser, Page, form_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 

@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from dashboard_cloud import QCOW2
-from furnishing import PICTURE, TEMPLATE, furnish
-from walking import CloudApart, Walk, cloud_apart, real_store
+
+from tests.dashboard.dashboard_cloud import QCOW2
+from tests.dashboard.furnishing import PICTURE, TEMPLATE, furnish
+from tests.dashboard.walking import CloudApart, Walk, cloud_apart, real_store
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 

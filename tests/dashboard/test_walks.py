@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from proxies import behind
-from walking import CloudApart, Walk, cloud_apart, real_store
 
 from benchmarks.cluster.filling import fill
+from tests.dashboard.proxies import behind
+from tests.dashboard.walking import CloudApart, Walk, cloud_apart, real_store
 
 pytestmark = pytest.mark.slow
 

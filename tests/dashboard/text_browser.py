@@ -11,7 +11,8 @@ from urllib.parse import urldefrag, urlencode, urljoin
 
 import lxml.html
 import trio
-from asgi_client import Answer, ask
+
+from tests.chassis.asgi_client import Answer, ask
 
 PATIENCE_S = 90
 

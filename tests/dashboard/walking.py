@@ -13,12 +13,12 @@ from typing import Any
 from urllib.parse import urljoin
 
 import trio
-from dashboard_cloud import DashboardCloud, dashboard_cloud
 from playwright.sync_api import Browser, Locator, Page, Request, Response, sync_playwright
-from running_cloud import RunningCloud
 
 from atoll.world import real_world
 from identity.bootstrap import first_passwords, secret_of
+from tests.cloud.running_cloud import RunningCloud
+from tests.dashboard.dashboard_cloud import DashboardCloud, dashboard_cloud
 
 FLAGS = (
     "--disable-background-networking",

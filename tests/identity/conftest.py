@@ -1,15 +1,11 @@
 """Identity in this process, with its API to be asked without a socket."""
 
-import sys
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "chassis"))  # for asgi_client
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from identity_cloud import IdentityCloud, open_cloud
+from tests.identity.identity_cloud import IdentityCloud, open_cloud
 
 
 @pytest.fixture

@@ -9,9 +9,6 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from asgi_client import Answer, ask
-from memory_store import memory_store
-
 from atoll.cluster import create_cluster, read_cluster, write_cluster
 from atoll.config import Config, load_config
 from atoll.control.chassis import open_chassis
@@ -20,12 +17,14 @@ from atoll.registry import load_registry
 from atoll.roles import RoleContext
 from atoll.web import Service
 from atoll.world import World, real_world
-from identity.api.service import SERVICE
 from identity.bootstrap import first_passwords, secret_of
-from identity.offline import RosterUsers
-from identity.service.identity import Identity
+from identity.declaration import SERVICE
+from identity.facade import Identity
+from identity.roster.offline import RosterUsers
 from storage.proxy.engine import Engine
 from storage.services.opening import Accounts
+from tests.chassis.asgi_client import Answer, ask
+from tests.storage.memory_store import memory_store
 
 QUICK = {"identity.password_cost_log2": 4}
 
@@ -148,7 +147,9 @@ async def _without_guest_image(data: Path, services: Mapping[str, object]) -> As
     """Keep compute from uploading build/tiny.qcow2, which takes longer than most tests."""
     with ExitStack() as stack:
         if "compute" in services:
-            stack.enter_context(patch("compute.beginning.first_image", lambda: data / "no.qcow2"))
+            stack.enter_context(
+                patch("compute.defaults.first_start.first_image", lambda: data / "no.qcow2")
+            )
         yield
 
 

@@ -10,11 +10,11 @@ from sqlalchemy import Connection, create_engine, insert
 
 from atoll.world import real_world
 from identity.driver.interface import Directory
-from identity.driver.ldap.connecting import LdapServers
+from identity.driver.ldap.connection import LdapServers
 from identity.driver.ldap.directory import LdapDirectory
 from identity.driver.ldap.options import LdapOptions
-from identity.driver.outsiders import Outsiders
 from identity.driver.remote import Question, RemoteDirectory, translated
+from identity.driver.shadow_users import Outsiders
 from identity.driver.values import read_options
 from identity.model import SCHEMA
 from identity.model.people import projects

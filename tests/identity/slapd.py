@@ -13,7 +13,8 @@ from pathlib import Path
 from urllib.parse import quote
 
 import pytest
-from running_cloud import wait_for
+
+from tests.cloud.running_cloud import wait_for
 
 SLAPD = shutil.which("slapd", path="/usr/sbin:/usr/bin")
 SUFFIX = "dc=example"

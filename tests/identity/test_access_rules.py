@@ -1,10 +1,10 @@
 """Access rules of application credentials: patterns as keystonemiddleware reads them."""
 
 import pytest
-from identity_cloud import IdentityCloud, Person
 
-from identity.access_rules import permits
+from identity.rbac.access_rules import permits
 from storage.auth.authenticator import Use
+from tests.identity.identity_cloud import IdentityCloud, Person
 
 SCOPE = {"project": {"id": "demo"}}
 

@@ -5,20 +5,20 @@ from pathlib import Path
 
 import pytest
 import trio
-from identity_cloud import IdentityCloud, open_cloud
-from library.api import SERVICE as LIBRARY
-from saga_trial import try_saga
 
 from identity.service import projects, removal
 from identity.service.deletion import DELETE_PROJECT, Estate
-from identity.service.work import Work
+from identity.service.transaction import Transaction
+from tests.chassis.library.api import SERVICE as LIBRARY
+from tests.chassis.saga_trial import try_saga
+from tests.identity.identity_cloud import IdentityCloud, open_cloud
 
 PROJECT_ID = "ab" * 16
 
 
-def make(work: Work) -> None:
+def make(tx: Transaction) -> None:
     """Make the project again."""
-    projects.create(work, {"id": PROJECT_ID, "name": "doomed", "domain_id": "default"})
+    projects.create(tx, {"id": PROJECT_ID, "name": "doomed", "domain_id": "default"})
 
 
 async def test_deleting_a_project(cloud: IdentityCloud, tmp_path: Path) -> None:

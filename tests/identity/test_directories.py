@@ -6,10 +6,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from remote_people import DOMAIN, new_tables, remote_people
-from slapd import OPTIONS, group, slapd, user
 from sqlalchemy import Connection
 
+from identity.credentials.passwords import FOR_MACHINES, hash_secret
 from identity.driver.interface import (
     Directory,
     DirectoryError,
@@ -20,9 +19,10 @@ from identity.driver.interface import (
     User,
 )
 from identity.driver.kvs import KvsDirectory
+from identity.driver.query import ALL, where
 from identity.driver.sql import SqlDirectory
-from identity.passwords import FOR_MACHINES, hash_secret
-from identity.query import ALL, where
+from tests.identity.remote_people import DOMAIN, new_tables, remote_people
+from tests.identity.slapd import OPTIONS, group, slapd, user
 from tests.tiers import needs
 
 PEOPLE = ("ann", "bob", "cy")

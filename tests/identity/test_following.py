@@ -5,8 +5,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from asgi_client import ask
-from identity_cloud import IdentityCloud, open_cloud
 
 from atoll.config import load_config
 from atoll.control.epoch import renew
@@ -14,12 +12,14 @@ from atoll.registry import load_registry
 from atoll.sealer import Sealer, UnsealError
 from atoll.sql import DatabaseSettings
 from atoll.world import real_world
-from identity.folder import IdentityFolder
-from identity.offline import RosterUsers
 from identity.roster.entries import SECRETS_CONTEXT, Kind
 from identity.roster.file import RosterFile
+from identity.roster.folder import IdentityFolder
+from identity.roster.offline import RosterUsers
 from identity.roster.tokens import Tokens
-from identity.service.following import make_question, take_answer
+from identity.service.followers import make_question, take_answer
+from tests.chassis.asgi_client import ask
+from tests.identity.identity_cloud import IdentityCloud, open_cloud
 
 
 class OtherMachine:

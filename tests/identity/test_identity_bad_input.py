@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from identity_cloud import IdentityCloud
+from tests.identity.identity_cloud import IdentityCloud
 
 PAGED = (
     *("projects", "domains", "users", "groups", "roles"),

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 import trio
-from identity_cloud import IdentityCloud, Person
 
-from identity.totp import _code
+from identity.credentials.totp import _code
+from tests.identity.identity_cloud import IdentityCloud, Person
 
 DEFAULT = {"id": "default"}
 

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from identity_cloud import open_cloud
-from library.api import SERVICE as LIBRARY
+from tests.chassis.library.api import SERVICE as LIBRARY
+from tests.identity.identity_cloud import open_cloud
 
 
 async def test_a_declared_quota_is_an_operators_to_change(

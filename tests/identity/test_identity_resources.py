@@ -4,9 +4,9 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from identity_cloud import IdentityCloud, Person
 
-from identity.api.service import SERVICE
+from identity.declaration import SERVICE
+from tests.identity.identity_cloud import IdentityCloud, Person
 
 ROLES = "/v3/roles"
 

@@ -10,15 +10,15 @@ from urllib.parse import quote
 
 import pytest
 import trio
-from identity_cloud import IdentityCloud, Person, open_cloud
-from slapd import OPTIONS, group, slapd, user
 from sqlalchemy import delete
 
-from identity.driver import asking
-from identity.folder import IdentityFolder
+from identity.driver import thread_pool
 from identity.model.people import outsiders
-from identity.service.visiting import visit
-from identity.service.work import Work
+from identity.roster.folder import IdentityFolder
+from identity.service.ldap_refresh import visit
+from identity.service.transaction import Transaction
+from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
+from tests.identity.slapd import OPTIONS, group, slapd, user
 
 pytestmark = pytest.mark.server
 
@@ -122,7 +122,7 @@ async def test_who_waits_for_a_server_holds_nothing_up(
     cloud: IdentityCloud, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Twenty logins at a server that hangs: there are eight connections to the tables."""
-    monkeypatch.setattr(asking, "WAITING_MAX", 20)
+    monkeypatch.setattr(thread_pool, "WAITING_MAX", 20)
     with hanging_server(tmp_path) as url:
         firm = await new_firm(cloud, "slow", url, connection_timeout=30)
         statuses = []
@@ -170,7 +170,7 @@ async def test_tokens_stay_good_without_the_server(
 async def test_a_domain_goes_without_its_server(
     cloud: IdentityCloud, firm_gone: tuple[Firm, Person, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("identity.driver.outsiders._IDS_AT_ONCE", 1)
+    monkeypatch.setattr("identity.driver.shadow_users._IDS_AT_ONCE", 1)
     firm, bob, _ = firm_gone
     path = f"/v3/domains/{firm.id}"
     await cloud.admin.do("PATCH", path, {"domain": {"enabled": False}}, 200)
@@ -244,8 +244,8 @@ async def test_people_from_before_there_was_a_list_of_them(cloud: IdentityCloud,
     firm = await new_firm(cloud, "firm", url)
     token = (await firm.log_in("ann")).headers["x-subject-token"]
 
-    def forget(work: Work) -> None:
-        work.connection.execute(delete(outsiders))
+    def forget(tx: Transaction) -> None:
+        tx.connection.execute(delete(outsiders))
 
     await cloud.identity.write(forget)
     assert (await cloud.log_in(token={"id": token})).status != 201

@@ -3,11 +3,11 @@
 from typing import Any
 
 import pytest
-from identity_cloud import IdentityCloud
 
 from identity.driver.ldap.names import is_name, own_attribute, read_name
 from identity.driver.ldap.options import LdapOptions
 from identity.driver.values import OptionError, read_options
+from tests.identity.identity_cloud import IdentityCloud
 
 
 @pytest.mark.parametrize(

@@ -5,14 +5,14 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from remote_people import DOMAIN, new_tables, remote_people
-from slapd import OPTIONS, SUFFIX, WINDOWS, entry, group, slapd, user
 from sqlalchemy import Connection
 
 from atoll.listing import Filter, Page
 from identity.driver.interface import Directory, DirectoryError
 from identity.driver.ldap import directory as ldap_directory
-from identity.query import ALL, Cut, where
+from identity.driver.query import ALL, Cut, where
+from tests.identity.remote_people import DOMAIN, new_tables, remote_people
+from tests.identity.slapd import OPTIONS, SUFFIX, WINDOWS, entry, group, slapd, user
 
 pytestmark = pytest.mark.server
 

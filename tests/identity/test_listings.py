@@ -4,12 +4,12 @@ import re
 from typing import Any
 
 import pytest
-from identity_cloud import IdentityCloud
 
 from atoll.failures import InvalidError
 from atoll.listing import Filter, Page
-from identity.api.service import ROUTES
-from identity.query import select
+from identity.declaration import ROUTES
+from identity.driver.query import select
+from tests.identity.identity_cloud import IdentityCloud
 
 WITHOUT_FILTERS = {
     *("list_versions", "list_tags", "list_inferences", "list_implied", "list_trust_roles"),

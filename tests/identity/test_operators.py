@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 import trio
 from click.testing import CliRunner
-from identity_cloud import IdentityCloud
 
 from atoll.errors import OperatorError
 from identity.cli import identity_group
+from tests.identity.identity_cloud import IdentityCloud
 
 Command = Callable[..., Awaitable[str]]
 

@@ -6,14 +6,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from identity_cloud import open_cloud
-from library.api import SERVICE as LIBRARY
-from library.api import Library, open_library
 
 from atoll.errors import RefusedError
 from atoll.object_store import ObjectStore
 from atoll.web import ServiceContext
-from identity.service.identity import Identity
+from identity.facade import Identity
+from tests.chassis.library.api import SERVICE as LIBRARY
+from tests.chassis.library.api import Library, open_library
+from tests.identity.identity_cloud import open_cloud
 
 
 async def test_a_service_knows_those_before_it_and_the_store(tmp_path: Path) -> None:

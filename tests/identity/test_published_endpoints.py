@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from identity_cloud import IdentityCloud, open_cloud
+from tests.identity.identity_cloud import IdentityCloud, open_cloud
 
 PROXY = "https://cloud.example.org"
 

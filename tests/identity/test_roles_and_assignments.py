@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from identity.assignments import Assignment, Unfolding, unfold
-from identity.roles import Grant, granted_on, with_implied
+from identity.rbac.assignments import Assignment, Unfolding, unfold
+from identity.rbac.roles import Grant, granted_on, with_implied
 
 # A tree: domain D, projects p1 > p2 > p3 and p4 in it.
 PARENT = {"pp2": "pp1", "pp3": "pp2", "pp1": "dD", "pp4": "dD"}

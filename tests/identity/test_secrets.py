@@ -10,11 +10,11 @@ from botocore.credentials import Credentials
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from identity.guesses import KNOWN_MAX, Guesses
-from identity.passwords import FOR_MACHINES, Cost, hash_secret, is_secret
+from identity.credentials.passwords import FOR_MACHINES, Cost, hash_secret, is_secret
+from identity.credentials.signatures import is_ec2_signature, is_s3_signature
+from identity.credentials.totp import is_passcode
+from identity.service.login_throttle import KNOWN_MAX, Guesses
 from identity.service.methods import NOBODY
-from identity.signatures import is_ec2_signature, is_s3_signature
-from identity.totp import is_passcode
 
 SOURCE = random.Random(3)
 

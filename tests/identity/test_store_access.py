@@ -1,9 +1,8 @@
 """Whom the front doors of the store see in somebody with a token."""
 
-from identity_cloud import IdentityCloud
-
 from storage.auth.authenticator import Use
 from storage.swift.access.acl import parse_container_acl
+from tests.identity.identity_cloud import IdentityCloud
 
 
 async def test_access_rules_may_say_names_in_the_default_domain(cloud: IdentityCloud) -> None:

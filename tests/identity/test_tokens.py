@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from identity.tokens.claim import METHODS, Claim, pack_claim, unpack_claim
-from identity.tokens.sealing import TOKEN_LENGTH_MAX, TOKEN_PREFIX, TokenSealer, new_key, rotate
+from identity.tokens.encryption import TOKEN_LENGTH_MAX, TOKEN_PREFIX, TokenSealer, new_key, rotate
 
 IDS = st.one_of(st.binary(min_size=16, max_size=16).map(bytes.hex), st.text(max_size=64))
 CLAIM = Claim("ab" * 16, ("password",), "p" + "cd" * 16, 1_800_000_000, 1_800_003_600, ("audit",))

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 import trio
-from identity_cloud import IdentityCloud, Person, open_cloud
+
+from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
 
 
 @pytest.fixture

@@ -1,19 +1,13 @@
 """Identity, images and a store in memory, in the test's own process."""
 
-import sys
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "identity"))  # for identity_cloud
-sys.path.append(str(Path(__file__).parents[1] / "storage"))  # for memory_store
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from identity_cloud import IdentityCloud, Person, open_cloud
-from web_server import WebServer
-
 from image.api import SERVICE
+from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
+from tests.image.web_server import WebServer
 
 
 @pytest.fixture

@@ -4,11 +4,11 @@ from collections.abc import Callable
 from typing import Any
 
 import trio
-from asgi_client import Answer
-from identity_cloud import IdentityCloud, Person
 
 from image.service.locations import LOCATIONS
 from storage.model.reserved import parts_of
+from tests.chassis.asgi_client import Answer
+from tests.identity.identity_cloud import IdentityCloud, Person
 
 BINARY = {"Content-Type": "application/octet-stream"}
 PATCH = {"Content-Type": "application/openstack-images-v2.1-json-patch"}

@@ -16,9 +16,9 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import requests
-from running_cloud import RunningCloud
 
 from benchmarks.load import free_port
+from tests.cloud.running_cloud import RunningCloud
 
 CLIENTS = Path(__file__).parents[2] / ".venv-clients"
 PATIENCE_S = 600

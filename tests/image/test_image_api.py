@@ -2,10 +2,9 @@
 
 import hashlib
 
-from identity_cloud import IdentityCloud, Person
-from image_calls import DATA, PATCH, RAW, change, create, names, upload
-
-from image.stores.own import CONTAINER
+from image.stores.object_store import CONTAINER
+from tests.identity.identity_cloud import IdentityCloud, Person
+from tests.image.image_calls import DATA, PATCH, RAW, change, create, names, upload
 
 
 async def test_an_image_comes_and_goes(cloud: IdentityCloud, guest: Person) -> None:

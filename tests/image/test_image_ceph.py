@@ -8,13 +8,13 @@ from uuid import uuid4
 
 import pytest
 import trio
-from image_cloud import image_cloud
-from running_cloud import wait_for
-from store_contract import DATA, try_store
 
 from atoll.world import real_world
 from image.settings import StoreSettings
 from image.stores.rbd import RbdStore
+from tests.cloud.running_cloud import wait_for
+from tests.image.image_cloud import image_cloud
+from tests.image.store_contract import DATA, try_store
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

@@ -16,16 +16,16 @@ from urllib.parse import quote, urlsplit
 
 import pytest
 import trustme
-from disk_images import DISK, converted
-from image_calls import PATCH
-from image_cloud import CLIENTS, ImageCloud, bad_line, image_cloud
-from running_cloud import wait_for
-from store_contract import try_store
-from web_server import WebServer
 
 from atoll.world import real_world
 from image.stores.s3 import S3Store
 from storage.s3.replication.remote import RemoteBucket
+from tests.cloud.running_cloud import wait_for
+from tests.image.disk_images import DISK, converted
+from tests.image.image_calls import PATCH
+from tests.image.image_cloud import CLIENTS, ImageCloud, bad_line, image_cloud
+from tests.image.store_contract import try_store
+from tests.image.web_server import WebServer
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

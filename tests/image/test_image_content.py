@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 from backports import zstd
-from disk_images import DESCRIPTION, DISK, archive, converted, ova
 
 from atoll.failures import InvalidError, TooLargeError
 from image.content import Content, Sample, examine, examine_file, look_into, unwrap
 from image.content.ovf import read_description
+from tests.image.disk_images import DESCRIPTION, DISK, archive, converted, ova
 
 VHD = ("vpc", "-o", "force_size=on")
 FIXED_VHD = ("vpc", "-o", "force_size=on,subformat=fixed")

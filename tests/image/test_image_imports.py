@@ -7,20 +7,20 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from disk_images import converted
-from identity_cloud import IdentityCloud, Person, open_cloud
-from image_calls import DATA, bring, create, ended, nothing_is_left, until, upload
-from store_contract import pieces
-from web_server import WebServer
 
 from atoll.failures import ConflictError, InvalidError, UnavailableError
 from atoll.sql.transaction import SYSTEM
 from atoll.world import wall_s
 from image.api import SERVICE
-from image.catalog import Entry, read_catalog
+from image.service.catalog import Entry, read_catalog
 from image.settings import ImageSettings
-from image.stores.own import CONTAINER, Part
-from image.web import check_url
+from image.stores.downloader import check_url
+from image.stores.object_store import CONTAINER, Part
+from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
+from tests.image.disk_images import converted
+from tests.image.image_calls import DATA, bring, create, ended, nothing_is_left, until, upload
+from tests.image.store_contract import pieces
+from tests.image.web_server import WebServer
 
 DIRECT, COPY = {"name": "glance-direct"}, {"name": "copy-image"}
 SHA256 = hashlib.sha256(DATA).hexdigest()
@@ -152,7 +152,7 @@ async def test_a_task_makes_an_image(admin: Person, guest: Person, web: WebServe
 async def test_a_deletion_ends_an_import(
     cloud: IdentityCloud, guest: Person, web: WebServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("image.data.RENEWAL_INTERVAL_S", 0.05)
+    monkeypatch.setattr("image.service.transfers.RENEWAL_INTERVAL_S", 0.05)
     image, body = await create(guest), {"method": download(web.put("disk", DATA))}
     web.is_open.clear()
     await guest.do("POST", f"{image['self']}/import", body, 202)

@@ -5,21 +5,21 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from identity_cloud import accounts_of, engine_in_memory
-from store_contract import DATA, pieces, try_reading, try_store
-from web_server import WebServer
 
 from atoll.config import Config
 from atoll.failures import ForbiddenError
 from atoll.jobs.job import Site
 from atoll.world import real_world
-from image.jobs.work import take
+from image.jobs.handlers import take
 from image.settings import ImageSettings
+from image.stores.downloader import GuardedNetwork, Web
 from image.stores.folder import FolderStore
 from image.stores.http import HttpStore
-from image.stores.own import CONTAINER, OwnStore
-from image.web import GuardedNetwork, Web
+from image.stores.object_store import CONTAINER, OwnStore
 from storage.settings import StorageSettings
+from tests.identity.identity_cloud import accounts_of, engine_in_memory
+from tests.image.store_contract import DATA, pieces, try_reading, try_store
+from tests.image.web_server import WebServer
 
 
 async def test_the_object_store_with_images_larger_than_its_objects() -> None:

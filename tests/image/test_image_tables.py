@@ -4,18 +4,18 @@ import hashlib
 from pathlib import Path
 
 import pytest
-from identity_cloud import open_cloud
-from image_calls import DATA, bring, names
 from sqlalchemy import insert
-from store_contract import pieces
 
 from atoll.sql import DatabaseSettings
 from atoll.sql.migration import upgrade
 from atoll.sql.opening import open_engines
 from atoll.world import real_world
 from image.api import SERVICE
-from image.attributes import check
 from image.model import SCHEMA, images
+from image.service.attributes import check
+from tests.identity.identity_cloud import open_cloud
+from tests.image.image_calls import DATA, bring, names
+from tests.image.store_contract import pieces
 
 
 @pytest.mark.long

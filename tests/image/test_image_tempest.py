@@ -5,9 +5,10 @@ from configparser import ConfigParser
 from pathlib import Path
 
 import pytest
-from disk_images import DISK, converted
-from image_cloud import CLIENTS, image_cloud
-from web_server import WebServer
+
+from tests.image.disk_images import DISK, converted
+from tests.image.image_cloud import CLIENTS, image_cloud
+from tests.image.web_server import WebServer
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 import trio
-from disk_images import DISK, converted, ova
-from identity_cloud import IdentityCloud, Person
-from image_calls import BINARY, DATA, bring, create, nothing_is_left, upload
 from starlette.requests import ClientDisconnect
 
 from atoll.web.operations import Operations
 from identity.service.limits import set_of_project
 from image.service import SAVING, uploads
+from tests.identity.identity_cloud import IdentityCloud, Person
+from tests.image.disk_images import DISK, converted, ova
+from tests.image.image_calls import BINARY, DATA, bring, create, nothing_is_left, upload
 
 DIRECT = {"name": "glance-direct"}
 PART = 5 * 2**20
@@ -110,7 +110,7 @@ async def test_a_cut_a_rival_and_a_deletion(
         await stream(guest, image, cut())
     await nothing_is_left(cloud)
     assert await stream(guest, image, deleted(0)) == 410
-    monkeypatch.setattr("image.data.RENEWAL_INTERVAL_S", 0.05)
+    monkeypatch.setattr("image.service.transfers.RENEWAL_INTERVAL_S", 0.05)
     image = await create(guest)
     assert await stream(guest, image, deleted(3600)) == 410
     await nothing_is_left(cloud, of_parts=False)  # those of a whole object are the keeper's

@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 from backports import zstd
-from disk_images import DISK, converted, ova
-from image_cloud import PATIENCE_S, ImageCloud, image_cloud
-from running_cloud import wait_for
-from web_server import WebServer
+
+from tests.cloud.running_cloud import wait_for
+from tests.image.disk_images import DISK, converted, ova
+from tests.image.image_cloud import PATIENCE_S, ImageCloud, image_cloud
+from tests.image.web_server import WebServer
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

@@ -9,7 +9,14 @@ import pytest
 from atoll.failures import UnavailableError
 from atoll.world.simulated import simulated_world
 from image.settings import ImageSettings
-from image.web import Address, GuardedNetwork, RefusedAddressError, Web, check_address, check_url
+from image.stores.downloader import (
+    Address,
+    GuardedNetwork,
+    RefusedAddressError,
+    Web,
+    check_address,
+    check_url,
+)
 
 RULES = ImageSettings()
 PUBLIC, NODE, HERE = "93.184.216.34", "93.184.216.35", "93.184.216.36"

@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from identity_cloud import IdentityCloud, open_cloud
 
-from metering.api.service import SERVICE
+from metering.declaration import SERVICE
+from tests.identity.identity_cloud import IdentityCloud, open_cloud
 
 
 @pytest.fixture

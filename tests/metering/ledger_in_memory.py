@@ -10,12 +10,12 @@ from atoll.sql.transaction import SYSTEM
 from atoll.usage import Usage
 from atoll.world import Moment
 from metering import model
-from metering.readings import Signer
-from metering.service import anchors, counting, ledger, looking, policies
-from metering.service.counting import HOUR_MS, Counter
-from metering.service.proving import Proof
-from metering.service.work import Work
-from metering.timeline import Change
+from metering.service import anchors, counters, ledger, policies, polling
+from metering.service.counters import HOUR_MS, Counter
+from metering.service.transaction import Transaction
+from metering.service.verify import Proof
+from metering.usage.readings import Signer
+from metering.usage.timeline import Change
 
 BEGIN_MS = 1_798_761_600_000 - 6 * HOUR_MS  # six hours before 2027
 SIGNER = Signer(bytes(32))
@@ -48,63 +48,63 @@ class Ledger:
         self.engine: Engine = create_engine("sqlite://")
         event.listen(self.engine, "connect", lambda one, _: one.execute("PRAGMA foreign_keys=ON"))
         model.METADATA.create_all(self.engine)
-        with self.work() as work:
-            policies.prepare(work)
+        with self.work() as tx:
+            policies.prepare(tx)
 
     @contextmanager
-    def work(self) -> Iterator[Work]:
+    def work(self) -> Iterator[Transaction]:
         with self.engine.begin() as connection:
             now = self.machine.now()
-            yield Work(connection=connection, random=self._random, moment=now, caller=SYSTEM)
+            yield Transaction(connection=connection, random=self._random, moment=now, caller=SYSTEM)
 
     def hear(self, usage: Usage, told: Moment) -> None:
         """Take a notification."""
-        with self.work() as work:
-            counter = self.counter(work)
-            at_ms = anchors.place(work, counter.now, told)
+        with self.work() as tx:
+            counter = self.counter(tx)
+            at_ms = anchors.place(tx, counter.now, told)
             counter.learn(usage, Change(at_ms, at_ms, usage.project_id, dict(usage.amounts)))
 
     def look(self, kind: str, seen: Sequence[Usage]) -> int:
         """Compare with what there is; return how much was news."""
-        with self.work() as work:
-            counter = self.counter(work)
-            news = looking.find_news(work, kind, seen)
+        with self.work() as tx:
+            counter = self.counter(tx)
+            news = polling.find_news(tx, kind, seen)
             for usage, change in news:
                 counter.learn(usage, change)
-            looking.note_look(work, kind)
+            polling.note_look(tx, kind)
         return len(news)
 
     def count(self) -> None:
         """Count all things until the last full hour."""
-        with self.work() as work:
-            counter = self.counter(work)
-            hour_ms = work.moment.wall_ms // HOUR_MS * HOUR_MS
+        with self.work() as tx:
+            counter = self.counter(tx)
+            hour_ms = tx.moment.wall_ms // HOUR_MS * HOUR_MS
             after = ""
             while after := counter.count(counter.now.seen_ms(hour_ms), after, 2):
                 pass
 
-    def counter(self, work: Work) -> Counter:
-        return Counter(work, SIGNER, anchors.advance(work), {})
+    def counter(self, tx: Transaction) -> Counter:
+        return Counter(tx, SIGNER, anchors.advance(tx), {})
 
     def used(self) -> dict[tuple[str, str], int]:
         """Return what projects used until now, over all months: project and metric → amount."""
         found: dict[tuple[str, str], int] = {}
-        with self.work() as work:
+        with self.work() as tx:
             for month in ("2026-12", "2027-01"):
-                for total, amount in counting.used(work, month).items():
+                for total, amount in counters.used(tx, month).items():
                     key = total.project_id, total.metric
                     found[key] = found.get(key, 0) + amount
         return {key: amount for key, amount in found.items() if amount}
 
     def written(self) -> int:
         """Return how many readings there are."""
-        with self.work() as work:
-            last = ledger.last_batch(work.connection)
+        with self.work() as tx:
+            last = ledger.last_batch(tx.connection)
             return last.last if last else 0
 
     def prove(self, head: str = "", signer: Signer = SIGNER) -> Proof:
         proof, more = Proof(signer, head, 62), True
         while more:
-            with self.work() as work:
-                more = proof.go_on(work)
+            with self.work() as tx:
+                more = proof.go_on(tx)
         return proof

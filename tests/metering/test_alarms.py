@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 import trio
-from identity_cloud import IdentityCloud, Person, open_cloud
 
 from atoll.failures import InvalidError
-from metering.alarm_rules import ALARM, OK, UNKNOWN, OfMetrics, check_rule, join, judge
-from metering.api.service import SERVICE
+from metering.declaration import SERVICE
+from metering.service.alarm_rules import ALARM, OK, UNKNOWN, OfMetrics, check_rule, join, judge
+from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
 
 FIELDS = {"aggregation_method": "mean", "comparison_operator": "gt", "threshold": 5}
 TYPE = "gnocchi_resources_threshold"

@@ -5,12 +5,12 @@ from dataclasses import dataclass, field, replace
 from uuid import UUID
 
 import pytest
-from ledger_in_memory import BEGIN_MS, Ledger, Machine
 
 from atoll.usage import Usage
 from atoll.world import Moment
-from metering.service.counting import HOUR_MS
-from metering.timeline import CHANGES_MAX, Change, Timeline, owed
+from metering.service.counters import HOUR_MS
+from metering.usage.timeline import CHANGES_MAX, Change, Timeline, owed
+from tests.metering.ledger_in_memory import BEGIN_MS, Ledger, Machine
 
 SERVER = Usage(
     kind="instance",

@@ -4,10 +4,10 @@ import statistics
 from typing import Any
 
 import pytest
-from identity_cloud import IdentityCloud, Person, accounts_of
 
-from metering.metering import Metering
+from metering.facade import Metering
 from storage.services.served import ServedRequests, account_of
+from tests.identity.identity_cloud import IdentityCloud, Person, accounts_of
 
 pytestmark = pytest.mark.slow
 

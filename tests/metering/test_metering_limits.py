@@ -7,17 +7,17 @@ import time
 
 import pytest
 import trio
-from ledger_in_memory import Ledger, Machine
 from sqlalchemy import insert, select, update
 
 from atoll.json_input import parse_json
+from atoll.sql.transaction import SYSTEM
 from metering import model
-from metering.alarm_rules import check_rule
-from metering.budget import Budget
-from metering.operations import Grid, evaluate, parse, references_of
-from metering.service import searching
-from metering.service.work import ITSELF
+from metering.measures.budget import Budget
+from metering.measures.expressions import Grid, evaluate, parse, references_of
+from metering.service import search as searching
+from metering.service.alarm_rules import check_rule
 from tests.fuzzing import fuzz
+from tests.metering.ledger_in_memory import Ledger, Machine
 
 pytestmark = pytest.mark.slow
 
@@ -59,13 +59,13 @@ async def test_a_measure_in_the_future_erases_nothing(admin):
 async def test_extremes_that_an_older_version_stored_are_harmless(cloud, admin):
     _, path = await new_metric(admin, [(NOW_S - 60, 1)])
 
-    def store(work):
-        row = work.row(select(model.rollups).where(model.rollups.c.granularity_s == 1))
-        work.connection.execute(insert(model.rollups).values(row | {"begin_s": 280 * 10**9}))
+    def store(tx):
+        row = tx.row(select(model.rollups).where(model.rollups.c.granularity_s == 1))
+        tx.connection.execute(insert(model.rollups).values(row | {"begin_s": 280 * 10**9}))
         huge = {"total": math.inf, "low": 1e308, "high": 1e308}
-        work.connection.execute(update(model.rollups).values(huge))
+        tx.connection.execute(update(model.rollups).values(huge))
 
-    await cloud.apps["metering"].state.write(ITSELF, store)
+    await cloud.apps["metering"].state.write(SYSTEM, store)
     posted = [{"timestamp": NOW_S - ago_s, "value": 2} for ago_s in (60, 30)]
     await admin.do("POST", path, posted, 202)
     assert await values(admin, path, "granularity=1&aggregation=sum") == [2]
@@ -99,7 +99,7 @@ async def test_limits_are_named(admin, monkeypatch):
     deep = b'{"not":' * 70 + b"{}" + b"}" * 70
     for route in ("/v1/search/resource/generic", "/v1/resource/generic"):
         assert "64 levels" in await refusal(admin, route, deep)
-    monkeypatch.setattr("metering.budget.POINTS_MAX", 3000)
+    monkeypatch.setattr("metering.measures.budget.POINTS_MAX", 3000)
     assert "3000 points" in await refusal(admin, path, None, "GET")
     assert len(await values(admin, path, f"granularity=1&start={NOW_S - 99}")) == 100
 
@@ -173,9 +173,9 @@ def test_fuzzed_searches():
     ledger = Ledger(Machine())
 
     def search(text):
-        with ledger.work() as work:
-            wanted = searching.condition(work, parse_json(text) if text.startswith("{") else text)
-            work.rows(select(model.resources).where(wanted))
+        with ledger.work() as tx:
+            wanted = searching.condition(tx, parse_json(text) if text.startswith("{") else text)
+            tx.rows(select(model.resources).where(wanted))
 
     samples = [
         'size > 1.5 and not (name like "w%" or id in [a, 7]) and started_at < "-2 hours"',

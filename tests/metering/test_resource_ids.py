@@ -4,12 +4,12 @@ from dataclasses import replace
 from uuid import UUID
 
 import pytest
-from ledger_in_memory import Ledger, Machine
 
 from atoll.failures import ConflictError, ForbiddenError, NotFoundError
+from atoll.sql.transaction import Caller
 from atoll.usage import Usage
 from metering.service import metrics, resources, types
-from metering.service.work import Caller
+from tests.metering.ledger_in_memory import Ledger, Machine
 
 ID = str(UUID(int=0xABC))
 SERVER = Usage(kind="instance", id=ID, project_id="ann", amounts={"vcpus": 2})
@@ -19,16 +19,16 @@ IMAGE = Usage(kind="image", id=ID, project_id="eve", amounts={"image.size": 1})
 @pytest.fixture
 def ledger():
     ledger = Ledger(Machine())
-    with ledger.work() as work:
+    with ledger.work() as tx:
         for kind in ("generic", "instance", "image"):
-            types.prepare(work, kind, ())
+            types.prepare(tx, kind, ())
     return ledger
 
 
 def ask(ledger, project, function, *arguments):
-    with ledger.work() as work:
+    with ledger.work() as tx:
         caller = Caller(user_id=project, project_id=project, is_admin=False)
-        return function(replace(work, caller=caller), *arguments)
+        return function(replace(tx, caller=caller), *arguments)
 
 
 def metric_names(ledger, project, name):
@@ -101,8 +101,8 @@ def test_nobody_plants_a_resource_in_another_project(ledger):
 
 def test_the_cloud_takes_back_the_name_of_a_type_that_it_counts(ledger):
     ask(ledger, "eve", types.create, "volume", {})
-    with ledger.work() as work:
-        types.prepare(work, "volume", ())
+    with ledger.work() as tx:
+        types.prepare(tx, "volume", ())
     assert ask(ledger, "ann", types.get, "volume")
     with pytest.raises(ForbiddenError):
         ask(ledger, "eve", types.remove, "volume")

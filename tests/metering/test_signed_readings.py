@@ -4,14 +4,14 @@ from dataclasses import replace
 from uuid import UUID
 
 import pytest
-from ledger_in_memory import Ledger, Machine
 from sqlalchemy import Executable, delete, insert, update
 
 from atoll.usage import Usage
 from metering import model
-from metering.readings import Reading, Signer
 from metering.service import ledger as ledgers
-from metering.service.counting import HOUR_MS, drop_over
+from metering.service.counters import HOUR_MS, drop_over
+from metering.usage.readings import Reading, Signer
+from tests.metering.ledger_in_memory import Ledger, Machine
 
 READINGS, BATCHES = model.readings, model.batches
 STRAY = {
@@ -41,8 +41,8 @@ def ledger() -> Ledger:
 
 
 def meddle(ledger: Ledger, statement: Executable) -> None:
-    with ledger.work() as work:
-        assert work.connection.execute(statement).rowcount
+    with ledger.work() as tx:
+        assert tx.connection.execute(statement).rowcount
 
 
 def test_all_is_well_as_long_as_nobody_meddles(ledger: Ledger) -> None:
@@ -107,11 +107,11 @@ def test_old_batches_go_and_the_chain_has_a_new_beginning(ledger: Ledger) -> Non
     ledger.hear(usage, ledger.machine.now())
     ledger.machine.true_ms += HOUR_MS
     ledger.count()
-    with ledger.work() as work:
-        before_ms = work.moment.wall_ms - keep_ms
-        assert ledgers.drop_old(work.connection, before_ms) > 1
-        assert ledgers.drop_old(work.connection, before_ms) == 0
-        assert drop_over(work, before_ms) == 1
+    with ledger.work() as tx:
+        before_ms = tx.moment.wall_ms - keep_ms
+        assert ledgers.drop_old(tx.connection, before_ms) > 1
+        assert ledgers.drop_old(tx.connection, before_ms) == 0
+        assert drop_over(tx, before_ms) == 1
     proof = ledger.prove()
     assert proof.complaints == []
     assert (proof.dropped, proof.readings > 0) == (readings, True)

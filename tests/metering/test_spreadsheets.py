@@ -2,7 +2,7 @@
 
 import pytest
 
-from metering.spreadsheets import as_text
+from atoll.spreadsheets import as_text
 
 
 @pytest.mark.parametrize("name", ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", "\r=1", "\n=1"])

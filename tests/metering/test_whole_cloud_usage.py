@@ -1,20 +1,16 @@
 """What the services of a cloud tell, and metering makes of it: from a server's first start on."""
 
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 
-sys.path.append(str(Path(__file__).parents[1] / "orchestration"))  # for heat_cloud
-
-from heat_cloud import Heat, Tenant, heat_cloud
-from identity_cloud import Person
-
-from metering.api.service import SERVICE
-from metering.metering import Metering
+from metering.declaration import SERVICE
+from metering.facade import Metering
 from metering.service.ledger import month_of
+from tests.identity.identity_cloud import Person
+from tests.orchestration.heat_cloud import Heat, Tenant, heat_cloud
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from neutron import Neutron, neutron
+
+from tests.net.neutron import Neutron, neutron
 
 
 @pytest.fixture

@@ -4,7 +4,18 @@ from dataclasses import replace
 from ipaddress import IPv4Interface, IPv4Network
 from typing import Any
 
-from net.wanted import Document, Floating, Group, Leg, Network, Port, Router, Rule, Subnet, Thing
+from net.protocol.networks import (
+    Document,
+    Floating,
+    Group,
+    Leg,
+    Network,
+    Port,
+    Router,
+    Rule,
+    Subnet,
+    Thing,
+)
 
 CLOUD = "c10d" * 8
 LAN_RANGE = IPv4Network("10.0.0.0/24")

@@ -10,8 +10,8 @@ from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
 
-from net.agent.inside import inside, make_namespace, remove_namespace
 from net.agent.kernel.programs import batch
+from net.agent.netns import inside, make_namespace, remove_namespace
 from net.agent.tuntap import open_tap
 
 FRAME_SIZE_BYTES_MAX = 70_000

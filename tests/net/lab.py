@@ -6,16 +6,15 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from ipaddress import IPv4Address
 
-from documents import CLOUD
-from guest import Guest
-
 from net.agent.host import Host, Report
-from net.agent.inside import inside, make_namespace, remove_namespace
 from net.agent.kernel.programs import run
+from net.agent.netns import inside, make_namespace, remove_namespace
 from net.agent.removal import remove_networks
 from net.agent.tuntap import open_tap
+from net.protocol.networks import Document, Port
 from net.settings import NetSettings
-from net.wanted import Document, Port
+from tests.net.documents import CLOUD
+from tests.net.guest import Guest
 
 
 class Lab:

@@ -8,8 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import trio
-from asgi_client import Answer, ask
-from documents import CLOUD
 from starlette.requests import Request
 
 from atoll.bus import Body, Bus
@@ -19,13 +17,16 @@ from atoll.control.gateway import Gateway
 from atoll.control.opening import open_services
 from atoll.policy import Caller
 from atoll.roles import RoleContext
+from atoll.sql.transaction import SYSTEM
 from atoll.web import ServiceContext
 from atoll.world import real_world
 from net import model
-from net.api.octavia.service import SERVICE as OCTAVIA
-from net.api.service import SERVICE
-from net.service.net import ITSELF, Net
-from net.wanted import parse
+from net.api.octavia.declaration import SERVICE as OCTAVIA
+from net.declaration import SERVICE
+from net.facade import Net
+from net.protocol.networks import parse
+from tests.chassis.asgi_client import Answer, ask
+from tests.net.documents import CLOUD
 
 _PATHS = {
     "ndp_proxy": "ndp_proxies",
@@ -145,7 +146,7 @@ class Neutron:
         """Wait until hosts have carried out everything."""
         is_behind = model.deliveries.c.done_revision < model.deliveries.c.revision
         with trio.fail_after(60):
-            while await self.net.read(ITSELF, lambda work: work.exists(is_behind)):
+            while await self.net.read(SYSTEM, lambda tx: tx.exists(is_behind)):
                 await trio.sleep(0.05)
 
     async def outside(self) -> Any:

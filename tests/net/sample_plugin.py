@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 from net.agent.shape import Link
-from net.naming import SEGMENT
 from net.plugins.interface import Site
 from net.plugins.linuxbridge import LinuxBridge
-from net.wanted import Network
+from net.protocol.host_names import SEGMENT
+from net.protocol.networks import Network
 
 
 class Expedited(LinuxBridge):

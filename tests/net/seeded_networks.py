@@ -7,13 +7,13 @@ from random import Random
 from typing import Any
 
 import trio
-from documents import CLOUD
-from guest import Guest
-from neutron import Neutron, Project, address
 
-from net.agent.inside import inside
 from net.agent.kernel.programs import batch
-from net.taps import take_tap, taps_socket
+from net.agent.netns import inside
+from net.protocol.taps import take_tap, taps_socket
+from tests.net.documents import CLOUD
+from tests.net.guest import Guest
+from tests.net.neutron import Neutron, Project, address
 
 FAR = "192.0.2.77"
 """The outside: an address of a namespace behind the sandbox's own."""

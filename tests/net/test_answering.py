@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 import trio
 
-from net.agent import answering
-from net.agent.answering import Answering
+from net.agent import metadata_proxy
+from net.agent.metadata_proxy import Answering
 
 
 class Counting(Answering):
@@ -23,8 +23,8 @@ class Counting(Answering):
 async def test_a_process_that_dies_with_unread_messages_is_replaced(
     monkeypatch: pytest.MonkeyPatch, nursery: trio.Nursery
 ) -> None:
-    monkeypatch.setattr(answering, "_MODULE", "keyword")  # ends at once, and reads nothing
-    monkeypatch.setattr(answering, "RESTART_DELAY_S", 0.01)
+    monkeypatch.setattr(metadata_proxy, "_MODULE", "keyword")  # ends at once, and reads nothing
+    monkeypatch.setattr(metadata_proxy, "RESTART_DELAY_S", 0.01)
 
     async def ask(_: Any) -> Any:
         raise AssertionError("nobody asks")

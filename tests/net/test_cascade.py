@@ -4,9 +4,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from neutron import Listener, Neutron, address, neutron
 
-from net.api.service import purge
+from net.declaration import purge
+from tests.net.neutron import Listener, Neutron, address, neutron
 
 pytestmark = pytest.mark.slow
 

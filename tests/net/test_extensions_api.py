@@ -3,9 +3,9 @@
 from ipaddress import ip_network
 
 import pytest
-from neutron import Listener, Neutron, Project, address
 
-from net.wanted import Limit, Option, Parent, Qos
+from net.protocol.networks import Limit, Option, Parent, Qos
+from tests.net.neutron import Listener, Neutron, Project, address
 
 pytestmark = pytest.mark.slow
 

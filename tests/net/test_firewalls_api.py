@@ -1,9 +1,9 @@
 """Firewall groups, policies and rules: their order, who may use what, and what hosts are told."""
 
 import pytest
-from neutron import Listener, Neutron
 
-from net.api.service import purge
+from net.declaration import purge
+from tests.net.neutron import Listener, Neutron
 
 pytestmark = pytest.mark.slow
 

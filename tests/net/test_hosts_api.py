@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 import trio
-from neutron import Listener, Neutron, address
 
 from atoll.agent.liveness import FAILOVER_S
+from atoll.sql.transaction import SYSTEM
 from net import model
+from net.defaults.first_start import begin
 from net.service import guests
-from net.service.beginning import begin
-from net.service.net import ITSELF
+from tests.net.neutron import Listener, Neutron, address
 
 pytestmark = pytest.mark.slow
 
@@ -54,7 +54,7 @@ async def test_a_network_follows_its_port_from_host_to_host(cloud: Neutron) -> N
     await cloud.admin.put(f"{path}/bindings/h3/activate")
     guest = guests.Guest(id="s", project_id=port["project_id"], port_ids=[port["id"]])
     for step, host in ((guests.activate, "h3"), (guests.unbind, "h2")) * 2:
-        await cloud.net.write(ITSELF, step, guest, host)
+        await cloud.net.write(SYSTEM, step, guest, host)
     assert await having(hosts, network) == ["h3"]
     assert [(one["host"], one["status"]) for one in await cloud.admin.get(f"{path}/bindings")] == [
         ("h3", "ACTIVE")
@@ -65,7 +65,7 @@ async def test_a_network_follows_its_port_from_host_to_host(cloud: Neutron) -> N
     await new.follow()
     assert new.things[network].gone == (port["id"],)
     left = await cloud.net.read(
-        ITSELF, lambda work: [work.count(one) for one in (model.gone_ports, model.deliveries)]
+        SYSTEM, lambda tx: [tx.count(one) for one in (model.gone_ports, model.deliveries)]
     )
     assert left == [0, 1], "tombstones that were carried out are forgotten"
 
@@ -171,11 +171,11 @@ async def test_a_floating_ips_move_is_answered_once_its_router_follows(
             await trio.sleep(0.05)
         await host.follow()
 
-    monkeypatch.setattr("net.service.net.PATIENCE_S", 600)
+    monkeypatch.setattr("net.facade.PATIENCE_S", 600)
     with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(follow_late)
             await alice.put(path, floatingip={"port_id": new["id"]})
             assert str(host.things[router["id"]].floating[0].inside) == address(new)
-        monkeypatch.setattr("net.service.net.PATIENCE_S", 0.1)
+        monkeypatch.setattr("net.facade.PATIENCE_S", 0.1)
         await alice.put(path, floatingip={"port_id": None})  # a silent host holds nobody up

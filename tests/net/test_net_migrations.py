@@ -3,13 +3,13 @@
 from pathlib import Path
 
 import pytest
-from neutron import Listener, neutron
 
 from atoll.sql import DatabaseSettings
 from atoll.sql.migration import downgrade
 from atoll.sql.opening import open_engines
 from atoll.world import real_world
 from net.model import SCHEMA
+from tests.net.neutron import Listener, neutron
 
 
 @pytest.mark.slow

@@ -1,9 +1,8 @@
 """Neutron's networks, subnets and ports, as clients know them."""
 
-from neutron import Neutron
-
 from atoll.registry import AGENTS
-from net.api.service import SERVICE
+from net.declaration import SERVICE
+from tests.net.neutron import Neutron
 
 
 async def test_a_network_from_first_to_last(cloud: Neutron) -> None:

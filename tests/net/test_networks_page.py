@@ -1,4 +1,4 @@
-"""The commands of docs/networks.md, by copy and paste into a shell beside a new cloud."""
+"""The commands of docs/reference/networks.md, by copy and paste into a shell beside a new cloud."""
 
 import os
 import re
@@ -8,15 +8,13 @@ from pathlib import Path
 
 import pytest
 
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("cloud", "compute")]
-
-from real_cloud import CLIENTS, FLAGS, end
-from real_user import NEUTRON, User
-from running_cloud import RunningCloud, wait_for
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.compute.real_cloud import CLIENTS, FLAGS, end
+from tests.compute.real_user import NEUTRON, User
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 
-PAGE = Path(__file__).parents[2] / "docs" / "networks.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/networks.md"
 
 
 def check_bill(data: Path) -> None:

@@ -3,7 +3,8 @@
 from typing import Any
 
 import pytest
-from neutron import Listener, Neutron, address
+
+from tests.net.neutron import Listener, Neutron, address
 
 pytestmark = pytest.mark.slow
 

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 import trio
-from identity_cloud import accounts_of, engine_in_memory
-from neutron import Neutron, address
-from test_wire_cloud import cloud, switch_on  # noqa: F401 - networks with a real agent
 
+from atoll.sql.transaction import SYSTEM
 from net import model
 from net.service.balancers.pem import authorities, bundle
-from net.service.net import ITSELF
+from tests.identity.identity_cloud import accounts_of, engine_in_memory
+from tests.net.neutron import Neutron, address
+from tests.net.test_wire_cloud import cloud, switch_on  # noqa: F401 - networks with a real agent
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
@@ -110,9 +110,7 @@ async def test_https_reaches_the_healthy_member(
         assert "'tls/shop.ca' cannot be used" in foreign.json["faultstring"]
         balancer = await alice.make("loadbalancer", "lbaas", **body)
     await alice.put(f"lbaas/listeners/{balancer['listeners'][0]['id']}", listener={"name": "kept"})
-    assert "PRIVATE" not in str(
-        await cloud.net.read(ITSELF, lambda work: work.where(model.listeners))
-    )
+    assert "PRIVATE" not in str(await cloud.net.read(SYSTEM, lambda tx: tx.where(model.listeners)))
     floating = await alice.make(
         "floatingip", floating_network_id=outside["network_id"], port_id=balancer["vip_port_id"]
     )

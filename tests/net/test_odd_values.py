@@ -3,10 +3,10 @@
 from typing import Any
 
 import pytest
-from neutron import Listener, Neutron, Project
 
 from net.api.collections import ALL
-from net.api.octavia.service import COLLECTIONS
+from net.api.octavia.declaration import COLLECTIONS
+from tests.net.neutron import Listener, Neutron, Project
 
 pytestmark = pytest.mark.long
 

@@ -1,10 +1,10 @@
 """What operators set for projects: segment ranges, metering labels, defaults of groups."""
 
 import pytest
-from neutron import Listener, Neutron
 
+from atoll.sql.transaction import SYSTEM
 from net.service.extensions.metering import list_usage
-from net.service.net import ITSELF
+from tests.net.neutron import Listener, Neutron
 
 pytestmark = pytest.mark.slow
 
@@ -61,11 +61,11 @@ async def test_routers_get_labels_and_helpers_and_tell_what_they_count(cloud: Ne
     await admin.ask("POST", "metering/metering-label-rules", {"metering_label_rule": rule})
     assert await host.follow(metered={id_: {label: 700}}) == {id_}
     assert str(host.things[id_].meters[0].counted[0].source) == "10.0.0.0/25"
-    (usage,) = await cloud.net.read(ITSELF, list_usage)
+    (usage,) = await cloud.net.read(SYSTEM, list_usage)
     assert (usage.project_id, usage.events) == ("alice", {"bandwidth": 700})
     await admin.delete(f"metering/metering-labels/{label}")
     await host.follow()
-    assert (host.things[id_].meters, await cloud.net.read(ITSELF, list_usage)) == ((), [])
+    assert (host.things[id_].meters, await cloud.net.read(SYSTEM, list_usage)) == ((), [])
 
 
 async def test_flavors_of_routers_and_load_balancers(cloud: Neutron) -> None:

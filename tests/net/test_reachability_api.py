@@ -3,7 +3,8 @@
 from typing import Any
 
 import pytest
-from neutron import Neutron, Project
+
+from tests.net.neutron import Neutron, Project
 
 pytestmark = pytest.mark.slow
 

@@ -4,13 +4,13 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 
 import pytest
-from lab import ip
-from neutron import Neutron
-from seeded_networks import CASES, FAR, KINDS, PATIENCE_S, Site
-from test_wire_cloud import cloud  # noqa: F401 - networks with a real agent
 
-from net.agent.inside import make_namespace, remove_namespace
-from net.api.service import purge
+from net.agent.netns import make_namespace, remove_namespace
+from net.declaration import purge
+from tests.net.lab import ip
+from tests.net.neutron import Neutron
+from tests.net.seeded_networks import CASES, FAR, KINDS, PATIENCE_S, Site
+from tests.net.test_wire_cloud import cloud  # noqa: F401 - networks with a real agent
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 

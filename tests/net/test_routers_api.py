@@ -3,7 +3,8 @@
 from typing import Any
 
 import pytest
-from neutron import Neutron
+
+from tests.net.neutron import Neutron
 
 
 @pytest.fixture
@@ -138,7 +139,7 @@ async def test_a_rule_is_there_once(cloud: Neutron) -> None:
 
 
 async def test_a_project_goes_with_all_it_has(cloud: Neutron, outside: Any) -> None:
-    from net.api.service import purge
+    from net.declaration import purge
 
     alice = cloud.alice
     port, subnet = await lan(cloud)

@@ -11,7 +11,7 @@ import trio
 import trio.testing
 
 from atoll.failures import UnavailableError
-from net.taps import Tap, take_tap
+from net.protocol.taps import Tap, take_tap
 
 
 async def answer_once(listener: trio.socket.SocketType, answer: dict[str, object], fd: int) -> None:

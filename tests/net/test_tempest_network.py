@@ -3,16 +3,13 @@
 TEMPEST=test_routers pytest -m long tests/net/test_tempest_network.py    runs some
 """
 
-import sys
 from pathlib import Path
 
 import pytest
 
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("cloud", "compute")]
-
-from real_cloud import FLAGS, end
-from running_cloud import RunningCloud
-from tempest_rig import QUICK_LOGINS, configuration, judge, run
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import FLAGS, end
+from tests.compute.tempest_rig import QUICK_LOGINS, configuration, judge, run
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

@@ -4,9 +4,18 @@ import json
 from typing import Any
 
 import pytest
-from documents import OPEN, document, external, guest_port, inner_leg, lan, outer_leg, router_port
 
-from net.wanted import Pair, Router, dump, parse
+from net.protocol.networks import Pair, Router, dump, parse
+from tests.net.documents import (
+    OPEN,
+    document,
+    external,
+    guest_port,
+    inner_leg,
+    lan,
+    outer_leg,
+    router_port,
+)
 
 NETWORK = document(
     1,

@@ -14,30 +14,29 @@ from unittest.mock import Mock
 import pytest
 import trio
 from click.testing import CliRunner
-from documents import CLOUD, OPEN, document, external, guest_port, id_, lan
-from guest import Guest
-from lab import ip, lab
 
 from atoll.bus import Body, Bus, BusSettings, Message, open_bus
 from atoll.errors import OperatorError, RefusedError
 from atoll.failures import UnavailableError
 from atoll.world import real_world
-from net.agent import ground
-from net.agent.following import CHANGED, CONTROL, Agent
-from net.agent.ground import prepare_ground
-from net.agent.handing import hand_out_taps
+from net.agent.agent import CHANGED, CONTROL, Agent
 from net.agent.host import Host
-from net.agent.inside import inside
-from net.agent.kernel import nftables, programs, reading
+from net.agent.kernel import nftables, programs, requirements, state
+from net.agent.kernel.requirements import prepare_ground
+from net.agent.netns import inside
 from net.agent.removal import remove_networks
 from net.agent.servers.processes import server_pid
+from net.agent.tap_server import hand_out_taps
 from net.agent.unit import root_config
 from net.cli import net_group
-from net.naming import host_table, link_local, namespace, run_folder
-from net.naming import tap as tap_name
+from net.protocol.host_names import host_table, link_local, namespace, run_folder
+from net.protocol.host_names import tap as tap_name
+from net.protocol.networks import Document, Segment, dump
+from net.protocol.taps import take_tap, taps_socket
 from net.settings import NetSettings
-from net.taps import take_tap, taps_socket
-from net.wanted import Document, Segment, dump
+from tests.net.documents import CLOUD, OPEN, document, external, guest_port, id_, lan
+from tests.net.guest import Guest
+from tests.net.lab import ip, lab
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
@@ -162,7 +161,7 @@ async def test_the_hosts_own_rules_come_back_without_waiting_for_a_check() -> No
 
 
 def test_a_check_reads_only_the_networks_that_have_changed(monkeypatch: pytest.MonkeyPatch) -> None:
-    there, spy = namespace(CLOUD, id_(1)), Mock(wraps=reading.read)
+    there, spy = namespace(CLOUD, id_(1)), Mock(wraps=state.read)
     monkeypatch.setattr("net.agent.host.read", spy)
 
     def is_skipped() -> bool:
@@ -176,7 +175,7 @@ def test_a_check_reads_only_the_networks_that_have_changed(monkeypatch: pytest.M
             partial(programs.run, "ip", "link", "set", tap_name(id_(11)), "nomaster"),
             partial(programs.run, "ip", "address", "add", "10.9.9.9/24", "dev", "lan"),
             partial(nftables.run, "flush table bridge ports"),
-            partial((reading.SETTINGS / "bridge/bridge-nf-call-iptables").write_text, "0"),
+            partial((state.SETTINGS / "bridge/bridge-nf-call-iptables").write_text, "0"),
         ):
             assert wire.comes(is_skipped)
             inside(there, harm)
@@ -233,7 +232,7 @@ async def test_control_hears_of_leases_guests_and_dead_hosts() -> None:
 async def test_changes_that_come_together_are_carried_out_together(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("net.agent.following.GATHER_S", 1)
+    monkeypatch.setattr("net.agent.agent.GATHER_S", 1)
     async with running_agent(interval_s=3600) as control:
         await control.told(done={})
         for number in range(1, 11):
@@ -280,12 +279,14 @@ def test_the_ground_is_prepared_or_what_lacks_is_named(
     """The kernel's settings are files of the test's here, as they would be the whole machine's."""
     calls, threshold = tmp_path / "bridge/bridge-nf-call-iptables", tmp_path / "gc_thresh3"
     threshold.write_text("1024")
-    monkeypatch.setattr(ground, "_BRIDGE_SETTINGS", calls.parent)
-    monkeypatch.setattr(ground, "_NEIGHBOURS", tmp_path)
-    monkeypatch.setattr(ground, "_load", lambda _: False)
+    monkeypatch.setattr(requirements, "_BRIDGE_SETTINGS", calls.parent)
+    monkeypatch.setattr(requirements, "_NEIGHBOURS", tmp_path)
+    monkeypatch.setattr(requirements, "_load", lambda _: False)
     with pytest.raises(RefusedError, match="module br_netfilter"):
         prepare_ground()
-    monkeypatch.setattr(ground, "_load", lambda _: calls.parent.mkdir() or calls.write_text("1"))
+    monkeypatch.setattr(
+        requirements, "_load", lambda _: calls.parent.mkdir() or calls.write_text("1")
+    )
     prepare_ground()
     assert (calls.read_text(), threshold.read_text()) == ("0", "32768")
 

@@ -15,7 +15,23 @@ from typing import get_args
 
 import pytest
 import trustme
-from documents import (
+
+from net.agent.kernel.programs import run
+from net.agent.monitor import Observer
+from net.protocol.host_names import run_folder
+from net.protocol.load_balancers import (
+    Balancer,
+    Condition,
+    Header,
+    Listener,
+    Member,
+    Monitor,
+    Policy,
+    Pool,
+    Tls,
+)
+from net.protocol.networks import Document, Floating, Forwarding, Router
+from tests.net.documents import (
     LAN_RANGE,
     OPEN,
     OUTSIDE,
@@ -28,8 +44,8 @@ from documents import (
     routed,
     router_port,
 )
-from lab import Lab, ip, lab
-from traffic import (
+from tests.net.lab import Lab, ip, lab
+from tests.net.traffic import (
     DEADLINE_S,
     SILENCE_S,
     caller,
@@ -39,12 +55,6 @@ from traffic import (
     opened,
     web_server,
 )
-
-from net.agent.kernel.programs import run
-from net.agent.observing import Observer
-from net.balancing import Balancer, Condition, Header, Listener, Member, Monitor, Policy, Pool, Tls
-from net.naming import run_folder
-from net.wanted import Document, Floating, Forwarding, Router
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 

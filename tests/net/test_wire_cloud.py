@@ -9,19 +9,19 @@ from pathlib import Path
 
 import pytest
 import trio
-from documents import CLOUD
-from guest import Guest
-from neutron import Neutron, neutron
 
 from atoll.bus import Body, Message
 from atoll.world import real_world
-from net.agent.following import Agent
-from net.agent.handing import hand_out_taps
+from net.agent.agent import Agent
 from net.agent.host import Host
 from net.agent.removal import remove_networks
-from net.naming import run_folder
+from net.agent.tap_server import hand_out_taps
+from net.protocol.host_names import run_folder
+from net.protocol.taps import take_tap, taps_socket
 from net.service.metadata import COMPUTE
-from net.taps import take_tap, taps_socket
+from tests.net.documents import CLOUD
+from tests.net.guest import Guest
+from tests.net.neutron import Neutron, neutron
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 

@@ -7,14 +7,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from documents import CLOUD
-from lab import ip
-from neutron import Neutron, address
-from test_wire_cloud import cloud, switch_on  # noqa: F401 - networks with a real agent
-from traffic import SILENCE_S, caller, carries, connection, is_stopped, opened
 
-from net import naming
 from net.agent.shapes.haproxy import balancer_folder
+from net.protocol import host_names
+from tests.net.documents import CLOUD
+from tests.net.lab import ip
+from tests.net.neutron import Neutron, address
+from tests.net.test_wire_cloud import cloud, switch_on  # noqa: F401 - networks with a real agent
+from tests.net.traffic import SILENCE_S, caller, carries, connection, is_stopped, opened
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
@@ -108,7 +108,7 @@ async def test_a_load_balancer_has_its_flavor_and_its_subnets_firewall(scene: Sc
     balancer = await alice.make("loadbalancer", "lbaas", listeners=listeners, **where)
     await scene.cloud.settled()
     assert caller("b", "b", vip, at=81)
-    pid = balancer_folder(naming.run_folder(CLOUD) / router["id"], balancer["id"]) / "pid"
+    pid = balancer_folder(host_names.run_folder(CLOUD) / router["id"], balancer["id"]) / "pid"
     assert "Threads:\t2\n" in Path(f"/proc/{int(pid.read_text())}/status").read_text()
     assert is_stopped("a", "b", vip, at=81)
     await scene.mend("firewall", "a", vip)
@@ -194,7 +194,7 @@ async def test_an_ndp_proxy_publishes_one_address(scene: Scene) -> None:
     await alice.delete(f"ndp_proxies/{(await alice.get('ndp_proxies'))[0]['id']}")
     await scene.cloud.settled()
     assert is_stopped("x", "a", a), "though it still knows the gateway's MAC"
-    assert ip(naming.namespace(CLOUD, router["id"]), "neighbour show proxy") == ""
+    assert ip(host_names.namespace(CLOUD, router["id"]), "neighbour show proxy") == ""
     await scene.mend("no_ndp_proxy", "2001:db8::7", "a")
     await alice.delete(f"networks/{inner['network_id']}?cascade=true")
     assert await alice.get("ndp_proxies") == []

@@ -4,10 +4,8 @@ from dataclasses import replace
 from ipaddress import ip_interface, ip_network
 
 import pytest
-from documents import OPEN, OUTSIDE, changed, document, guest_port, id_, lan, mac, routed
-from lab import lab
 
-from net.wanted import (
+from net.protocol.networks import (
     WITH_PORTS,
     Forwarding,
     Group,
@@ -21,6 +19,8 @@ from net.wanted import (
     Rule,
     Subnet,
 )
+from tests.net.documents import OPEN, OUTSIDE, changed, document, guest_port, id_, lan, mac, routed
+from tests.net.lab import lab
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 

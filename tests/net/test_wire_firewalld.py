@@ -6,10 +6,11 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from documents import OPEN, document, guest_port, routed
-from lab import Lab
-from test_wire_router import WORLD, run, wire, world  # noqa: F401 - fixtures
-from traffic import caller, is_stopped
+
+from tests.net.documents import OPEN, document, guest_port, routed
+from tests.net.lab import Lab
+from tests.net.test_wire_router import WORLD, run, wire, world  # noqa: F401 - fixtures
+from tests.net.traffic import caller, is_stopped
 
 UNPACKED = Path(__file__).parents[2] / "build" / "firewalld"
 pytestmark = [

@@ -9,18 +9,27 @@ from dataclasses import replace
 from ipaddress import IPv4Network
 
 import pytest
-from documents import CLOUD, DEFAULT, OPEN, document, guest_port, id_, lan, mac
-from guest import Guest
-from lab import Lab, ip, lab
-from traffic import DEADLINE_S, SILENCE_S, caller, flood, frames, is_stopped, opened, tag_of
 
 from net.agent.host import Host
-from net.agent.inside import inside
 from net.agent.kernel.programs import run
+from net.agent.netns import inside
 from net.agent.removal import remove_networks
-from net.naming import run_folder
+from net.protocol.host_names import run_folder
+from net.protocol.networks import Group, Limit, Option, Pair, Qos, Rule
 from net.settings import NetSettings
-from net.wanted import Group, Limit, Option, Pair, Qos, Rule
+from tests.net.documents import CLOUD, DEFAULT, OPEN, document, guest_port, id_, lan, mac
+from tests.net.guest import Guest
+from tests.net.lab import Lab, ip, lab
+from tests.net.traffic import (
+    DEADLINE_S,
+    SILENCE_S,
+    caller,
+    flood,
+    frames,
+    is_stopped,
+    opened,
+    tag_of,
+)
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 

@@ -9,14 +9,26 @@ from ipaddress import IPv6Address, IPv6Interface, IPv6Network
 from pathlib import Path
 
 import pytest
-from documents import OPEN, document, guest_port, id_, inner_leg, mac, router_port
-from guest import Guest
-from lab import Lab, ip, lab
-from traffic import SILENCE_S, caller, carries, connection, frames, is_stopped, tag_of
 
-from net.agent.inside import inside
 from net.agent.kernel.neighbours import announce
-from net.wanted import Document, Group, Leg, Mode, Network, Pair, Port, Prefix, Router, Rule, Subnet
+from net.agent.netns import inside
+from net.protocol.networks import (
+    Document,
+    Group,
+    Leg,
+    Mode,
+    Network,
+    Pair,
+    Port,
+    Prefix,
+    Router,
+    Rule,
+    Subnet,
+)
+from tests.net.documents import OPEN, document, guest_port, id_, inner_leg, mac, router_port
+from tests.net.guest import Guest
+from tests.net.lab import Lab, ip, lab
+from tests.net.traffic import SILENCE_S, caller, carries, connection, frames, is_stopped, tag_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 

@@ -13,9 +13,20 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 import pytest
-from documents import DEFAULT, OPEN, document, guest_port, id_, lan, mac
-from lab import Lab, ip, underlay
-from traffic import (
+
+from atoll.errors import RefusedError
+from net.agent.kernel.programs import ProgramError, run
+from net.agent.monitor import Observer
+from net.agent.netns import inside
+from net.agent.removal import remove_networks
+from net.agent.servers.processes import dismiss
+from net.plugins.interface import GROUP, load_plugin
+from net.protocol import host_names
+from net.protocol.networks import LocalIp, Network, Parent, Port, Qos, Segment
+from net.settings import NetSettings
+from tests.net.documents import DEFAULT, OPEN, document, guest_port, id_, lan, mac
+from tests.net.lab import Lab, ip, underlay
+from tests.net.traffic import (
     DEADLINE_S,
     SILENCE_S,
     arp,
@@ -27,17 +38,6 @@ from traffic import (
     opened,
     tag_of,
 )
-
-from atoll.errors import RefusedError
-from net import naming
-from net.agent.inside import inside
-from net.agent.kernel.programs import ProgramError, run
-from net.agent.observing import Observer
-from net.agent.removal import remove_networks
-from net.agent.servers.processes import dismiss
-from net.plugins.interface import GROUP, load_plugin
-from net.settings import NetSettings
-from net.wanted import LocalIp, Network, Parent, Port, Qos, Segment
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
@@ -139,13 +139,15 @@ def test_a_guest_moves_and_a_host_leaves_no_trace(hosts: Hosts) -> None:
     spread(hosts, 1, [staying], [moving])
     assert caller(one.name, new.name, "10.0.0.12")
     assert moving.id not in hosts[0].host.ports
-    assert moving.id[:8] not in ip(naming.namespace(hosts[0].cloud, id_(1)), "link")
+    assert moving.id[:8] not in ip(host_names.namespace(hosts[0].cloud, id_(1)), "link")
     hosts[0].settle(document(1, None))
     spread(hosts, 1, [staying], [moving])  # its VNI is free, though a guest holds the old tap
     inside("host1", lambda: remove_networks(hosts[0].cloud))
     assert ip("host1", "address show label eth* scope global", "route") == before
     assert not inside("host1", lambda: run("nft", "list", "ruleset"))
-    assert naming.short(hosts[0].cloud) not in run("busybox", "ps", "-o", "args") + ip("", "netns")
+    assert host_names.short(hosts[0].cloud) not in run("busybox", "ps", "-o", "args") + ip(
+        "", "netns"
+    )
 
 
 def test_tunnels_take_frames_from_known_hosts_only(hosts: Hosts) -> None:
@@ -176,7 +178,7 @@ def test_a_flat_network_joins_machines_by_an_interface_or_a_bridge(hosts: Hosts)
     with frames(two) as sender, frames(STRANGER, "eth1") as receiver:
         sender.send(hopping := arp(mac(12), "10.0.0.12", "10.9.9.9", tag=7))
         assert tag_of(receiver, hopping[-4:]) is None
-    namespace = naming.namespace(hosts[0].cloud, id_(1))
+    namespace = host_names.namespace(hosts[0].cloud, id_(1))
     queue = run("tc", "-n", namespace, "-s", "class", "show", "dev", "segment", "classid", "1:1")
     assert "rate 4Mbit ceil 10Mbit" in queue
     assert int(queue.partition("Sent ")[2].split()[0]) > 16_000
@@ -249,7 +251,7 @@ def test_an_outside_controller_sets_the_flows_and_groups_still_hold(tmp_path: Pa
         stack.callback(stack.enter_context(subprocess.Popen(command)).kill)
         assert host.comes(lambda: not is_stopped(two, one, "10.0.0.11"))
         assert is_stopped(one, two, "10.0.0.12")
-        dismiss(naming.run_folder(host.cloud) / naming.SWITCH / "ovs-vswitchd")
+        dismiss(host_names.run_folder(host.cloud) / host_names.SWITCH / "ovs-vswitchd")
         Observer(host.host).look(0)
         assert host.host.unsettled
         assert not host.host.settle(host.host.unsettled).problems
@@ -261,6 +263,6 @@ def test_a_plug_in_is_found_by_its_entry_point() -> None:
         host = Lab(stack, NetSettings(plugin="expedited"), 1)
         segment = Segment(kind="vxlan", number=1, peers=(IPv4Address("198.51.100.2"),))
         host.settle(document(1, Network(mtu=1450, segment=segment)))
-        assert "tos 0xb8" in run("ip", "-n", naming.namespace(host.cloud, id_(1)), "-d", "link")
+        assert "tos 0xb8" in run("ip", "-n", host_names.namespace(host.cloud, id_(1)), "-d", "link")
     with pytest.raises(RefusedError, match=r"'ovn'; installed are .*expedited, .*linuxbridge"):
         load_plugin("ovn")

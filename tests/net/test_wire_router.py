@@ -8,7 +8,23 @@ from dataclasses import replace
 from ipaddress import IPv4Network
 
 import pytest
-from documents import (
+
+from net.agent.host import UPLINKS
+from net.agent.monitor import Observer
+from net.agent.netns import make_namespace, remove_namespace
+from net.protocol.host_names import host_table, namespace
+from net.protocol.networks import (
+    Document,
+    Forwarding,
+    Helper,
+    Limit,
+    Meter,
+    Qos,
+    Route,
+    Segment,
+    Traffic,
+)
+from tests.net.documents import (
     OPEN,
     OUTSIDE,
     changed,
@@ -19,14 +35,8 @@ from documents import (
     mac,
     routed,
 )
-from lab import Lab, ip, lab, underlay
-from traffic import SILENCE_S, caller, carries, connection, flood, is_stopped, opened
-
-from net.agent.host import UPLINKS
-from net.agent.inside import make_namespace, remove_namespace
-from net.agent.observing import Observer
-from net.naming import host_table, namespace
-from net.wanted import Document, Forwarding, Helper, Limit, Meter, Qos, Route, Segment, Traffic
+from tests.net.lab import Lab, ip, lab, underlay
+from tests.net.traffic import SILENCE_S, caller, carries, connection, flood, is_stopped, opened
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 

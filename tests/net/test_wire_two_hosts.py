@@ -2,7 +2,6 @@
 
 import os
 import signal
-import sys
 import time
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -11,18 +10,15 @@ from typing import Any
 import pytest
 import trio
 
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("cloud", "compute")]
-
-from guest import Guest
-from real_user import User
-from running_cloud import RunningCloud, wait_for
-from traffic import caller, carries, connection, flood, is_stopped
-from two_hosts import ONE, TwoHosts, two_hosts
-
 from atoll.cluster import read_cluster
 from atoll.failures import UnavailableError
 from atoll.world import real_world
-from net.taps import Tap, inspect, take_tap, taps_socket
+from net.protocol.taps import Tap, inspect, take_tap, taps_socket
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.compute.real_user import User
+from tests.compute.two_hosts import ONE, TwoHosts, two_hosts
+from tests.net.guest import Guest
+from tests.net.traffic import caller, carries, connection, flood, is_stopped
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

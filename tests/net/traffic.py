@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from net.agent.inside import inside
+from net.agent.netns import inside
 
 DEADLINE_S = 30
 SILENCE_S = 0.3

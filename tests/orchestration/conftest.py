@@ -4,7 +4,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from heat_cloud import Heat, heat_cloud
+
+from tests.orchestration.heat_cloud import Heat, heat_cloud
 
 
 @pytest.fixture

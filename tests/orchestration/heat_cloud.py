@@ -1,7 +1,6 @@
 """A whole cloud in this process: real services, and hosts whose disks and guests are simulated."""
 
 import os
-import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -10,25 +9,22 @@ from typing import Any
 
 import trio
 
-sys.path.append(str(Path(__file__).parents[1] / "compute"))  # for rigs
-
-from asgi_client import Answer
-from identity_cloud import IdentityCloud, Person, accounts_of, open_cloud
-from rigs import Tap
-
 from atoll.cluster import read_cluster
 from atoll.world import real_world
 from compute.agent.agent import Agent as GuestAgent
-from compute.agent.following import Following
-from compute.api.declaration import SERVICE as COMPUTE
-from compute.driver.simulated import SimulatedDriver as Guests
+from compute.agent.sync import Following
+from compute.declaration import SERVICE as COMPUTE
 from image.api import SERVICE as IMAGE
-from net.api.service import SERVICE as NETWORK
-from orchestration.api.service import SERVICE as ORCHESTRATION
-from orchestration.service.orchestration import Orchestration
+from net.declaration import SERVICE as NETWORK
+from orchestration.declaration import SERVICE as ORCHESTRATION
+from orchestration.facade import Orchestration
+from tests.chassis.asgi_client import Answer
+from tests.compute.rigs import Tap
+from tests.compute.simulated_driver import SimulatedDriver as Guests
+from tests.identity.identity_cloud import IdentityCloud, Person, accounts_of, open_cloud
+from tests.volume.simulated_driver import SimulatedDriver as Disks
 from volume.agent.agent import Agent as DiskAgent
-from volume.api.service import SERVICE as VOLUME
-from volume.driver.simulated import SimulatedDriver as Disks
+from volume.declaration import SERVICE as VOLUME
 
 HOST = "host1"
 PATIENCE_S = 60

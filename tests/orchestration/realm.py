@@ -10,10 +10,10 @@ import trio
 
 from atoll.failures import ConflictError
 from atoll.sql import BusyError
-from orchestration.engine.running import Runner
-from orchestration.resources.kind import Job, Kind, RefusedError
+from orchestration.engine.runner import Runner
+from orchestration.facade import Orchestration
 from orchestration.resources.properties import ANY, TRUTH, WHOLE, Property
-from orchestration.service.orchestration import Orchestration
+from orchestration.resources.resource_type import Job, Kind, RefusedError
 
 
 class Death(BaseException):

@@ -2,11 +2,10 @@
 
 from dataclasses import dataclass
 
-from heat_cloud import Tenant
-
-from orchestration.cloudformation.asking import Account
-from orchestration.engine.asking import Asker
-from orchestration.service.rights import Rights
+from orchestration.cloudformation.context import Account
+from orchestration.engine.client import Asker
+from orchestration.service.trusts import Rights
+from tests.orchestration.heat_cloud import Tenant
 
 
 def resource(type_, **properties):

@@ -11,9 +11,9 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError, WaiterError
-from running_cloud import RunningCloud
 
-from identity.folder import IdentityFolder
+from identity.roster.folder import IdentityFolder
+from tests.cloud.running_cloud import RunningCloud
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

@@ -3,10 +3,10 @@
 import json
 
 import pytest
-from stack_driver import Stack, account_of, aws, volumes
 
-from orchestration.cloudformation import change_sets, changing, forms
-from orchestration.cloudformation.errors import Refusal
+from orchestration.cloudformation import actions, change_sets, forms
+from orchestration.cloudformation.errors import CloudFormationError
+from tests.orchestration.stack_driver import Stack, account_of, aws, volumes
 
 pytestmark = pytest.mark.slow
 HANDLE = {"Type": "AWS::CloudFormation::WaitConditionHandle"}
@@ -76,7 +76,7 @@ async def test_a_stale_change_set_is_obsolete(alone):
     await change_sets.execute_change_set(account, first)
     await alone.tenant.becomes(stack.path, "UPDATE_COMPLETE")
     assert (await change_sets.describe_change_set(account, second))["ExecutionStatus"] == "OBSOLETE"
-    with pytest.raises(Refusal, match="OBSOLETE"):
+    with pytest.raises(CloudFormationError, match="OBSOLETE"):
         await change_sets.execute_change_set(account, second)
     assert set(await stack.ids()) == {"H", "A"}
 
@@ -110,7 +110,7 @@ async def test_previous_values_and_tags_stay(alone):
     previous = [forms.Parameter(parameter_key="P", use_previous_value=True)]
     body = json.dumps(salted("new"))
     asked = forms.UpdateStack(stack_name="s", template_body=body, parameters=previous)
-    await changing.update_stack(account_of(alone), asked)
+    await actions.update_stack(account_of(alone), asked)
     shown = await alone.tenant.becomes(stack.path, "UPDATE_COMPLETE")
     assert (await stack.ids(), shown["tags"]) == (ids, ["team=a"])
 

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from typing import Any
 
 import pytest
-from heat_cloud import Heat, Tenant
-from stack_driver import account_of
 
-from orchestration.cloudformation import change_sets, forms, looking
-from orchestration.resources.kind import Job, Kind, RefusedError
-from orchestration.resources.kinds import every_kind
+from orchestration.cloudformation import change_sets, describe, forms
 from orchestration.resources.properties import ANY, WHOLE, Property
+from orchestration.resources.registry import every_kind
+from orchestration.resources.resource_type import Job, Kind, RefusedError
+from tests.orchestration.heat_cloud import Heat, Tenant
+from tests.orchestration.stack_driver import account_of
 
 pytestmark = pytest.mark.slow
 
@@ -210,10 +210,10 @@ async def test_cloudformation_shows_no_secret(alone: Heat) -> None:
     planned = await change_sets.describe_change_set(account, forms.OfChangeSet(**named))
     assert planned["Changes"]
     assert_hidden(planned)
-    for stack in (await looking.describe_stacks(account, forms.OfAnyStack()))["Stacks"]:
+    for stack in (await describe.describe_stacks(account, forms.OfAnyStack()))["Stacks"]:
         assert_hidden({**stack, "Outputs": None} if stack["StackName"] == "a" else stack)
         of_stack = forms.OfStack(stack_name=stack["StackId"])
-        assert_hidden(await looking.get_template(account, of_stack))
-        assert_hidden(await looking.describe_stack_events(account, of_stack))
+        assert_hidden(await describe.get_template(account, of_stack))
+        assert_hidden(await describe.describe_stack_events(account, of_stack))
     of_resource = forms.OfResource(stack_name="a", logical_resource_id="file")
-    assert_hidden(await looking.describe_stack_resource(account, of_resource))
+    assert_hidden(await describe.describe_stack_resource(account, of_resource))

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 import trio
-from heat_cloud import PATIENCE_S, Heat, Tenant
 
 from orchestration.resources.scaling import adjusted
+from tests.orchestration.heat_cloud import PATIENCE_S, Heat, Tenant
 
 pytestmark = pytest.mark.slow
 

@@ -9,15 +9,15 @@ from typing import Any
 
 import pytest
 import trio
-from heat_cloud import Heat, heat_cloud
-from realm import Fate, Realm, ThingKind, live
 
 from atoll.sql import BusyError
 from atoll.web import ServiceContext
-from orchestration.api.service import SERVICE, stacks_of
-from orchestration.engine import running
-from orchestration.resources import kinds
-from orchestration.service.orchestration import Orchestration
+from orchestration.declaration import SERVICE, stacks_of
+from orchestration.engine import runner
+from orchestration.facade import Orchestration
+from orchestration.resources import registry
+from tests.orchestration.heat_cloud import Heat, heat_cloud
+from tests.orchestration.realm import Fate, Realm, ThingKind, live
 
 pytestmark = pytest.mark.slow
 
@@ -82,7 +82,7 @@ def dying(work: Callable[..., Any], fate: Fate) -> Callable[..., Any]:
 async def mortal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Mortal]:
     realm = Realm()
     kind = ThingKind(realm)
-    monkeypatch.setattr(kinds, "every_kind", lambda: {kind.type: kind})
+    monkeypatch.setattr(registry, "every_kind", lambda: {kind.type: kind})
     lives: list[Orchestration] = []
 
     @asynccontextmanager
@@ -119,7 +119,7 @@ class Moody:
 async def test_a_busy_database_fails_nothing(
     mortal: Mortal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(running, "LOOK_S", 0.05)
+    monkeypatch.setattr(runner, "LOOK_S", 0.05)
     monkeypatch.setattr(mortal.state._runner, "database", Moody(mortal.state._runner.database))
     path = await mortal.heat.tenant.create("s", FIRST)
     assert await mortal.settle(path, 0) == "CREATE_COMPLETE"

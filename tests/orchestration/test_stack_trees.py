@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 import trio
 import trio.testing
-from heat_cloud import PATIENCE_S, Heat, Tenant, heat_cloud
 from sqlalchemy import update
 
 from atoll.failures import ConflictError
 from atoll.gil import SWITCH_INTERVAL_S
 from orchestration.model import stacks as table
 from orchestration.resources.heat import Nothing
-from orchestration.resources.kinds import every_kind
+from orchestration.resources.registry import every_kind
+from tests.orchestration.heat_cloud import PATIENCE_S, Heat, Tenant, heat_cloud
 
 pytestmark = pytest.mark.slow
 
@@ -153,10 +153,8 @@ async def test_adoption_reaches_no_stack_of_another_project(alone: Heat) -> None
     path = await tenant.create("victim", victim)
     id_ = (await tenant.becomes(path, "CREATE_COMPLETE"))["id"]
 
-    def move(work, project_id):
-        work.connection.execute(
-            update(table).where(table.c.id == id_).values(project_id=project_id)
-        )
+    def move(tx, project_id):
+        tx.connection.execute(update(table).where(table.c.id == id_).values(project_id=project_id))
 
     await alone.state.write(move, "another")
     thief = template(it={"type": "OS::Heat::Stack", "properties": {"template": victim}})
@@ -171,14 +169,14 @@ async def test_adoption_reaches_no_stack_of_another_project(alone: Heat) -> None
 async def test_projects_take_turns_off_the_event_loop(alone: Heat) -> None:
     order, released = [], threading.Event()
 
-    def work(project_id):
+    def run(project_id):
         assert released.wait(PATIENCE_S)
         assert sys.getswitchinterval() <= SWITCH_INTERVAL_S
         order.append(project_id)
 
     async with trio.open_nursery() as nursery:
         for project_id in ("busy", "busy", "busy", "other"):
-            nursery.start_soon(alone.state.compute, project_id, work, project_id)
+            nursery.start_soon(alone.state.compute, project_id, run, project_id)
         await trio.testing.wait_all_tasks_blocked()
         await alone.tenant.do("GET", "stacks")
         released.set()

@@ -2,7 +2,8 @@
 
 import pytest
 import trio
-from heat_cloud import PATIENCE_S, Heat
+
+from tests.orchestration.heat_cloud import PATIENCE_S, Heat
 
 pytestmark = pytest.mark.slow
 

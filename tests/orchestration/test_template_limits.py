@@ -14,7 +14,7 @@ from orchestration.engine.nesting import check_nesting
 from orchestration.errors import RequestLimitExceeded
 from orchestration.template import aws, hot
 from orchestration.template.design import Facts, Later
-from orchestration.template.reading import read
+from orchestration.template.reader import read
 from orchestration.template.secrecy import masked, pack, redact, unpack
 from orchestration.template.values import as_json, conceal
 from tests.fuzzing import capped, fuzz

@@ -7,7 +7,7 @@ import pytest
 
 from orchestration.errors import StackValidationFailed
 from orchestration.template.design import Design, Facts, Given, Later
-from orchestration.template.reading import read
+from orchestration.template.reader import read
 from orchestration.template.values import UNKNOWN, as_text
 
 FACTS = Facts(name="site", id="17", project_id="p", region="r")

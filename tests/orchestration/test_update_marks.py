@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from orchestration.resources.groups import rolling_batches
-from orchestration.resources.kinds import every_kind
+from orchestration.resources.registry import every_kind
 
 UPSTREAM = json.loads(Path(__file__).with_name("upstream_updates.json").read_text())["types"]
 LINKS = {"OS::Cinder::VolumeAttachment", "OS::Neutron::FloatingIPAssociation"}

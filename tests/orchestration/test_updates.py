@@ -1,9 +1,9 @@
 """Updates keep what Heat keeps, and refuse beforehand what they cannot do."""
 
 import pytest
-from stack_driver import Stack, hot, ref, resource, volumes
 
 from orchestration.service import stacks
+from tests.orchestration.stack_driver import Stack, hot, ref, resource, volumes
 
 pytestmark = pytest.mark.slow
 BROKEN = resource("OS::Heat::RandomString", length=0)
@@ -207,8 +207,8 @@ async def test_a_stack_of_an_earlier_release_rolls_back_to_ignored_policies(alon
     id_ = stack.path.rpartition("/")[2]
     old = {"template": {"Resources": {"a": {**handle, "CreationPolicy": {"ResourceSignal": {}}}}}}
 
-    def store(work):
-        stacks.update_silently(work, id_, {"sealed_settled": work.seal(old, id_)})
+    def store(tx):
+        stacks.update_silently(tx, id_, {"sealed_settled": tx.seal(old, id_)})
 
     await alone.state.write(store)
     await stack.update(hot({"broken": BROKEN}), "ROLLBACK_COMPLETE", disable_rollback=False)

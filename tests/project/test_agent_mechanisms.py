@@ -5,7 +5,8 @@ from fnmatch import fnmatch
 from typing import NamedTuple
 
 import pytest
-from source_tree import LAYERS, sources
+
+from tests.project.source_tree import LAYERS, sources
 
 SERVICES = LAYERS[LAYERS.index("identity") :]
 

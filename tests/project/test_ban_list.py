@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from fnmatch import fnmatch
 
 import pytest
-from source_tree import ROOT, Source, sources
+
+from tests.project.source_tree import ROOT, Source, sources
 
 WORLD = "the World that is passed in"
 ROLE = "a role run by the supervisor"
@@ -67,10 +68,10 @@ BANS = (
         f"{WORLD}.disk",
         (
             "atoll/supervisor/log_file.py",
-            "compute/lack.py",
+            "compute/preflight.py",
             "net/agent/firewalls.py",
-            "net/lack.py",
-            "volume/driver/files/lack.py",
+            "net/preflight.py",
+            "volume/preflight.py",
         ),
     ),
     Ban(
@@ -83,14 +84,14 @@ BANS = (
             "atoll/supervisor/channel.py",
             "atoll/supervisor/child.py",
             "atoll/supervisor/forks.py",
-            "atoll/supervisor/held.py",
+            "atoll/supervisor/hung.py",
             "atoll/supervisor/sockets.py",
             "atoll/control/tls.py",
             "atoll/hosting.py",
             "atoll/http/server.py",
             "atoll/http/transport.py",
-            "net/agent/answering.py",
-            "net/agent/doors.py",
+            "net/agent/metadata_proxy.py",
+            "net/agent/metadata_sockets.py",
             "net/agent/kernel/*.py",
             "net/agent/servers/*.py",
         ),
@@ -98,7 +99,7 @@ BANS = (
     Ban(
         "trio.lowlevel.open_process",
         ROLE,
-        ("atoll/supervisor/child.py", "atoll/supervisor/forks.py", "net/agent/answering.py"),
+        ("atoll/supervisor/child.py", "atoll/supervisor/forks.py", "net/agent/metadata_proxy.py"),
     ),
     Ban(
         "trio.run_process",
@@ -132,7 +133,7 @@ BANS = (
     Ban(
         "threading",
         "trio.to_thread.run_sync with a limiter",
-        ("atoll/world/direct.py", "atoll/world/early_sync.py", "net/agent/inside.py"),
+        ("atoll/world/direct.py", "atoll/world/early_sync.py", "net/agent/netns.py"),
     ),
     Ban("concurrent", "trio.to_thread.run_sync with a limiter"),
     Ban("pickle", "msgpack with a magic and a version"),

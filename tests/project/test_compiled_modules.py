@@ -6,9 +6,8 @@ import ast
 from collections.abc import Iterator
 from functools import cache
 
-from source_tree import ROOT, Source, sources
-
 from atoll.compiled import MODULES, source_of
+from tests.project.source_tree import ROOT, Source, sources
 
 OPEN_BASES = {"NamedTuple", "Protocol", "Enum", "IntEnum", "StrEnum", "TypedDict"}
 """Kinds of classes that stay Python's own, and so may have any heirs."""

@@ -5,7 +5,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from source_tree import ROOT
+
+from tests.project.source_tree import ROOT
 
 BUSY = """
 import time

@@ -9,14 +9,14 @@ from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import pytest
-from source_tree import LAYERS, ROOT, imported_modules, sources
 
 from atoll.config.reference import reference as config_reference
 from atoll.metrics.reference import reference as metrics_reference
 from atoll.registry import COMMANDS, SERVICES
 from atoll.web.reference import pages
+from tests.project.source_tree import LAYERS, ROOT, imported_modules, sources
 
-PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").glob("*/*.md")])
 TOP = {*LAYERS, "tests", "benchmarks", "docs", "tools", ".ci"}
 # `some/path`, [text](some/path) and indented trees are how pages name files.
 QUOTED = re.compile(r"`([\w.-]+(?:/[\w.-]+)*/?)`|\]\(([\w./-]+?)(?:#[\w-]*)?\)")
@@ -49,11 +49,11 @@ def test_every_named_path_exists(page: Path) -> None:
     ("name", "fresh"), [("config.md", config_reference), ("metrics.md", metrics_reference)]
 )
 def test_generated_pages_are_fresh(name: str, fresh) -> None:  # type: ignore[no-untyped-def]
-    assert (ROOT / "docs" / name).read_text(encoding="utf-8") == fresh(), "run `make docs`"
+    assert (ROOT / "docs/reference" / name).read_text(encoding="utf-8") == fresh(), "run `make docs`"
 
 
 def test_the_pages_of_all_operations_are_fresh() -> None:
-    folder = ROOT / "docs" / "api"
+    folder = ROOT / "docs/reference/api"
     found = {path.name: path.read_text(encoding="utf-8") for path in folder.glob("*")}
     assert found == pages(SERVICES), "run `make docs`"
 
@@ -73,7 +73,7 @@ def test_every_make_target_is_documented() -> None:
 
 
 def test_every_dependency_has_a_line() -> None:
-    text = (ROOT / "docs" / "dependencies.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs/dev/dependencies.md").read_text(encoding="utf-8")
     listed = set(re.findall(r"^\| `([\w.-]+)`", text, re.MULTILINE))
     project = (ROOT / "pyproject.toml").read_text()
     needed = set(re.findall(r'^    "([\w.-]+)(?:>=[\d.]+)?",$', project, re.MULTILINE))

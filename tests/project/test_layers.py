@@ -1,11 +1,11 @@
 """Imports point down: no layer knows one that stands on it."""
 
 import ast
-from collections import Counter
 from pathlib import Path
 
 import pytest
-from source_tree import LAYERS, ROOT, Source, imported_modules, sources
+
+from tests.project.source_tree import LAYERS, ROOT, Source, imported_modules, sources
 
 # Layer → the layers it may import. Services reach the store through its front doors or its
 # service interface, and each other through theirs.
@@ -257,11 +257,3 @@ def test_the_test_of_layers(name: str, text: str, wrong: bool) -> None:
 )
 def test_the_test_of_rooms(name: str, text: str, wrong: bool) -> None:
     assert bool(upward(Source(name, text))) == wrong
-
-
-def test_every_test_file_has_a_name_of_its_own() -> None:
-    """Else pytest takes the second one for the first, and runs neither."""
-    frozen = ROOT / "tests" / "released" / "df910c93"  # imported by its full name
-    paths = (ROOT / "tests").rglob("*.py")
-    names = Counter(path.name for path in paths if frozen not in path.parents)
-    assert {name for name, count in names.items() if count > 1} <= {"conftest.py", "__init__.py"}

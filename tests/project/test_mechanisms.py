@@ -5,9 +5,9 @@ import importlib
 import re
 
 import pytest
-from source_tree import LAYERS, Source, imported_modules, sources
 
 from atoll.failures import Failure
+from tests.project.source_tree import LAYERS, Source, imported_modules, sources
 
 SERVICES = LAYERS[LAYERS.index("identity") :]
 

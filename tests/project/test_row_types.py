@@ -13,10 +13,10 @@ from typing import (
     is_typeddict,
 )
 
-from source_tree import sources
 from sqlalchemy import JSON, Column, Integer, MetaData, String
 
 from atoll.sql.typed_table import TypedTable
+from tests.project.source_tree import sources
 
 
 def typed_tables():

@@ -3,7 +3,7 @@
 import ast
 from collections.abc import Iterator
 
-from source_tree import LAYERS, ROOT, Source, sources
+from tests.project.source_tree import LAYERS, ROOT, Source, sources
 
 FILE_LINES_MAX = 600
 FUNCTION_LINES_MAX = 70

@@ -5,7 +5,8 @@ import subprocess
 import sys
 
 import pytest
-from source_tree import ROOT
+
+from tests.project.source_tree import ROOT
 
 RATIO_MAX = 2.5
 ROUNDS = 5
@@ -48,7 +49,7 @@ def test_help_costs_little_more_than_click() -> None:
         ("import atoll.cli", set()),
         ("import atoll.commands", set()),
         ("import atoll.config, atoll.log, atoll.metrics", {"trio"}),
-        ("import compute.bootstrap, compute.leftovers", {"trio", "storage"}),
+        ("import compute.bootstrap, compute.teardown", {"trio", "storage"}),
         ("import atoll.role", {"trio"}),
         ("import atoll.supervisor.start, atoll.control.bootstrap", {"trio"}),
         (

@@ -1,18 +1,12 @@
 """Clouds that start in the data folders that a released version wrote."""
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("compute", "dashboard")]
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("net", "orchestration")]
-
-from running_cloud import RunningCloud
-from stored import FLAGS, unpack
-
+from tests.cloud.running_cloud import RunningCloud
+from tests.released.stored import FLAGS, unpack
 from tests.tiers import needs
 
 HERE = Path(__file__).parent

@@ -12,7 +12,8 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from running_cloud import RunningCloud
+
+from tests.cloud.running_cloud import RunningCloud
 
 FLAGS = ("--services", "identity", "--set", "control.listen=127.0.0.1:0")
 BUCKETS = {"plain": "", "cold": "cold"}

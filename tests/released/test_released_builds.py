@@ -3,8 +3,9 @@
 from pathlib import Path
 
 import pytest
-from running_cloud import ATOLL, RunningCloud
-from stored import FLAGS, check, store
+
+from tests.cloud.running_cloud import ATOLL, RunningCloud
+from tests.released.stored import FLAGS, check, store
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 BUILDS = Path(__file__).parents[2] / "build"

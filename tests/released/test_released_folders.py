@@ -6,8 +6,9 @@ Each folder was filled by that version, alone and as four nodes on one machine.
 import json
 
 import pytest
-from running_cloud import RunningCloud
-from stored import check
+
+from tests.cloud.running_cloud import RunningCloud
+from tests.released.stored import check
 
 
 @pytest.mark.slow

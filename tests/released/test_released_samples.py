@@ -5,11 +5,6 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 import pytest
-from asgi_client import ask
-from dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
-from documents import CLOUD, id_, lan
-from heat_cloud import heat_cloud
-from nova import no_tap, nova
 
 from atoll.config import Config
 from atoll.control.chassis import open_chassis
@@ -17,12 +12,17 @@ from atoll.control.gateway import Gateway
 from atoll.control.opening import open_services
 from atoll.roles import RoleContext
 from atoll.world import real_world
-from compute.driver.choosing import find_driver
+from compute.driver.loader import find_driver
 from metering.sources import find_sources
-from net.naming import SEGMENT
 from net.plugins.interface import Site, load_plugin
-from net.wanted import Segment
-from orchestration.resources.kinds import every_kind
+from net.protocol.host_names import SEGMENT
+from net.protocol.networks import Segment
+from orchestration.resources.registry import every_kind
+from tests.chassis.asgi_client import ask
+from tests.compute.nova import no_tap, nova
+from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
+from tests.net.documents import CLOUD, id_, lan
+from tests.orchestration.heat_cloud import heat_cloud
 from tests.released.df910c93 import resource_type
 from tests.released.df910c93.library.api import SERVICE as LIBRARY
 

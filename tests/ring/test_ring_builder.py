@@ -7,7 +7,6 @@ from typing import Any
 
 import numpy as np
 import pytest
-from ring_topologies import Spot, add, assert_sound, build, grid, present
 
 from ring.builder import Builder
 from ring.device import Device
@@ -15,6 +14,7 @@ from ring.errors import RingFileError, RingInputError
 from ring.limits import DEVICE_IDS_MAX, NO_DEVICE
 from ring.report import balance, device_balances, dispersion
 from ring.table import check_sound
+from tests.ring.ring_topologies import Spot, add, assert_sound, build, grid, present
 
 GOOD: dict[str, Any] = {
     "region": 1, "zone": 1, "node": "10.0.0.1", "port": 6200, "device": "sdb1", "weight": 1.0,

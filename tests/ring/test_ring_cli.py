@@ -11,11 +11,11 @@ from typing import Any
 import click
 import pytest
 from click.testing import CliRunner, Result
-from ring_topologies import build, grid
 
 from ring import Ring
 from ring.builder import Builder
 from ring.cli import ring_group
+from tests.ring.ring_topologies import build, grid
 
 DEVICE = {"region": 1, "zone": 1, "node": "n1", "port": 6200, "device": "d1", "weight": 100}
 
@@ -274,7 +274,7 @@ def test_to_swift_and_back(path: Path, tmp_path: Path, version: int) -> None:
     assert json.loads(done("rebalance", back, "--json"))["replicas_moved"] == 0
 
 
-DOCS = Path(__file__).parents[2].joinpath("docs", "ring.md").read_text(encoding="utf-8")
+DOCS = Path(__file__).parents[2].joinpath("docs/design/ring.md").read_text(encoding="utf-8")
 
 
 def test_every_verb_and_option_is_in_the_docs() -> None:

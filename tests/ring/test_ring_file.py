@@ -10,13 +10,13 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from ring_topologies import Spot, add, build, builders, grid
 
 from ring import Ring, RingFileError
 from ring.builder import Builder
 from ring.file import CHECKSUM_SIZE_BYTES, decode, encode
 from ring.limits import NO_DEVICE
 from ring.table import rows_of_table
+from tests.ring.ring_topologies import Spot, add, build, builders, grid
 
 PROPERTY = settings(max_examples=60, deadline=None, derandomize=True)
 

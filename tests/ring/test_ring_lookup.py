@@ -9,11 +9,11 @@ from array import array
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from ring_topologies import Spot, build, builders, grid
 
 from ring import Device, Ring, RingInputError
 from ring.builder import Builder
 from ring.limits import NO_DEVICE
+from tests.ring.ring_topologies import Spot, build, builders, grid
 
 PROPERTY = settings(max_examples=60, deadline=None, derandomize=True)
 

@@ -9,7 +9,12 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from ring_topologies import (
+
+from ring.builder import Builder
+from ring.device import Device
+from ring.limits import NO_DEVICE
+from ring.report import device_loads
+from tests.ring.ring_topologies import (
     Spot,
     assert_in_plan,
     assert_sound,
@@ -19,11 +24,6 @@ from ring_topologies import (
     grid,
     present,
 )
-
-from ring.builder import Builder
-from ring.device import Device
-from ring.limits import NO_DEVICE
-from ring.report import device_loads
 
 PROPERTY = settings(max_examples=120, deadline=None, derandomize=True)
 SEEDS = st.integers(-(2**40), 2**40)

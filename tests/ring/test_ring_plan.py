@@ -8,12 +8,12 @@ import numpy as np
 import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
-from ring_topologies import REPLICAS, Spot, build, builders, grid
 
 from ring.builder import Builder
 from ring.errors import RingInputError
 from ring.plan import count_slots, fill, make_plan, required_overload
 from ring.shuffle import Shuffler
+from tests.ring.ring_topologies import REPLICAS, Spot, build, builders, grid
 
 PROPERTY = settings(max_examples=200, deadline=None, derandomize=True)
 VESSELS = st.lists(

@@ -9,7 +9,14 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from ring_topologies import (
+
+from ring import Ring, moves
+from ring.builder import Builder
+from ring.change import RebalanceReport
+from ring.errors import RingInputError
+from ring.report import device_loads
+from ring.table import with_rows
+from tests.ring.ring_topologies import (
     REPLICAS,
     Spot,
     add,
@@ -23,13 +30,6 @@ from ring_topologies import (
     spots,
     target_shares,
 )
-
-from ring import Ring, moves
-from ring.builder import Builder
-from ring.change import RebalanceReport
-from ring.errors import RingInputError
-from ring.report import device_loads
-from ring.table import with_rows
 
 PROPERTY = settings(max_examples=40, deadline=None, derandomize=True)
 START_HOURS = 1_000

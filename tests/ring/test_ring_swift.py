@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from ring_topologies import Spot, build, builders, grid, present
 from swift.common import utils as swift_utils
 from swift.common.ring import Ring as SwiftRing
 from swift.common.ring import RingBuilder, RingData
@@ -23,6 +22,7 @@ from ring.plan import make_plan, required_overload
 from ring.report import balance, dispersion
 from ring.swift_format import SwiftPaths, read_ring_gz, write_ring_gz
 from ring.table import table_from_rows
+from tests.ring.ring_topologies import Spot, build, builders, grid, present
 
 PREFIX, SUFFIX = b"changeme", b"too"
 

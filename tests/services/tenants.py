@@ -5,8 +5,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import trio
-from asgi_client import ask
-from aws import PATIENCE_S, aws_cloud
+
+from tests.chassis.asgi_client import ask
+from tests.compute.aws import PATIENCE_S, aws_cloud
 
 
 @dataclass

@@ -6,8 +6,6 @@ succeed, which shows that the id was the reason.
 
 import json
 import re
-import sys
-from pathlib import Path
 from types import SimpleNamespace
 from urllib.parse import urlencode
 
@@ -15,13 +13,10 @@ import pytest
 import trio
 from botocore.exceptions import ClientError
 
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("compute", "dashboard")]
-
-from aws import Aws
-from tenants import two_tenants
-from text_browser import Browser
-
 from atoll.registry import SERVICES, load
+from tests.compute.aws import Aws
+from tests.dashboard.text_browser import Browser
+from tests.services.tenants import two_tenants
 
 pytestmark = pytest.mark.slow
 MARK = "confidential"

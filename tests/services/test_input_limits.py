@@ -1,4 +1,4 @@
-"""The services' parsers of user input are bounded in time and memory (docs/limits.md)."""
+"""The services' parsers of user input are bounded in time and memory (docs/reference/limits.md)."""
 
 import json
 from types import SimpleNamespace
@@ -19,13 +19,13 @@ from atoll.web.dialect import JSON
 from compute.api.servers import listing as nova_listing
 from compute.ec2 import manifests
 from compute.ec2.dialect import Ec2Dialect
-from compute.ec2.errors import Refusal
+from compute.ec2.errors import Ec2Error
 from compute.ec2.forms import Filter, Listed
 from compute.ec2.listing import Listing, narrow
 from compute.service.public_keys import read_public_keys
 from dashboard.routing import read_form
-from identity import access_rules
 from identity.api.bodies import NewApplicationCredential
+from identity.rbac import access_rules
 from identity.service.access_keys import _read_key
 from image.content.ovf import read_description
 from image.service import patch
@@ -79,9 +79,9 @@ def test_wildcards_of_ec2():
     assert names_matching(names, ["a?c"], ["*b*", "a.c"]) == ["a.c", "abc"]
     assert names_matching(names, [r"a\*c", "a\\", "[a]"]) == ["a*c", "a\\", "[a]"]
     assert names_matching(names, [r"a\**", r"?\\", "[*", "ä*", "a\n*"]) == names[2:]
-    with pytest.raises(Refusal, match="1024 characters"):
+    with pytest.raises(Ec2Error, match="1024 characters"):
         names_matching(names, ["*a" * 120 + str(number) for number in range(200)])
-    with pytest.raises(Refusal, match="10 filters"):
+    with pytest.raises(Ec2Error, match="10 filters"):
         names_matching(names, *[["*"]] * 11)
 
 

@@ -1,20 +1,15 @@
 """A field that tenants can write never links a resource to a server of another project."""
 
 import json
-import sys
 from base64 import b64decode, b64encode
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 import trio
 
-sys.path.append(str(Path(__file__).parents[1] / "compute"))
-
-from aws import HOST
-from tenants import two_tenants
-
 from net.service.metadata import tell_guest
+from tests.compute.aws import HOST
+from tests.services.tenants import two_tenants
 
 pytestmark = pytest.mark.slow
 

@@ -1,17 +1,12 @@
 """A rule of the operator's holds whichever API a request comes through."""
 
-import sys
 from functools import partial
-from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "compute"))
-
-from tenants import two_tenants
-
 from atoll.policy import parse_rule
 from atoll.registry import SERVICES, load
+from tests.services.tenants import two_tenants
 
 DECLARATIONS = {name: load(path) for name, (_, path) in SERVICES.items()}
 EC2 = DECLARATIONS["ec2"]

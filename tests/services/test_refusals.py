@@ -6,10 +6,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from asgi_client import Answer, ask
-from identity_cloud import QUICK, TurnableClock
-from library.api import SERVICE as LIBRARY
-from refusals import Ask, creations, example, guarded_routes, is_owned, needs_role, walk
 
 from atoll.cluster import create_cluster, write_cluster
 from atoll.config import Config
@@ -22,6 +18,18 @@ from atoll.roles import RoleContext
 from atoll.web import Route
 from atoll.world import real_world
 from identity.bootstrap import first_passwords, secret_of
+from tests.chassis.asgi_client import Answer, ask
+from tests.chassis.library.api import SERVICE as LIBRARY
+from tests.identity.identity_cloud import QUICK, TurnableClock
+from tests.services.refusals import (
+    Ask,
+    creations,
+    example,
+    guarded_routes,
+    is_owned,
+    needs_role,
+    walk,
+)
 
 TOKEN_LIFE_S_MAX = 30 * 24 * 3600
 DECLARATIONS = {name: load(path) for name, (_, path) in SERVICES.items()} | {"library": LIBRARY}
@@ -89,7 +97,7 @@ class Cloud:
 
 @pytest.fixture
 async def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cloud]:
-    monkeypatch.setattr("compute.beginning.IMAGE_DEADLINE_S", 0)  # no store will take it
+    monkeypatch.setattr("compute.defaults.first_start.IMAGE_DEADLINE_S", 0)  # no store will take it
     real = real_world()
     clock = TurnableClock(real.clock)
     world = replace(real, clock=clock)

@@ -10,9 +10,9 @@ import pytest
 
 from atoll.cluster import create_cluster, read_cluster, write_cluster
 from atoll.config import ServerSettings, load_config
-from atoll.edited import parse_toml
 from atoll.errors import OperatorError
 from atoll.policy.table import read_rules
+from atoll.text_files import parse_toml
 from atoll.world import real_world
 from ring.edit import parse_device_list
 from storage.auth.users_file import read_users_file

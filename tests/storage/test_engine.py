@@ -6,7 +6,6 @@ import hashlib
 
 import pytest
 import trio
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from storage.model.errors import (
     BodyIncompleteError,
@@ -19,6 +18,7 @@ from storage.model.errors import (
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Attributes
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {"color": "red"}, {})
 

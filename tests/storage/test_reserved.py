@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from storage.model.listing import Query
 from storage.model.reserved import configuration_of, hidden_of, is_reserved, parts_of, uploads_of
 from storage.proxy.engine import Attributes
 from storage.proxy.system_containers import ensure_container
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 
 def test_names() -> None:

@@ -7,7 +7,6 @@ import json
 import os
 import re
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from itertools import chain
 from pathlib import Path
@@ -15,17 +14,14 @@ from urllib.parse import urlencode
 
 import pytest
 
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("cloud", "compute")]
-
-from real_cloud import CLIENTS, FLAGS, end
-from real_user import GLANCE, NEUTRON, NOVA, User
-from running_cloud import RunningCloud
-from simulated_hosts import simulated_cloud
-from tempest_rig import QUICK_LOGINS
-
-from compute.names import FIRST_IMAGE
-from identity.folder import IdentityFolder
-from net.names import PUBLIC
+from compute.defaults.names import FIRST_IMAGE
+from identity.roster.folder import IdentityFolder
+from net.defaults.names import PUBLIC
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import CLIENTS, FLAGS, end
+from tests.compute.real_user import GLANCE, NEUTRON, NOVA, User
+from tests.compute.simulated_hosts import simulated_cloud
+from tests.compute.tempest_rig import QUICK_LOGINS
 
 TOOLS = Path(__file__).parents[2] / "build" / "tofu"
 TOFU = TOOLS / "opentofu" / "bin" / "tofu"

@@ -7,17 +7,14 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-sys.path += [str(Path(__file__).parents[1] / name) for name in ("cloud", "compute")]
-
-from real_cloud import FLAGS, end
-from running_cloud import RunningCloud
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import FLAGS, end
 
 HERE = Path(__file__).parent
 TOOLS = HERE.parents[1] / "build" / "tofu"

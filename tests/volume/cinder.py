@@ -7,21 +7,22 @@ from pathlib import Path
 from typing import Any
 
 import trio
-from asgi_client import Answer
-from disk_rigs import new_id
-from identity_cloud import IdentityCloud, Person, open_cloud
 
 from atoll.cluster import read_cluster
+from atoll.sql.transaction import SYSTEM
 from atoll.web import ServiceContext
 from atoll.world import real_world
 from image.api import SERVICE as IMAGES
+from tests.chassis.asgi_client import Answer
+from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
+from tests.volume.disk_rigs import new_id
+from tests.volume.simulated_driver import SimulatedDriver
 from volume.agent.agent import Agent
-from volume.api.service import SERVICE
+from volume.declaration import SERVICE
 from volume.driver.interface import Driver
-from volume.driver.simulated import SimulatedDriver
-from volume.service import backends, orders, settling
-from volume.service.work import ITSELF, Work
-from volume.volumes import Volumes
+from volume.facade import Volumes
+from volume.service import backends, reconcile, tasks
+from volume.service.transaction import Transaction
 
 HOST = "host1"
 PATIENCE_S = 60
@@ -133,21 +134,21 @@ class Cinder:
 
         self.nursery.start_soon(run)
         with trio.fail_after(PATIENCE_S):
-            await self.volumes.until(lambda work: backends.known(work).get(name))
+            await self.volumes.until(lambda tx: backends.known(tx).get(name))
 
     async def bury(self, name: str) -> None:
         """Do what control does once a back end whose agent was stopped has been silent for long."""
 
-        def work(transaction: Work) -> None:
+        def run(transaction: Transaction) -> None:
             backends.change(transaction, name, heard_ms=0)
-            settling.end_orders(transaction)
+            reconcile.end_orders(transaction)
 
-        await self.volumes.write(ITSELF, work)
+        await self.volumes.write(SYSTEM, run)
 
     async def rest(self) -> None:
         """Wait until the back ends have done everything."""
         with trio.fail_after(PATIENCE_S):
-            await self.volumes.until(lambda work: not orders.waiting(work) or None)
+            await self.volumes.until(lambda tx: not tasks.waiting(tx) or None)
 
     async def look(self, volume: Any) -> Any:
         """Return a volume once nothing is under way."""

@@ -4,7 +4,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from cinder import Cinder, cinder
+
+from tests.volume.cinder import Cinder, cinder
 
 
 @pytest.fixture

@@ -1,17 +1,18 @@
 """Volumes in servers: by the service of servers, and by Cinder's clients in both of their ways."""
 
 import pytest
-from cinder import HOST, Beginning, Cinder, Place
-from disk_rigs import CLOUD, new_id
 from sqlalchemy import select
 
 from atoll.failures import Failure, InvalidError
+from atoll.sql.transaction import SYSTEM
 from storage.volume.model import Limits, Rate
+from tests.volume.cinder import HOST, Beginning, Cinder, Place
+from tests.volume.disk_rigs import CLOUD, new_id
 from volume import model
 from volume.errors import StateError
-from volume.service import backends, settling
-from volume.service.work import ITSELF, Work
-from volume.wanted import Open, Outcome, Report, Room
+from volume.protocol import Open, Outcome, Report, Room
+from volume.service import backends, reconcile
+from volume.service.transaction import Transaction
 
 
 async def test_servers_have_volumes(cloud: Cinder) -> None:
@@ -126,7 +127,7 @@ async def test_no_state_lasts_that_nobody_finishes(cloud: Cinder) -> None:
     assert (await alice.get(f"volumes/{lost['id']}"))["status"] == "error"
     assert (await alice.reason(lost)).endswith("The back end host1@simulated does not answer.")
     await alice.do("DELETE", f"volumes/{lost['id']}", status=202)
-    states = await cloud.volumes.read(ITSELF, _states)
+    states = await cloud.volumes.read(SYSTEM, _states)
     assert states[one["id"]] == states[other["id"]] == "available"
 
 
@@ -140,7 +141,7 @@ async def test_an_abandoned_attachment_lasts_only_if_a_guest_is_connected(cloud:
 
     async def states() -> list[str]:
         await cloud.volumes.write(
-            ITSELF, lambda work: backends.change(work, "host1@simulated", heard_ms=work.now_ms)
+            SYSTEM, lambda tx: backends.change(tx, "host1@simulated", heard_ms=tx.now_ms)
         )
         await cloud.volumes.end_states()
         return [(await cloud.look(one))["status"] for one in (used, left)]
@@ -160,8 +161,8 @@ async def test_an_abandoned_attachment_lasts_only_if_a_guest_is_connected(cloud:
     assert [one["device"] for one in (await cloud.look(used))["attachments"]] == ["/dev/vdc"]
 
 
-def _states(work: Work) -> dict[str, str]:
-    return {row["id"]: row["status"] for row in work.rows(select(model.volumes))}
+def _states(tx: Transaction) -> dict[str, str]:
+    return {row["id"]: row["status"] for row in tx.rows(select(model.volumes))}
 
 
 async def in_use(cloud: Cinder, **attributes: object) -> Place:
@@ -224,7 +225,7 @@ async def test_a_late_export_is_closed_unless_the_tables_were_restored(
         room=room,
         outcomes=late,
     )
-    due = await cloud.volumes.write(ITSELF, settling.hear, report, epoch)
+    due = await cloud.volumes.write(SYSTEM, reconcile.hear, report, epoch)
     assert [one.verb for one in due.values()] == verbs
 
 

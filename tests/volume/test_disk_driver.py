@@ -5,17 +5,17 @@ from pathlib import Path
 
 import pytest
 import trio
-from disk_rigs import MIB, files_driver, new_id, qemu_io, read
-from volume_cloud import VolumeCloud
 
 from atoll.world import real_world
 from storage.volume.model import Limits, Rate
 from storage.volume.nbd.client import open_export
+from tests.volume.disk_rigs import MIB, files_driver, new_id, qemu_io, read
+from tests.volume.simulated_driver import SimulatedDriver
+from tests.volume.volume_cloud import VolumeCloud
 from volume.driver.blocks import copy
 from volume.driver.interface import Driver, DriverError
-from volume.driver.simulated import SimulatedDriver
 from volume.driver.store import StoreDriver
-from volume.wanted import Open
+from volume.protocol import Open
 
 REAL = [
     pytest.param(name, marks=[pytest.mark.sandbox, pytest.mark.slow])

@@ -5,9 +5,7 @@ from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for guest_kernel
-
-from guest_kernel import run_in_guest
+from tests.cloud.guest_kernel import run_in_guest
 
 SCRIPT = f"""
 mkdir -p /var/lib/nfs/v4recovery /run/share /run/nfs

@@ -8,18 +8,18 @@ from typing import Any
 
 import pytest
 import trio
-from cinder import HOST, Beginning, Cinder, Place, pieces
-from disk_rigs import MIB, new_id
 
 from atoll.failures import Failure
+from atoll.sql.transaction import SYSTEM
 from atoll.world import real_world
+from tests.volume.cinder import HOST, Beginning, Cinder, Place, pieces
+from tests.volume.disk_rigs import MIB, new_id
 from volume import model
-from volume.agent.converting import UnconfinedError, run_confined, to_raw
-from volume.agent.imaging import Imaging
+from volume.agent.images import Imaging
+from volume.agent.qemu_img import UnconfinedError, run_confined, to_raw
 from volume.driver.interface import DriverError
-from volume.service import bases, uploading
-from volume.service.work import ITSELF
-from volume.wanted import Import
+from volume.protocol import Import
+from volume.service import image_cache, uploads
 
 pytestmark = pytest.mark.slow
 STORY = b"once upon a time"
@@ -27,7 +27,7 @@ STORY = b"once upon a time"
 
 async def uploaded(cloud: Cinder) -> None:
     with trio.fail_after(60):
-        await cloud.volumes.until(lambda work: not work.where(model.uploads) or None)
+        await cloud.volumes.until(lambda tx: not tx.where(model.uploads) or None)
 
 
 async def test_an_image_is_converted_once_and_its_base_goes_with_it(cloud: Cinder) -> None:
@@ -114,9 +114,7 @@ async def test_a_copy_of_a_servers_own_volume_becomes_an_image(cloud: Cinder) ->
     assert (await cloud.disk(again)).begins == STORY
     assert copy not in cloud.driver.disks
 
-    await volumes.write(
-        ITSELF, uploading.begin, again["id"], orphan_id, "qcow2"
-    )  # and control dies
+    await volumes.write(SYSTEM, uploads.begin, again["id"], orphan_id, "qcow2")  # and control dies
     cloud.cloud.clock.ahead_s = 27
     await volumes.end_states()
     assert (await cloud.look(again))["status"] == "available"
@@ -158,7 +156,9 @@ async def test_the_agent_takes_nobodys_word_for_an_image(cloud: Cinder, tmp_path
 async def test_bytes_from_outside_the_store_must_have_their_hash(cloud: Cinder) -> None:
     image = await cloud.volumes.images.get(cloud.admin.project_id, await cloud.image(STORY))
     for digest, status in ((("sha512", "other"), "error"), (image.digest, "available")):
-        await cloud.volumes.write(ITSELF, bases.prepare, replace(image, place=None, digest=digest))
+        await cloud.volumes.write(
+            SYSTEM, image_cache.prepare, replace(image, place=None, digest=digest)
+        )
         await cloud.rest()
         assert (await cloud.admin.get(f"image-bases/{image.id}"))[0]["status"] == status
 
@@ -178,7 +178,7 @@ async def test_a_conversion_reaches_no_file_and_no_network(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_namespaces: bool
 ) -> None:
     if not has_namespaces:
-        monkeypatch.setattr("volume.agent.converting._JAIL", "exit 1")
+        monkeypatch.setattr("volume.agent.qemu_img._JAIL", "exit 1")
     (folder := tmp_path / "job").mkdir()
     (tmp_path / "other").write_bytes(STORY * 32)
     tmp_path.chmod(0o755)

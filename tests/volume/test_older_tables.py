@@ -4,7 +4,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from disk_rigs import new_id
 from sqlalchemy import MetaData
 
 from atoll.sql import DatabaseSettings
@@ -12,9 +11,10 @@ from atoll.sql.migration import upgrade
 from atoll.sql.opening import open_engines
 from atoll.sql.transaction import SYSTEM
 from atoll.world import real_world
+from tests.volume.disk_rigs import new_id
 from volume.model import SCHEMA
-from volume.service import backends, orders, usage, volumes
-from volume.service.work import Work
+from volume.service import backends, tasks, usage, volumes
+from volume.service.transaction import Transaction
 
 
 @pytest.mark.long
@@ -40,17 +40,17 @@ def test_disks_and_tombstones_are_carried_over(database_url: str, tmp_path: Path
             connection.execute(table.insert().values(row | values))
     upgrade(engines, SCHEMA)
     with engines.writer.begin() as connection:
-        work = Work(
+        tx = Transaction(
             connection=connection,
             random=world.random,
             now_ms=0,
             client_deadline_ms=0,
             caller=SYSTEM,
         )
-        assert volumes.get(work, kept)["disk_id"] == kept
-        assert usage.used(work, "p")["gigabytes"] == 1
-        (backend,) = backends.measured(work)
+        assert volumes.get(tx, kept)["disk_id"] == kept
+        assert usage.used(tx, "p")["gigabytes"] == 1
+        (backend,) = backends.measured(tx)
         assert (backend.name, backend.provisioned_bytes) == ("one@files", 2**30)
-        queue = [(row["order"].verb, row["order"].disk_id) for row in orders.waiting(work)]
+        queue = [(row["order"].verb, row["order"].disk_id) for row in tasks.waiting(tx)]
         assert queue == [("close", kept), ("grow", kept), ("end", ended)]
     engines.dispose()

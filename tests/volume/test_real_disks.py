@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from cinder import HOST, Cinder, cinder
-from disk_rigs import files_driver, new_id, qemu_io, read
 
+from tests.volume.cinder import HOST, Cinder, cinder
+from tests.volume.disk_rigs import files_driver, new_id, qemu_io, read
 from volume.driver.interface import DriverError
 
 pytestmark = [pytest.mark.sandbox, pytest.mark.slow]

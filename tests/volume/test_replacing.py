@@ -3,11 +3,11 @@
 from typing import Any
 
 import pytest
-from cinder import Cinder, Place, pieces
 
 from atoll.failures import InvalidError
 from storage.volume.backups import CHUNK_BYTES, CONTAINER
-from volume.driver.simulated import SimulatedDriver
+from tests.volume.cinder import Cinder, Place, pieces
+from tests.volume.simulated_driver import SimulatedDriver
 
 
 async def written(cloud: Cinder, content: bytes, **attributes: object) -> Any:

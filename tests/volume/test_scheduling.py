@@ -5,11 +5,11 @@ from itertools import permutations
 from typing import Any
 
 import pytest
-from disk_rigs import new_id
 
+from tests.volume.disk_rigs import new_id
 from volume.errors import NoHostError
-from volume.scheduler import Backend, Request, choose, matches
-from volume.wanted import GIB, Clone, Close, End, Order, due
+from volume.protocol import GIB, Clone, Close, End, Order, due
+from volume.service.scheduler import Backend, Request, choose, matches
 
 ONE = Backend(name="a@files", zone="z", size_bytes=10 * GIB, free_bytes=5 * GIB)
 

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 import trio
-from disk_rigs import MIB, qemu_io
-from volume_cloud import CLIENTS, PATIENCE_S, VolumeCloud, volume_cloud
 
 from atoll.world import real_world
-from identity.folder import IdentityFolder
+from identity.roster.folder import IdentityFolder
 from storage.volume.nbd.client import open_export
+from tests.volume.disk_rigs import MIB, qemu_io
+from tests.volume.volume_cloud import CLIENTS, PATIENCE_S, VolumeCloud, volume_cloud
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from volume_cloud import CLIENTS, VolumeCloud, volume_cloud
+
+from tests.volume.volume_cloud import CLIENTS, VolumeCloud, volume_cloud
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 

@@ -4,12 +4,12 @@ from urllib.parse import quote
 
 import pytest
 import trio.testing
-from cinder import HOST, Cinder
 
 from atoll.failures import InvalidError, TooLargeError
-from volume.api.service import purge
+from atoll.sql.transaction import Caller
+from tests.volume.cinder import HOST, Cinder
+from volume.declaration import purge
 from volume.service import transfers
-from volume.service.work import Caller
 
 
 async def test_a_volume_from_first_to_last(cloud: Cinder) -> None:

@@ -1,16 +1,13 @@
 """A real cloud with identity, images and volumes, and its administrator as a client."""
 
 import json
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.request import Request, urlopen
 
-sys.path.append(str(Path(__file__).parents[1] / "cloud"))  # for running_cloud
-
-from running_cloud import RunningCloud, wait_for
+from tests.cloud.running_cloud import RunningCloud, wait_for
 
 CLIENTS = Path(__file__).parents[2] / ".venv-clients"
 PATIENCE_S = 180

@@ -22,13 +22,13 @@ from atoll.log import get_logger, log_level
 from atoll.object_store import ObjectStore
 from atoll.world import Disk as Files
 from atoll.world import DiskError, World, real_world
-from image.stores.own import Part
-from volume import wanted
-from volume.agent.archives import Archives
-from volume.agent.imaging import Imaging
+from image.stores.object_store import Part
+from volume import protocol
+from volume.agent.backups import Archives
+from volume.agent.images import Imaging
 from volume.driver.interface import Driver, DriverError
+from volume.protocol import CHANGED, REPORTS, Answer, Order, Outcome, Report, Room, address_of, due
 from volume.settings import ZONE
-from volume.wanted import CHANGED, REPORTS, Answer, Order, Outcome, Report, Room, address_of, due
 
 LOOK_S = 1.0
 """An export whose process has died is served again after so long; guests wait for 5 s."""
@@ -158,20 +158,20 @@ class Agent:
                 self._running[id_] = orders[id_], trio.CancelScope()
                 nursery.start_soon(self._carry_out, id_)
         for order, scope in self._running.values():
-            if isinstance(order, wanted.Forget):
+            if isinstance(order, protocol.Forget):
                 scope.deadline = lease_s
 
     async def _carry_out(self, id_: str) -> None:
         order, scope = self._running[id_]
         outcome = Outcome(order=order, problem="It was withdrawn.")
         try:
-            if isinstance(order, wanted.DiskOrder):
+            if isinstance(order, protocol.DiskOrder):
                 async with self._quick:  # not cancelled: the store would go on with it unseen
                     outcome = Outcome(order=order, uri=await self._change(order))
-            elif isinstance(order, wanted.Import) and await self._imaging.adopt(order):
+            elif isinstance(order, protocol.Import) and await self._imaging.adopt(order):
                 outcome = Outcome(order=order)
             else:
-                is_image = isinstance(order, wanted.Import | wanted.Pack | wanted.Discard)
+                is_image = isinstance(order, protocol.Import | protocol.Pack | protocol.Discard)
                 with scope:
                     async with self._images if is_image else self._backups:
                         outcome = Outcome(order=order, count=await self._carry(order))
@@ -185,40 +185,40 @@ class Agent:
         self._outcomes[id_] = outcome
         self._loop.wake()
 
-    async def _change(self, order: wanted.DiskOrder) -> str:
+    async def _change(self, order: protocol.DiskOrder) -> str:
         driver = self._driver
         match order:
-            case wanted.Open():
+            case protocol.Open():
                 return await driver.export(order)
-            case wanted.Create():
+            case protocol.Create():
                 await driver.create(order.disk_id, order.size_bytes)
-            case wanted.Clone():
+            case protocol.Clone():
                 await driver.clone(order.disk_id, order.size_bytes, order.source_id)
-            case wanted.CloneTogether():
+            case protocol.CloneTogether():
                 await driver.clone_together(order.sources)
-            case wanted.Grow():
+            case protocol.Grow():
                 await driver.grow(order.disk_id, order.size_bytes)
-            case wanted.Throttle():
+            case protocol.Throttle():
                 await driver.throttle(order.disk_id, order.limits)
-            case wanted.Close():
+            case protocol.Close():
                 await driver.unexport(order.disk_id, order.export_id)
-            case wanted.End():
+            case protocol.End():
                 await driver.delete(order.disk_id)
         return ""
 
-    async def _carry(self, order: wanted.DataOrder) -> int:
+    async def _carry(self, order: protocol.DataOrder) -> int:
         match order:
-            case wanted.Pack():
+            case protocol.Pack():
                 return await self._imaging.pack(order)
-            case wanted.BackUp():
+            case protocol.BackUp():
                 return await self._archives.back_up(order)
-            case wanted.Import():
+            case protocol.Import():
                 await self._imaging.take(order)
-            case wanted.Discard():
+            case protocol.Discard():
                 await self._imaging.discard(order.image_id)
-            case wanted.Restore():
+            case protocol.Restore():
                 await self._archives.restore(order)
-            case wanted.Forget():
+            case protocol.Forget():
                 await self._archives.forget(order.archive)
         return 0
 

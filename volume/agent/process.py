@@ -13,9 +13,9 @@ from atoll.roles import RoleContext
 from storage.services.opening import open_store
 from volume.agent.agent import Agent
 from volume.driver.files.driver import FilesDriver
-from volume.driver.files.lack import lack_of_programs
 from volume.driver.interface import Driver
 from volume.driver.store import StoreDriver
+from volume.preflight import lack_of_programs
 from volume.settings import VolumeSettings
 
 FOLDER = "volume"

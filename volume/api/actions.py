@@ -13,8 +13,8 @@ from volume.api.bodies import Closed, Id, Name, Nothing, OptionalText, Size
 from volume.api.calls import action, charged, since, told, transaction
 from volume.api.volumes import ONE
 from volume.errors import StateError
-from volume.service import attachments, replacing, settling, volumes
-from volume.service.work import Work
+from volume.service import attachments, disk_swap, reconcile, volumes
+from volume.service.transaction import Transaction
 
 
 class NewSize(Closed):
@@ -70,72 +70,72 @@ class VolumeStatus(Closed):
 
 
 @charged(model.volumes, "volume_id")
-def extend(work: Work, call: Call[Any]) -> None:
+def extend(tx: Transaction, call: Call[Any]) -> None:
     """Let a volume grow; from 3.42 on also one in use."""
-    volumes.extend(work, call.path["volume_id"], told(call).new_size, may_be_used=since(call, 42))
+    volumes.extend(tx, call.path["volume_id"], told(call).new_size, may_be_used=since(call, 42))
 
 
 @transaction
-def set_bootable(work: Work, call: Call[Any]) -> Response:
+def set_bootable(tx: Transaction, call: Call[Any]) -> Response:
     """Say whether servers can boot from a volume."""
-    volume = volumes.get(work, call.path["volume_id"])
-    work.change(model.volumes, volume["id"], is_bootable=told(call).bootable)
+    volume = volumes.get(tx, call.path["volume_id"])
+    tx.change(model.volumes, volume["id"], is_bootable=told(call).bootable)
     return Response()
 
 
 @transaction
-def set_read_only(work: Work, call: Call[Any]) -> None:
+def set_read_only(tx: Transaction, call: Call[Any]) -> None:
     """Say whether servers can only read a volume."""
-    volume = volumes.get(work, call.path["volume_id"])
+    volume = volumes.get(tx, call.path["volume_id"])
     volumes.require("volume", volume, "update readonly flag", "available")
-    work.change(model.volumes, volume["id"], is_read_only=told(call).readonly)
+    tx.change(model.volumes, volume["id"], is_read_only=told(call).readonly)
 
 
 @transaction
-def revert(work: Work, call: Call[Any]) -> None:
+def revert(tx: Transaction, call: Call[Any]) -> None:
     """Make a volume what its latest snapshot is."""
-    replacing.revert(work, call.path["volume_id"], told(call).snapshot_id)
+    disk_swap.revert(tx, call.path["volume_id"], told(call).snapshot_id)
 
 
 @charged(model.volumes, "volume_id")
-def retype(work: Work, call: Call[Any]) -> None:
+def retype(tx: Transaction, call: Call[Any]) -> None:
     """Give a volume another type."""
     may_migrate = told(call).migration_policy == "on-demand"
-    replacing.retype(work, call.path["volume_id"], told(call).new_type, may_migrate=may_migrate)
+    disk_swap.retype(tx, call.path["volume_id"], told(call).new_type, may_migrate=may_migrate)
 
 
 @transaction
-def migrate(work: Work, call: Call[Any]) -> None:
+def migrate(tx: Transaction, call: Call[Any]) -> None:
     """Move a volume to another back end."""
     asked: Migration = told(call)
     if bool(asked.host) == bool(asked.cluster):
         raise InvalidError("One and only one of cluster and host must be set.")
-    replacing.migrate(work, call.path["volume_id"], asked.host or asked.cluster or "")
+    disk_swap.migrate(tx, call.path["volume_id"], asked.host or asked.cluster or "")
 
 
 @transaction
-def reset_status(work: Work, call: Call[Any]) -> None:
+def reset_status(tx: Transaction, call: Call[Any]) -> None:
     """Set the state of a volume by hand."""
     asked: VolumeStatus = told(call)
-    volume = volumes.get(work, call.path["volume_id"])
-    held = attachments.of_volumes(work, volume["id"])
+    volume = volumes.get(tx, call.path["volume_id"])
+    held = attachments.of_volumes(tx, volume["id"])
     if not asked.model_dump(exclude_none=True):
         raise InvalidError("Must specify 'status', 'attach_status' or 'migration_status'.")
     if asked.attach_status == "attached" and not held:
         raise StateError("volume", "It has no attachment.")
     if asked.attach_status == "detached":
         for one in held:
-            attachments.detach(work, one["id"], is_owner=True)
+            attachments.detach(tx, one["id"], is_owner=True)
     if asked.status:
-        settling.reset(work, model.volumes, volume, asked.status)
+        reconcile.reset(tx, model.volumes, volume, asked.status)
     if state := asked.migration_status:
-        work.change(model.volumes, volume["id"], migration_status="" if state == "none" else state)
+        tx.change(model.volumes, volume["id"], migration_status="" if state == "none" else state)
 
 
 @transaction
-def force_delete(work: Work, call: Call[Any]) -> None:
+def force_delete(tx: Transaction, call: Call[Any]) -> None:
     """Delete a volume whatever its state; who has it loses it."""
-    volumes.delete(work, call.path["volume_id"], is_forced=True)
+    volumes.delete(tx, call.path["volume_id"], is_forced=True)
 
 
 ROUTES = (

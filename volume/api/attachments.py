@@ -11,14 +11,16 @@ from typing import Any, Literal
 from sqlalchemy import select
 
 from atoll.failures import ConflictError, Failure, InvalidError
-from atoll.web import Call, Json, enclosed
+from atoll.json_types import Json
+from atoll.sql.transaction import SYSTEM
+from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, Nothing, Open, OptionalId, OptionalText
 from volume.api.calls import action, caller_of, needs, operation, sees_all, since, told, transaction
 from volume.api.listing import Lister, is_detailed
+from volume.facade import Volumes
 from volume.service import attachments
-from volume.service.work import ITSELF, Ref, Work
-from volume.volumes import Volumes
+from volume.service.transaction import Transaction
 
 _TABLE = model.attachments
 LISTER = Lister(
@@ -48,7 +50,7 @@ class NewAttachment(Connection):
     mode: Literal["rw", "ro"] | None = None
 
 
-async def connect(state: Volumes, call: Call[Any], find: Callable[[Work], Ref]) -> Ref:
+async def connect(state: Volumes, call: Call[Any], find: Callable[[Transaction], Json]) -> Json:
     """Serve a volume to the connector of a request, and return the attachment.
 
     Args:
@@ -62,11 +64,11 @@ async def connect(state: Volumes, call: Call[Any], find: Callable[[Work], Ref]) 
     """
     caller, connector = caller_of(call), told(call).connector or Connector()
 
-    def serve(work: Work) -> str:
-        id_: str = _own(find(work))["id"]
+    def serve(tx: Transaction) -> str:
+        id_: str = _own(find(tx))["id"]
         if not connector.host:
             raise InvalidError("Invalid input received: Connector must have a host.")
-        attachments.serve(work, id_, connector.host, connector.mountpoint or "")
+        attachments.serve(tx, id_, connector.host, connector.mountpoint or "")
         return id_
 
     attachment_id = await state.write(caller, serve)
@@ -79,7 +81,7 @@ async def connect(state: Volumes, call: Call[Any], find: Callable[[Work], Ref]) 
     return await state.read(caller, attachments.get, attachment_id)
 
 
-def connection_info(row: Ref) -> Ref:
+def connection_info(row: Json) -> Json:
     """Return how a volume is reached. The export of a server of this cloud is its secret."""
     if not row["uri"] or row["is_guarded"]:
         return {}
@@ -87,18 +89,18 @@ def connection_info(row: Ref) -> Ref:
     return {"driver_volume_type": "nbd", "attachment_id": row["id"], "data": data}
 
 
-def _own(row: Ref) -> Ref:
+def _own(row: Json) -> Json:
     if row["is_guarded"]:
         raise ConflictError(f"Attachment {row['id']} can be changed only by the Compute API.")
     return row
 
 
-def _brief(row: Ref) -> Ref:
+def _brief(row: Json) -> Json:
     shown = {name: row[name] for name in ("id", "volume_id", "status")}
     return shown | {"instance": row["server_id"] or None}
 
 
-def _show(row: Ref) -> Ref:
+def _show(row: Json) -> Json:
     return _brief(row) | {
         "attached_at": row["attached_at"] or None,
         "detached_at": None,
@@ -108,25 +110,25 @@ def _show(row: Ref) -> Ref:
 
 
 @transaction
-def list_attachments(work: Work, call: Call[None]) -> Json:
+def list_attachments(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List attachments."""
     seen = select(model.volumes.c.id).where(~model.volumes.c.is_hidden)
     asked = call.request.query_params.get("project_id")
-    if project_id := asked if sees_all(work, call) else work.caller.project_id:
+    if project_id := asked if sees_all(tx, call) else tx.caller.project_id:
         seen = seen.where(model.volumes.c.project_id == project_id)
     show = _show if is_detailed(call) else _brief
-    return LISTER.answer(work, call, show, _TABLE.c.volume_id.in_(seen))
+    return LISTER.answer(tx, call, show, _TABLE.c.volume_id.in_(seen))
 
 
-async def create_attachment(state: Volumes, call: Call[Any]) -> Json:
+async def create_attachment(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Attach a volume, or reserve it where no host is named yet."""
     asked: NewAttachment = told(call)
 
-    def create(work: Work) -> Ref:
+    def create(tx: Transaction) -> Json:
         needs(call, 54, mode=asked.mode)
         server_id = asked.instance_uuid or ""
         return attachments.create(
-            work, asked.volume_uuid, server_id=server_id, mode=asked.mode, is_beside=True
+            tx, asked.volume_uuid, server_id=server_id, mode=asked.mode, is_beside=True
         )
 
     if asked.connector and asked.connector.model_fields_set:
@@ -134,38 +136,40 @@ async def create_attachment(state: Volumes, call: Call[Any]) -> Json:
     return {"attachment": _show(await state.write(caller_of(call), create))}
 
 
-async def update_attachment(state: Volumes, call: Call[Any]) -> Json:
+async def update_attachment(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Connect a host to a volume that was reserved."""
     id_ = call.path["attachment_id"]
-    return await _connect(state, call, lambda work: attachments.get(work, id_))
+    return await _connect(state, call, lambda tx: attachments.get(tx, id_))
 
 
-async def _connect(state: Volumes, call: Call[Any], find: Callable[[Work], Ref]) -> Json:
+async def _connect(
+    state: Volumes, call: Call[Any], find: Callable[[Transaction], Json]
+) -> ResponseBody:
     row = await connect(state, call, find)
     if not since(call, 44):  # such a client has no way to complete it
         await state.complete(row["id"])
-        row = await state.read(ITSELF, attachments.get, row["id"])
+        row = await state.read(SYSTEM, attachments.get, row["id"])
     return {"attachment": _show(row)}
 
 
 @transaction
-def get_attachment(work: Work, call: Call[None]) -> Json:
+def get_attachment(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show an attachment."""
-    return {"attachment": _show(attachments.get(work, call.path["attachment_id"]))}
+    return {"attachment": _show(attachments.get(tx, call.path["attachment_id"]))}
 
 
 @transaction
-def complete_attachment(work: Work, call: Call[Any]) -> None:
+def complete_attachment(tx: Transaction, call: Call[Any]) -> None:
     """Take note that the server has the volume."""
-    attachments.complete(work, _own(attachments.get(work, call.path["attachment_id"]))["id"])
+    attachments.complete(tx, _own(attachments.get(tx, call.path["attachment_id"]))["id"])
 
 
 @transaction
-def delete_attachment(work: Work, call: Call[None]) -> Json:
+def delete_attachment(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Detach a volume."""
-    one = attachments.get(work, call.path["attachment_id"])
-    attachments.detach(work, one["id"])
-    return {"attachments": [_brief(row) for row in attachments.of_volumes(work, one["volume_id"])]}
+    one = attachments.get(tx, call.path["attachment_id"])
+    attachments.detach(tx, one["id"])
+    return {"attachments": [_brief(row) for row in attachments.of_volumes(tx, one["volume_id"])]}
 
 
 _ONE, _MAY = "attachments/{attachment_id}", "attach_volume"

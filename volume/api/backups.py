@@ -8,8 +8,9 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, enclosed
-from volume import model, wanted
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, enclosed
+from volume import model, protocol
 from volume.api.bodies import (
     Changes,
     Closed,
@@ -24,8 +25,8 @@ from volume.api.bodies import (
 )
 from volume.api.calls import action, added, charged, flag, links, operation, told, transaction
 from volume.api.listing import Lister, is_detailed
-from volume.service import backups, replacing, settling, volumes
-from volume.service.work import Ref, Work
+from volume.service import backups, disk_swap, reconcile, volumes
+from volume.service.transaction import Transaction
 
 _TABLE = model.backups
 LISTER = Lister(
@@ -73,26 +74,26 @@ class _Record(Open):
     """What a `backup_url` holds, as JSON in base64: columns of the backup."""
 
     version: Literal[1] = 1
-    id: wanted.Id
+    id: protocol.Id
     name: OptionalText
     description: OptionalText
     size_gib: Size
     volume_id: Id
     data_at: Annotated[str, Field(max_length=model.TIME_LENGTH)]
-    object_count: wanted.Count
-    archive_project_id: wanted.ProjectId
-    archive_id: wanted.Id
+    object_count: protocol.Count
+    archive_project_id: protocol.ProjectId
+    archive_id: protocol.Id
     is_bootable: bool
     metadata: Metadata
     volume_metadata: Metadata
     image_metadata: dict[str, str]
 
 
-def _brief(call: Call[Any], row: Ref) -> Ref:
+def _brief(call: Call[Any], row: Json) -> Json:
     return {"id": row["id"], "name": row["name"], "links": links(call, f"backups/{row['id']}")}
 
 
-def _show(call: Call[Any], row: Ref) -> Ref:
+def _show(call: Call[Any], row: Json) -> Json:
     same = ("status", "description", "created_at", "updated_at", "volume_id", "object_count")
     shown = {
         **_brief(call, row),
@@ -118,22 +119,22 @@ def _show(call: Call[Any], row: Ref) -> Ref:
 
 
 @transaction
-def list_backups(work: Work, call: Call[None]) -> Json:
+def list_backups(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List backups."""
     show = _show if is_detailed(call) else _brief
-    return LISTER.answer(work, call, lambda row: show(call, row))
+    return LISTER.answer(tx, call, lambda row: show(call, row))
 
 
 @charged(model.volumes, "volume_id")
-def create_backup(work: Work, call: Call[Any]) -> Json:
+def create_backup(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Back up a volume or a snapshot."""
     asked: NewBackup = told(call)
     if asked.container not in (None, "", CONTAINER):
         raise InvalidError(f"All backups of a project share the container {CONTAINER}.")
-    if asked.availability_zone not in (None, "", volumes.get(work, asked.volume_id)["zone"]):
+    if asked.availability_zone not in (None, "", volumes.get(tx, asked.volume_id)["zone"]):
         raise InvalidError("A backup is made in its volume's zone; all zones can restore it.")
     row = backups.create(
-        work,
+        tx,
         asked.volume_id,
         asked.snapshot_id or "",
         is_forced=bool(asked.force),
@@ -144,69 +145,67 @@ def create_backup(work: Work, call: Call[Any]) -> Json:
 
 
 @transaction
-def get_backup(work: Work, call: Call[None]) -> Json:
+def get_backup(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a backup, and with `with_rehearsal=true` its last rehearsal."""
-    return {"backup": _show(call, backups.get(work, call.path["backup_id"]))}
+    return {"backup": _show(call, backups.get(tx, call.path["backup_id"]))}
 
 
 @transaction
-def update_backup(work: Work, call: Call[Any]) -> Json:
+def update_backup(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Change the name, description or metadata of a backup."""
-    row, values = backups.get(work, call.path["backup_id"]), told(call).values()
-    work.change(_TABLE, row["id"], **values)
+    row, values = backups.get(tx, call.path["backup_id"]), told(call).values()
+    tx.change(_TABLE, row["id"], **values)
     return {"backup": _brief(call, row | values)}
 
 
 @transaction
-def delete_backup(work: Work, call: Call[None]) -> None:
+def delete_backup(tx: Transaction, call: Call[None]) -> None:
     """Delete a backup."""
-    backups.delete(work, call.path["backup_id"])
+    backups.delete(tx, call.path["backup_id"])
 
 
 @transaction
-def force_delete(work: Work, call: Call[Any]) -> None:
+def force_delete(tx: Transaction, call: Call[Any]) -> None:
     """Delete a backup whatever its state."""
-    backups.delete(work, call.path["backup_id"], is_forced=True)
+    backups.delete(tx, call.path["backup_id"], is_forced=True)
 
 
 @transaction
-def reset_status(work: Work, call: Call[Any]) -> None:
+def reset_status(tx: Transaction, call: Call[Any]) -> None:
     """Set the state of a backup by hand."""
-    settling.reset(work, _TABLE, backups.get(work, call.path["backup_id"]), told(call).status)
+    reconcile.reset(tx, _TABLE, backups.get(tx, call.path["backup_id"]), told(call).status)
 
 
 @transaction
-def rehearse(work: Work, call: Call[Any]) -> None:
+def rehearse(tx: Transaction, call: Call[Any]) -> None:
     """Restore a backup to a scratch volume, and compare hashes."""
-    backups.rehearse(work, call.path["backup_id"])
+    backups.rehearse(tx, call.path["backup_id"])
 
 
 @charged()
-def restore(work: Work, call: Call[Any]) -> Json:
+def restore(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Restore a backup to a new volume, or over one that is there."""
-    backup, asked = backups.get(work, call.path["backup_id"]), told(call) or Restore()
+    backup, asked = backups.get(tx, call.path["backup_id"]), told(call) or Restore()
     if asked.volume_id:
-        volume = replacing.restore(work, asked.volume_id, backup)
+        volume = disk_swap.restore(tx, asked.volume_id, backup)
     else:
         call.require("volume:create_volume")
         name = asked.name or f"restore_backup_{backup['id']}"
-        volume = volumes.create(work, volumes.NewVolume(backup_id=backup["id"], name=name))
+        volume = volumes.create(tx, volumes.NewVolume(backup_id=backup["id"], name=name))
     shown = {"volume_id": volume["id"], "volume_name": volume["name"] or ""}
     return {"restore": {"backup_id": backup["id"], **shown}}
 
 
 @transaction
-def export_record(work: Work, call: Call[None]) -> Json:
+def export_record(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show what brings a backup back after the database was lost."""
-    row = volumes.require(
-        "backup", backups.get(work, call.path["backup_id"]), "export", "available"
-    )
+    row = volumes.require("backup", backups.get(tx, call.path["backup_id"]), "export", "available")
     url = b64encode(_Record(**row).model_dump_json().encode()).decode()
     return {"backup-record": {"backup_service": SERVICE, "backup_url": url}}
 
 
 @charged()
-def import_record(work: Work, call: Call[Any]) -> Json:
+def import_record(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Have a backup again whose record was exported."""
     if told(call).backup_service != SERVICE:
         raise InvalidError(f"The only backup service is {SERVICE}.")
@@ -214,7 +213,7 @@ def import_record(work: Work, call: Call[Any]) -> Json:
         record = _Record.model_validate_json(b64decode(told(call).backup_url))
     except ValueError as error:
         raise InvalidError("Invalid input received: Can't parse backup record.") from error
-    return {"backup": _brief(call, backups.adopt(work, record.model_dump(exclude={"version"})))}
+    return {"backup": _brief(call, backups.adopt(tx, record.model_dump(exclude={"version"})))}
 
 
 _ONE = "backups/{backup_id}"

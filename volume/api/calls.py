@@ -13,17 +13,19 @@ from starlette.responses import Response
 
 from atoll.booleans import parse_boolean
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.policy import permits
-from atoll.web import Call, HttpError, Json, Microversion, Route, enclosed
+from atoll.sql.transaction import Caller
+from atoll.web import Call, HttpError, Microversion, ResponseBody, Route, enclosed
 from atoll.web.route import FIRST
-from volume.service.work import Caller, Ref, Work
-from volume.volumes import Volumes
+from volume.facade import Volumes
+from volume.service.transaction import Transaction
 
 VERSION = "/v3"
 OF_PROJECT = f"{VERSION}/{{project_id}}"
 
-Handler = Callable[[Volumes, Call[Any]], Awaitable[Json | Response]]
-Function = Callable[[Work, Call[Any]], Json | Response]
+Handler = Callable[[Volumes, Call[Any]], Awaitable[ResponseBody | Response]]
+Function = Callable[[Transaction, Call[Any]], ResponseBody | Response]
 
 
 def caller_of(call: Call[Any]) -> Caller:
@@ -54,7 +56,7 @@ def transaction(function: Function) -> Handler:
     """Make a handler of a function of one transaction, which only reads if the method is GET."""
 
     @wraps(function)
-    async def handle(state: Volumes, call: Call[Any]) -> Json | Response:
+    async def handle(state: Volumes, call: Call[Any]) -> ResponseBody | Response:
         run = state.read if call.request.method in ("GET", "HEAD") else state.write
         return await run(caller_of(call), function, call)
 
@@ -71,11 +73,11 @@ def charged(table: Table | None = None, key: str = "") -> Callable[[Function], H
 
     def decorate(function: Function) -> Handler:
         @wraps(function)
-        async def handle(state: Volumes, call: Call[Any]) -> Json | Response:
+        async def handle(state: Volumes, call: Call[Any]) -> ResponseBody | Response:
             caller = caller_of(call)
             if caller.is_admin and table is not None:
                 id_ = call.path.get(key) or getattr(told(call), key)
-                if thing := await state.read(caller, Work.find, table, id_):
+                if thing := await state.read(caller, Transaction.find, table, id_):
                     caller = replace(caller, project_id=thing["project_id"])
             return await state.write(await with_quotas(state, caller), function, call)
 
@@ -118,7 +120,7 @@ def since(call: Call[Any], minor: int) -> bool:
     return call.version >= Microversion(3, minor)
 
 
-def added(call: Call[Any], minor: int, /, **attributes: object) -> Ref:
+def added(call: Call[Any], minor: int, /, **attributes: object) -> Json:
     """Return attributes that a microversion added, if the request has it."""
     return attributes if since(call, minor) else {}
 
@@ -138,12 +140,12 @@ def flag(call: Call[Any], name: str) -> bool:
     return parsed
 
 
-def sees_all(work: Work, call: Call[Any]) -> bool:
+def sees_all(tx: Transaction, call: Call[Any]) -> bool:
     """Return whether an administrator asks for what all projects have."""
-    return flag(call, "all_tenants") and work.caller.is_admin
+    return flag(call, "all_tenants") and tx.caller.is_admin
 
 
-def links(call: Call[Any], path: str) -> list[Ref]:
+def links(call: Call[Any], path: str) -> list[Json]:
     """Return the addresses of something: of this version of the API, and for good."""
     project_id = call.path["project_id"]
     return [

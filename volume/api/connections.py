@@ -5,15 +5,16 @@ from __future__ import annotations
 from typing import Any, Literal
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody
 from volume.api.attachments import Connection, connect, connection_info
 from volume.api.bodies import Nothing, Open, OptionalId, OptionalText
 from volume.api.calls import action, told, transaction
 from volume.api.volumes import ONE
 from volume.errors import StateError
+from volume.facade import Volumes
 from volume.service import attachments, volumes
-from volume.service.work import Ref, Work
-from volume.volumes import Volumes
+from volume.service.transaction import Transaction
 
 
 class Attach(Open):
@@ -32,36 +33,36 @@ class Detach(Open):
 
 
 @transaction
-def reserve(work: Work, call: Call[Any]) -> None:
+def reserve(tx: Transaction, call: Call[Any]) -> None:
     """Keep a volume for a server that is about to have it."""
-    attachments.reserve(work, call.path["volume_id"])
+    attachments.reserve(tx, call.path["volume_id"])
 
 
 @transaction
-def unreserve(work: Work, call: Call[Any]) -> None:
+def unreserve(tx: Transaction, call: Call[Any]) -> None:
     """Let others have a volume that was reserved."""
-    attachments.unreserve(work, call.path["volume_id"])
+    attachments.unreserve(tx, call.path["volume_id"])
 
 
-async def initialize(state: Volumes, call: Call[Any]) -> Json:
+async def initialize(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Serve a volume to a host, and tell how it is reached."""
 
-    def find(work: Work) -> Ref:
-        attachments.unreserve(work, call.path["volume_id"])
-        served = _connected(work, call)
-        return served[0] if served else attachments.create(work, call.path["volume_id"])
+    def find(tx: Transaction) -> Json:
+        attachments.unreserve(tx, call.path["volume_id"])
+        served = _connected(tx, call)
+        return served[0] if served else attachments.create(tx, call.path["volume_id"])
 
     return {"connection_info": connection_info(await connect(state, call, find))}
 
 
 @transaction
-def attach(work: Work, call: Call[Any]) -> None:
+def attach(tx: Transaction, call: Call[Any]) -> None:
     """Take note that a volume was attached."""
     asked: Attach = told(call)
     if not (asked.instance_uuid or asked.host_name):
         raise InvalidError("Invalid request to attach volume: name an instance or a host.")
     attachments.record(
-        work,
+        tx,
         call.path["volume_id"],
         server_id=asked.instance_uuid or "",
         host=asked.host_name or "",
@@ -71,53 +72,53 @@ def attach(work: Work, call: Call[Any]) -> None:
 
 
 @transaction
-def begin_detaching(work: Work, call: Call[Any]) -> None:
+def begin_detaching(tx: Transaction, call: Call[Any]) -> None:
     """Mark a volume as being detached."""
-    attachments.begin_detaching(work, call.path["volume_id"])
+    attachments.begin_detaching(tx, call.path["volume_id"])
 
 
 @transaction
-def roll_detaching(work: Work, call: Call[Any]) -> None:
+def roll_detaching(tx: Transaction, call: Call[Any]) -> None:
     """Take back that a volume is being detached."""
-    attachments.roll_detaching(work, call.path["volume_id"])
+    attachments.roll_detaching(tx, call.path["volume_id"])
 
 
 @transaction
-def terminate(work: Work, call: Call[Any]) -> None:
+def terminate(tx: Transaction, call: Call[Any]) -> None:
     """Serve a volume to a host no longer."""
-    for one in _connected(work, call):
-        attachments.detach(work, one["id"])
+    for one in _connected(tx, call):
+        attachments.detach(tx, one["id"])
 
 
 @transaction
-def detach(work: Work, call: Call[Any]) -> None:
+def detach(tx: Transaction, call: Call[Any]) -> None:
     """Take note that a volume was detached."""
-    if len(ids := _named(work, call)) > 1:
+    if len(ids := _named(tx, call)) > 1:
         raise StateError("volume", "It has more than one attachment; name the attachment_id.")
     for id_ in ids:
-        attachments.detach(work, id_)
+        attachments.detach(tx, id_)
 
 
 @transaction
-def force_detach(work: Work, call: Call[Any]) -> None:
+def force_detach(tx: Transaction, call: Call[Any]) -> None:
     """Take a volume from whoever has it, but for a server of this cloud."""
-    for id_ in _named(work, call):
-        attachments.detach(work, id_)
+    for id_ in _named(tx, call):
+        attachments.detach(tx, id_)
 
 
-def _held(work: Work, call: Call[Any]) -> list[Ref]:
-    return attachments.of_volumes(work, volumes.get(work, call.path["volume_id"])["id"])
+def _held(tx: Transaction, call: Call[Any]) -> list[Json]:
+    return attachments.of_volumes(tx, volumes.get(tx, call.path["volume_id"])["id"])
 
 
-def _connected(work: Work, call: Call[Any]) -> list[Ref]:
+def _connected(tx: Transaction, call: Call[Any]) -> list[Json]:
     """Return the attachments that are served to the request's host, or to any if it names none."""
     host = told(call).connector and told(call).connector.host
-    return [one for one in _held(work, call) if one["is_served"] and host in (None, one["host"])]
+    return [one for one in _held(tx, call) if one["is_served"] and host in (None, one["host"])]
 
 
-def _named(work: Work, call: Call[Any]) -> list[str]:
+def _named(tx: Transaction, call: Call[Any]) -> list[str]:
     """Return the attachment that a request names, or all. Its connection may have ended it."""
-    ids, wanted = [one["id"] for one in _held(work, call)], told(call).attachment_id
+    ids, wanted = [one["id"] for one in _held(tx, call)], told(call).attachment_id
     if ids and wanted and wanted not in ids:
         raise StateError("volume", f"It has no attachment {wanted}.")
     return [id_ for id_ in ids if wanted in (None, id_)]

@@ -8,19 +8,20 @@ from typing import Any, Literal
 from starlette.responses import Response
 
 from atoll.failures import ForbiddenError
+from atoll.json_types import Json
 from atoll.times import format_time_ms
-from atoll.web import Call, Json, enclosed
-from image.attributes import Visibility
+from atoll.web import Call, ResponseBody, enclosed
+from image.service.attributes import Visibility
 from volume import model
 from volume.api.bodies import Closed, Id, Key, MetadataBody, Name, Nothing, merged
 from volume.api.calls import action, added, caller_of, operation, told, transaction
 from volume.api.volumes import ONE
+from volume.clients.images import inherited
 from volume.errors import MissingError
-from volume.images import inherited
-from volume.service import bases, types, uploading, volumes
-from volume.service.work import Ref, Work
-from volume.volumes import Volumes
-from volume.wanted import DiskFormat
+from volume.facade import Volumes
+from volume.protocol import DiskFormat
+from volume.service import image_cache, types, uploads, volumes
+from volume.service.transaction import Transaction
 
 
 class Upload(Closed):
@@ -47,13 +48,13 @@ class NewBase(Closed):
     host: Name | None = None
 
 
-async def upload(state: Volumes, call: Call[Any]) -> Json:
+async def upload(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Copy a volume to an image."""
     asked: Upload = told(call)
     caller, disk_format = caller_of(call), asked.disk_format or "raw"
     call.require("image:create_image", "image:upload_image")
     row = await state.read(
-        caller, uploading.check, call.path["volume_id"], is_forced=bool(asked.force)
+        caller, uploads.check, call.path["volume_id"], is_forced=bool(asked.force)
     )
     if asked.visibility == "public":
         raise ForbiddenError("An administrator makes an image public in the service of images.")
@@ -61,7 +62,7 @@ async def upload(state: Volumes, call: Call[Any]) -> Json:
     attributes = {**inherited(row["image_metadata"]), "name": asked.image_name, **access}
     shown = {
         "id": row["id"],
-        "status": uploading.UPLOADING,
+        "status": uploads.UPLOADING,
         "size": row["size_gib"],
         "updated_at": row["updated_at"],
         "display_description": row["description"],
@@ -75,65 +76,65 @@ async def upload(state: Volumes, call: Call[Any]) -> Json:
 
 
 @transaction
-def show_metadata(work: Work, call: Call[Any]) -> Json:
+def show_metadata(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Show the image metadata of a volume."""
-    return {"metadata": volumes.get(work, call.path["volume_id"])["image_metadata"]}
+    return {"metadata": volumes.get(tx, call.path["volume_id"])["image_metadata"]}
 
 
 @transaction
-def set_metadata(work: Work, call: Call[Any]) -> Json:
+def set_metadata(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Add to the image metadata of a volume."""
-    volume = volumes.get(work, call.path["volume_id"])
+    volume = volumes.get(tx, call.path["volume_id"])
     metadata = merged(volume["image_metadata"], told(call).metadata)
-    work.change(model.volumes, volume["id"], image_metadata=metadata)
+    tx.change(model.volumes, volume["id"], image_metadata=metadata)
     return {"metadata": metadata}
 
 
 @transaction
-def unset_metadata(work: Work, call: Call[Any]) -> Response:
+def unset_metadata(tx: Transaction, call: Call[Any]) -> Response:
     """Delete a piece of the image metadata of a volume."""
-    volume, key = volumes.get(work, call.path["volume_id"]), told(call).key
+    volume, key = volumes.get(tx, call.path["volume_id"]), told(call).key
     if volume["image_metadata"].pop(key, None) is None:
         raise MissingError("Image metadata item", key)
-    work.change(model.volumes, volume["id"], image_metadata=volume["image_metadata"])
+    tx.change(model.volumes, volume["id"], image_metadata=volume["image_metadata"])
     return Response()
 
 
-def _show(base: Ref) -> Ref:
+def _show(base: Json) -> Json:
     shown = {name: base[name] for name in ("image_id", "status", "created_at")}
     return shown | {"fail_reason": base["problem"] or None}
 
 
-async def create_base(state: Volumes, call: Call[Any]) -> Json:
+async def create_base(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Convert an image now, so that its first volume is a clone, too."""
     caller = caller_of(call)
     call.require("image:get_image")
     image = await state.images.get(caller.project_id, told(call).image_id)
     if (host := told(call).host or "") and not caller.is_admin:
         raise ForbiddenError("Only an administrator chooses a host.")
-    return {"image_base": _show(await state.write(caller, bases.prepare, image, host))}
+    return {"image_base": _show(await state.write(caller, image_cache.prepare, image, host))}
 
 
-async def list_bases(state: Volumes, call: Call[None]) -> Json:
+async def list_bases(state: Volumes, call: Call[None]) -> ResponseBody:
     """List the images that each pool keeps ready to be cloned."""
     shown = [
         _show(one)
         | {
             "pool": one["pool"],
             "size": one["size_bytes"],
-            "used_at": format_time_ms(one["used_ms"], Work.TIME_FORMAT),
+            "used_at": format_time_ms(one["used_ms"], Transaction.TIME_FORMAT),
         }
-        for one in await state.read(caller_of(call), bases.listed)
+        for one in await state.read(caller_of(call), image_cache.listed)
     ]
     return {"image_bases": shown, "size_max": state.bases_bytes_max}
 
 
 async def delete_bases(state: Volumes, call: Call[None]) -> None:
     """Delete the bases of an image; its volumes stay."""
-    await state.write(caller_of(call), bases.evict, call.path["image_id"])
+    await state.write(caller_of(call), image_cache.evict, call.path["image_id"])
 
 
-async def get_bases(state: Volumes, call: Call[None]) -> Json:
+async def get_bases(state: Volumes, call: Call[None]) -> ResponseBody:
     """Show the bases of an image: one for each pool that has it."""
     caller = caller_of(call)
     call.require("image:get_image")

@@ -11,13 +11,14 @@ from typing import Any
 from sqlalchemy import ColumnElement, Select, Table, func, select
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.listing import Listing, Page, next_query
 from atoll.sql.paging import narrowed
 from atoll.times import parse_datetime
 from atoll.web import Call
 from volume.api.calls import flag, sees_all, since
 from volume.errors import MissingError
-from volume.service.work import Ref, Work
+from volume.service.transaction import Transaction
 
 _COLUMNS = {
     "availability_zone": "zone",
@@ -55,8 +56,12 @@ class Lister:
     newest: str = "created_at"
 
     def answer(
-        self, work: Work, call: Call[Any], show: Callable[[Ref], Ref], *only: ColumnElement[bool]
-    ) -> Ref:
+        self,
+        tx: Transaction,
+        call: Call[Any],
+        show: Callable[[Json], Json],
+        *only: ColumnElement[bool],
+    ) -> Json:
         """Return the page that a request asks for, of the rows that the caller sees.
 
         Raises:
@@ -64,33 +69,33 @@ class Lister:
             MissingError: there is no such marker.
         """
         table, page = self.table, self._page(call)
-        if page.marker and not work.find(table, page.marker):
+        if page.marker and not tx.find(table, page.marker):
             raise MissingError("Marker", page.marker[:64])
-        query = self._seen(work, call, select(table).where(*only))
+        query = self._seen(tx, call, select(table).where(*only))
         limit = 0 if call.request.query_params.get("limit") == "0" else page.limit
-        ordered = narrowed(work.connection, query, table, page)
-        rows = work.rows(ordered.offset(number(call, "offset")).limit(limit))
-        answer: Ref = {self.plural: [show(row) for row in rows]}
+        ordered = narrowed(tx.connection, query, table, page)
+        rows = tx.rows(ordered.offset(number(call, "offset")).limit(limit))
+        answer: Json = {self.plural: [show(row) for row in rows]}
         if rows and len(rows) == limit:
             asked = [one for one in call.request.query_params.multi_items() if one[0] != "offset"]
             base = str(call.next_url(rows[-1]["id"])).partition("?")[0]
             href = f"{base}?{next_query(asked, rows[-1]['id'])}"
             answer[f"{self.plural}_links"] = [{"rel": "next", "href": href}]
         if since(call, 45) and flag(call, "with_count"):
-            whole = narrowed(work.connection, query, table, Page(page.filters)).subquery()
-            answer["count"] = work.connection.scalar(select(func.count()).select_from(whole))
+            whole = narrowed(tx.connection, query, table, Page(page.filters)).subquery()
+            answer["count"] = tx.connection.scalar(select(func.count()).select_from(whole))
         return answer
 
-    def _seen(self, work: Work, call: Call[Any], query: Select[Any]) -> Select[Any]:
+    def _seen(self, tx: Transaction, call: Call[Any], query: Select[Any]) -> Select[Any]:
         columns = self.table.c
-        if "project_id" in columns and not sees_all(work, call):
-            query = query.where(columns.project_id == work.caller.project_id)
+        if "project_id" in columns and not sees_all(tx, call):
+            query = query.where(columns.project_id == tx.caller.project_id)
         if "consumes_quota" in call.request.query_params and not flag(call, "consumes_quota"):
             query = query.where(columns.id.is_(None))  # all that users see counts
         for name in _DICTIONARIES:
             if wanted := dictionary(call, name).items():  # no JSON path takes every key
                 pairs = query.with_only_columns(columns.id, columns[_COLUMNS.get(name, name)])
-                ids = [id_ for id_, has in work.connection.execute(pairs) if wanted <= has.items()]
+                ids = [id_ for id_, has in tx.connection.execute(pairs) if wanted <= has.items()]
                 query = query.where(columns.id.in_(ids))
         return query
 

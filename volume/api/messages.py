@@ -5,19 +5,20 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any
 
+from atoll.json_types import Json
 from atoll.times import parse_datetime
-from atoll.web import Call, Json
+from atoll.web import Call, ResponseBody
 from volume import model
 from volume.api.calls import links, operation, transaction
 from volume.api.listing import Lister
 from volume.service.messages import DAYS_KEPT
-from volume.service.work import Ref, Work
+from volume.service.transaction import Transaction
 
 _TABLE = model.messages
 LISTER = Lister("messages", _TABLE, ("resource_type", "resource_uuid", "event_id", "request_id"))
 
 
-def _show(call: Call[Any], row: Ref) -> Ref:
+def _show(call: Call[Any], row: Json) -> Json:
     return {
         **{name: row[name] for name in ("id", "created_at", *LISTER.filters)},
         "user_message": row["text"],
@@ -29,21 +30,21 @@ def _show(call: Call[Any], row: Ref) -> Ref:
 
 
 @transaction
-def list_messages(work: Work, call: Call[None]) -> Json:
+def list_messages(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List messages, the newest first."""
-    return LISTER.answer(work, call, lambda row: _show(call, row))
+    return LISTER.answer(tx, call, lambda row: _show(call, row))
 
 
 @transaction
-def get_message(work: Work, call: Call[None]) -> Json:
+def get_message(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a message."""
-    return {"message": _show(call, work.get(_TABLE, call.path["message_id"], "Message"))}
+    return {"message": _show(call, tx.get(_TABLE, call.path["message_id"], "Message"))}
 
 
 @transaction
-def delete_message(work: Work, call: Call[None]) -> None:
+def delete_message(tx: Transaction, call: Call[None]) -> None:
     """Delete a message."""
-    work.remove(_TABLE, work.get(_TABLE, call.path["message_id"], "Message")["id"])
+    tx.remove(_TABLE, tx.get(_TABLE, call.path["message_id"], "Message")["id"])
 
 
 _ONE = "messages/{message_id}"

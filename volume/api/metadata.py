@@ -12,14 +12,15 @@ from sqlalchemy import Table
 from starlette.responses import JSONResponse, Response
 
 from atoll.failures import InvalidError
-from atoll.web import Call, HttpError, Json, Route
+from atoll.json_types import Json
+from atoll.web import Call, HttpError, ResponseBody, Route
 from volume import model
 from volume.api.bodies import Closed, Metadata, MetadataBody, merged
 from volume.api.calls import added, operation, told, transaction
 from volume.errors import MissingError
+from volume.facade import Volumes
 from volume.service import backups, snapshots, volumes
-from volume.service.work import Ref, Work
-from volume.volumes import Volumes
+from volume.service.transaction import Transaction
 
 
 class MetaBody(Closed):
@@ -32,36 +33,36 @@ class MetaBody(Closed):
 class _Metadata:
     name: str
     table: Table
-    get: Callable[[Work, str], Ref]
+    get: Callable[[Transaction, str], Json]
 
-    def show(self, work: Work, call: Call[None]) -> Response:
+    def show(self, tx: Transaction, call: Call[None]) -> Response:
         """Show the metadata."""
-        found = self._read(work, call)
+        found = self._read(tx, call)
         return JSONResponse({"metadata": found}, headers=added(call, 15, etag=_etag(found)))
 
-    def add(self, work: Work, call: Call[Any]) -> Json:
+    def add(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Add to the metadata."""
-        return self._write(work, call, merged(self._read(work, call), told(call)))
+        return self._write(tx, call, merged(self._read(tx, call), told(call)))
 
-    def replace(self, work: Work, call: Call[Any]) -> Json:
+    def replace(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Replace the metadata."""
-        return self._write(work, call, told(call))
+        return self._write(tx, call, told(call))
 
-    def show_one(self, work: Work, call: Call[None]) -> Json:
+    def show_one(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """Show a piece of the metadata."""
-        return {"meta": {call.path["key"]: _take(self._read(work, call), call.path["key"])}}
+        return {"meta": {call.path["key"]: _take(self._read(tx, call), call.path["key"])}}
 
-    def set_one(self, work: Work, call: Call[Any]) -> Json:
+    def set_one(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Set a piece of the metadata."""
         if list(told(call)) != [call.path["key"]]:
             raise InvalidError("Request body and URI mismatch.")
-        self.add(work, call)
+        self.add(tx, call)
         return {"meta": told(call)}
 
-    def delete_one(self, work: Work, call: Call[None]) -> Response:
+    def delete_one(self, tx: Transaction, call: Call[None]) -> Response:
         """Delete a piece of the metadata."""
-        _take(found := self._read(work, call), call.path["key"])
-        self._write(work, call, found)
+        _take(found := self._read(tx, call), call.path["key"])
+        self._write(tx, call, found)
         return Response()
 
     def routes(self) -> Iterator[Route[Volumes, Any]]:
@@ -74,14 +75,14 @@ class _Metadata:
         yield operation(f"PUT {path}/{{key}}", transaction(self.set_one), changing, MetaBody)
         yield operation(f"DELETE {path}/{{key}}", transaction(self.delete_one), changing)
 
-    def _read(self, work: Work, call: Call[Any]) -> dict[str, str]:
-        return dict(self.get(work, call.path[f"{self.name}_id"])["metadata"])
+    def _read(self, tx: Transaction, call: Call[Any]) -> dict[str, str]:
+        return dict(self.get(tx, call.path[f"{self.name}_id"])["metadata"])
 
-    def _write(self, work: Work, call: Call[Any], metadata: dict[str, str]) -> Json:
+    def _write(self, tx: Transaction, call: Call[Any], metadata: dict[str, str]) -> ResponseBody:
         expected = {one.strip(' "') for one in call.request.headers.get("if-match", "*").split(",")}
-        if not expected & {"*", _etag(self._read(work, call))}:
+        if not expected & {"*", _etag(self._read(tx, call))}:
             raise HttpError(412, "The metadata has changed since it was read.")
-        work.change(self.table, call.path[f"{self.name}_id"], metadata=metadata)
+        tx.change(self.table, call.path[f"{self.name}_id"], metadata=metadata)
         return {"metadata": metadata}
 
 

@@ -8,15 +8,16 @@ from pydantic import ConfigDict, Field
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.quotas import limit_of, quota_details
-from atoll.web import Call, Json, enclosed
+from atoll.sql.transaction import SYSTEM
+from atoll.web import Call, ResponseBody, enclosed
 from identity.service import limits
-from identity.service.work import Work as IdentityWork
+from identity.service.transaction import Transaction as IdentityWork
 from volume.api.bodies import SIZE_GIB_MAX, Open, OptionalText
 from volume.api.calls import caller_of, flag, operation, since, told
+from volume.facade import Volumes
 from volume.service import types, usage
-from volume.service.work import ITSELF, Ref
-from volume.volumes import Volumes
 
 KIND = "block-storage"
 _ABSOLUTE = {
@@ -59,7 +60,7 @@ def _target(call: Call[Any]) -> str:
     return call.path["target_id"]
 
 
-async def get_limits(state: Volumes, call: Call[None]) -> Json:
+async def get_limits(state: Volumes, call: Call[None]) -> ResponseBody:
     """Show what the project may have, and has."""
     caller = caller_of(call)
     other = since(call, 39) and caller.is_admin and call.request.query_params.get("project_id")
@@ -71,30 +72,30 @@ async def get_limits(state: Volumes, call: Call[None]) -> Json:
     return {"limits": {"rate": [], "absolute": absolute}}
 
 
-async def get_quotas(state: Volumes, call: Call[None]) -> Json:
+async def get_quotas(state: Volumes, call: Call[None]) -> ResponseBody:
     """Show the quotas of a project, and with `usage=true` what of them is used."""
     project_id = _target(call)
-    shown: Ref = await _of(state, call, project_id)
+    shown: Json = await _of(state, call, project_id)
     if flag(call, "usage"):
-        has = await state.read(ITSELF, usage.used, project_id)
+        has = await state.read(SYSTEM, usage.used, project_id)
         shown = quota_details(shown, has)
     return {"quota_set": {"id": project_id, **shown}}
 
 
-async def get_defaults(state: Volumes, call: Call[None]) -> Json:
+async def get_defaults(state: Volumes, call: Call[None]) -> ResponseBody:
     """Show the quotas of projects that have none of their own."""
     return {"quota_set": {"id": _target(call), **await _of(state, call, "")}}
 
 
-async def set_quotas(state: Volumes, call: Call[Any]) -> Json:
+async def set_quotas(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Set quotas of a project."""
     asked, project_id = await _asked(state, call), _target(call)
 
-    def work(identity: IdentityWork) -> None:
+    def run(identity: IdentityWork) -> None:
         limits.declare(identity, KIND, dict.fromkeys(asked, -1))
         limits.set_of_project(identity, KIND, project_id, asked)
 
-    await state.identity.write(work)
+    await state.identity.write(run)
     return {"quota_set": await _of(state, call, project_id)}
 
 
@@ -105,12 +106,12 @@ async def reset_quotas(state: Volumes, call: Call[None]) -> Response:
     return Response()
 
 
-async def get_class(state: Volumes, call: Call[None]) -> Json:
+async def get_class(state: Volumes, call: Call[None]) -> ResponseBody:
     """Show the default quotas."""
     return {"quota_class_set": {"id": "default", **await _of(state, call, "")}}
 
 
-async def set_class(state: Volumes, call: Call[Any]) -> Json:
+async def set_class(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Set the default quotas."""
     await state.identity.write(limits.set_defaults, KIND, await _asked(state, call))
     return {"quota_class_set": await _of(state, call, "")}

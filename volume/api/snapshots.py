@@ -6,14 +6,15 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from atoll.web import Call, Json, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Changes, Closed, Nothing, OptionalId
 from volume.api.calls import action, added, charged, operation, since, told, transaction
 from volume.api.listing import Lister, is_detailed
 from volume.errors import StateError
-from volume.service import settling, snapshots
-from volume.service.work import Ref, Work
+from volume.service import reconcile, snapshots
+from volume.service.transaction import Transaction
 
 _TABLE = model.snapshots
 LISTER = Lister(
@@ -41,7 +42,7 @@ class Progress(SnapshotStatus):
     progress: Annotated[str, Field(pattern=r"^(100|[0-9]{1,2})%$")] | None = None
 
 
-def show(call: Call[Any], row: Ref, *, is_whole: bool = False) -> Ref:
+def show(call: Call[Any], row: Json, *, is_whole: bool = False) -> Json:
     """Return a snapshot as clients see it."""
     same = ("id", "name", "description", "status", "volume_id", "created_at", "updated_at")
     shown = {name: row[name] for name in (*same, "metadata")} | {"size": row["size_gib"]}
@@ -58,60 +59,60 @@ def show(call: Call[Any], row: Ref, *, is_whole: bool = False) -> Ref:
 
 
 @transaction
-def list_snapshots(work: Work, call: Call[None]) -> Json:
+def list_snapshots(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List snapshots."""
-    return LISTER.answer(work, call, lambda row: show(call, row, is_whole=is_detailed(call)))
+    return LISTER.answer(tx, call, lambda row: show(call, row, is_whole=is_detailed(call)))
 
 
 @charged(model.volumes, "volume_id")
-def create_snapshot(work: Work, call: Call[Any]) -> Json:
+def create_snapshot(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create a snapshot of a volume; before 3.66 one in use needs `force`."""
     asked: NewSnapshot = told(call)
     is_forced = since(call, 66) if asked.force is None else asked.force
-    row = snapshots.create(work, str(asked.volume_id), is_forced=is_forced, **asked.values())
+    row = snapshots.create(tx, str(asked.volume_id), is_forced=is_forced, **asked.values())
     return {"snapshot": show(call, row)}
 
 
 @transaction
-def get_snapshot(work: Work, call: Call[None]) -> Json:
+def get_snapshot(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a snapshot."""
-    return {"snapshot": show(call, snapshots.get(work, call.path["snapshot_id"]), is_whole=True)}
+    return {"snapshot": show(call, snapshots.get(tx, call.path["snapshot_id"]), is_whole=True)}
 
 
 @transaction
-def update_snapshot(work: Work, call: Call[Any]) -> Json:
+def update_snapshot(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Change the name, description or metadata of a snapshot."""
-    id_ = snapshots.get(work, call.path["snapshot_id"])["id"]
-    work.change(_TABLE, id_, **told(call).values())
-    return {"snapshot": show(call, snapshots.get(work, id_))}
+    id_ = snapshots.get(tx, call.path["snapshot_id"])["id"]
+    tx.change(_TABLE, id_, **told(call).values())
+    return {"snapshot": show(call, snapshots.get(tx, id_))}
 
 
 @transaction
-def delete_snapshot(work: Work, call: Call[None]) -> None:
+def delete_snapshot(tx: Transaction, call: Call[None]) -> None:
     """Delete a snapshot."""
-    snapshots.delete(work, call.path["snapshot_id"])
+    snapshots.delete(tx, call.path["snapshot_id"])
 
 
 @transaction
-def force_delete(work: Work, call: Call[Any]) -> None:
+def force_delete(tx: Transaction, call: Call[Any]) -> None:
     """Delete a snapshot whatever its state."""
-    snapshots.delete(work, call.path["snapshot_id"], is_forced=True)
+    snapshots.delete(tx, call.path["snapshot_id"], is_forced=True)
 
 
 @transaction
-def reset_status(work: Work, call: Call[Any]) -> None:
+def reset_status(tx: Transaction, call: Call[Any]) -> None:
     """Set the state of a snapshot by hand."""
-    settling.reset(work, _TABLE, snapshots.get(work, call.path["snapshot_id"]), told(call).status)
+    reconcile.reset(tx, _TABLE, snapshots.get(tx, call.path["snapshot_id"]), told(call).status)
 
 
 @transaction
-def update_status(work: Work, call: Call[Any]) -> None:
+def update_status(tx: Transaction, call: Call[Any]) -> None:
     """Tell how far a snapshot is whose state was set to `creating` or `deleting` by hand."""
-    row = snapshots.get(work, call.path["snapshot_id"])
+    row = snapshots.get(tx, call.path["snapshot_id"])
     if not row["deadline_ms"]:
         raise StateError("snapshot", f"Its status {row['status']} is the back end's to change.")
-    settling.reset(work, _TABLE, row, told(call).status)
-    work.change(_TABLE, row["id"], progress=told(call).progress or "")
+    reconcile.reset(tx, _TABLE, row, told(call).status)
+    tx.change(_TABLE, row["id"], progress=told(call).progress or "")
 
 
 ONE, _NEW = "snapshots/{snapshot_id}", enclosed("snapshot", NewSnapshot)

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from atoll.web import Call, Json, Route, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, OptionalText, Text
 from volume.api.calls import added, charged, links, operation, told, transaction
 from volume.api.listing import Lister, is_detailed
+from volume.facade import Volumes
 from volume.service import transfers
-from volume.service.work import Ref, Work
-from volume.volumes import Volumes
+from volume.service.transaction import Transaction
 
 LISTER = Lister("transfers", model.transfers, ("name", "volume_id"))
 
@@ -31,12 +32,12 @@ class Acceptance(Closed):
     auth_key: Text
 
 
-def _brief(call: Call[Any], row: Ref) -> Ref:
+def _brief(call: Call[Any], row: Json) -> Json:
     shown = {name: row[name] for name in ("id", "name", "volume_id")}
     return shown | {"links": links(call, f"os-volume-transfer/{row['id']}")}
 
 
-def _show(call: Call[Any], row: Ref) -> Ref:
+def _show(call: Call[Any], row: Json) -> Json:
     projects = {"source_project_id": row["project_id"], "destination_project_id": None}
     return {
         **_brief(call, row),
@@ -47,36 +48,36 @@ def _show(call: Call[Any], row: Ref) -> Ref:
 
 
 @transaction
-def list_transfers(work: Work, call: Call[None]) -> Json:
+def list_transfers(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List transfers."""
     show = _show if is_detailed(call) else _brief
-    return LISTER.answer(work, call, lambda row: show(call, row))
+    return LISTER.answer(tx, call, lambda row: show(call, row))
 
 
 @transaction
-def create_transfer(work: Work, call: Call[Any]) -> Json:
+def create_transfer(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Offer a volume to whoever gets the key."""
-    row = transfers.create(work, **told(call).model_dump())
+    row = transfers.create(tx, **told(call).model_dump())
     return {"transfer": _show(call, row) | {"auth_key": row["auth_key"]}}
 
 
 @transaction
-def get_transfer(work: Work, call: Call[None]) -> Json:
+def get_transfer(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a transfer."""
-    row = work.get(model.transfers, call.path["transfer_id"], transfers.KIND)
+    row = tx.get(model.transfers, call.path["transfer_id"], transfers.KIND)
     return {"transfer": _show(call, row)}
 
 
 @transaction
-def delete_transfer(work: Work, call: Call[None]) -> None:
+def delete_transfer(tx: Transaction, call: Call[None]) -> None:
     """Take an offer back."""
-    transfers.delete(work, call.path["transfer_id"])
+    transfers.delete(tx, call.path["transfer_id"])
 
 
 @charged()
-def accept_transfer(work: Work, call: Call[Any]) -> Json:
+def accept_transfer(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Take a volume that is offered."""
-    row = transfers.accept(work, call.path["transfer_id"], told(call).auth_key)
+    row = transfers.accept(tx, call.path["transfer_id"], told(call).auth_key)
     return {"transfer": _brief(call, row)}
 
 

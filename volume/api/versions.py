@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from atoll.web import Call, Json, Microversion, Microversions, Route
+from atoll.json_types import Json
+from atoll.web import Call, Microversion, Microversions, ResponseBody, Route
 from volume.api import attachments, backups, messages, snapshots, volumes
 from volume.api.calls import VERSION, operation, transaction
 from volume.api.groups import groups
-from volume.service.work import Ref, Work
-from volume.volumes import Volumes
+from volume.facade import Volumes
+from volume.service.transaction import Transaction
 
 MICROVERSIONS = Microversions("volume", Microversion(3, 0), Microversion(3, 66))
 _UPDATED = "2021-09-16T00:00:00Z"
@@ -51,7 +52,7 @@ _LISTERS = (
 )
 
 
-def _version(call: Call[None]) -> Ref:
+def _version(call: Call[None]) -> Json:
     return {
         "id": "v3.0",
         "status": "CURRENT",
@@ -63,13 +64,13 @@ def _version(call: Call[None]) -> Ref:
     }
 
 
-async def list_versions(_volumes: Volumes, call: Call[None]) -> Json:
+async def list_versions(_volumes: Volumes, call: Call[None]) -> ResponseBody:
     """List the versions of the API."""
     return {"versions": [_version(call)]}
 
 
 @transaction
-def list_extensions(_work: Work, _call: Call[None]) -> Json:
+def list_extensions(_work: Transaction, _call: Call[None]) -> ResponseBody:
     """List the extensions of the API."""
     shown = [
         {"alias": alias, "name": name, "description": name, "updated": _UPDATED, "links": []}
@@ -79,7 +80,7 @@ def list_extensions(_work: Work, _call: Call[None]) -> Json:
 
 
 @transaction
-def list_filters(_work: Work, call: Call[None]) -> Json:
+def list_filters(_work: Transaction, call: Call[None]) -> ResponseBody:
     """List what listings can be filtered by."""
     wanted = call.request.query_params.get("resource")
     shown = [{"resource": one.plural[:-1], "filters": one.filters} for one in _LISTERS]

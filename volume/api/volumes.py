@@ -13,8 +13,9 @@ from pydantic import BeforeValidator, ConfigDict, Field
 from sqlalchemy import select
 
 from atoll.failures import ForbiddenError, InvalidError
+from atoll.json_types import Json
 from atoll.listing import Listing
-from atoll.web import Call, Json, enclosed
+from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Changes, Closed, Id, Open, OptionalId, OptionalText, Size
 from volume.api.calls import (
@@ -33,10 +34,10 @@ from volume.api.calls import (
 from volume.api.groups import consistency
 from volume.api.listing import Lister, is_detailed
 from volume.errors import MissingError
-from volume.scheduler import pool_name
+from volume.facade import Volumes
 from volume.service import attachments, backends, snapshots, types, volumes
-from volume.service.work import Ref, Work
-from volume.volumes import Volumes
+from volume.service.scheduler import pool_name
+from volume.service.transaction import Transaction
 
 _TABLE = model.volumes
 LISTER = Lister(
@@ -86,38 +87,38 @@ class NewVolumeBody(Open):
     hints: Hints | None = Field(default=None, alias="OS-SCH-HNT:scheduler_hints")
 
 
-def show(work: Work, call: Call[Any], rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, call: Call[Any], rows: Sequence[Json]) -> list[Json]:
     """Return volumes as clients see them."""
     attached = defaultdict(list)
-    for one in attachments.of_volumes(work, *(row["id"] for row in rows)):
+    for one in attachments.of_volumes(tx, *(row["id"] for row in rows)):
         if one["status"] == "attached":
             attached[one["volume_id"]].append(_attachment(one))
-    kinds = {one["id"]: one for one in work.where(model.types)}
+    kinds = {one["id"]: one for one in tx.where(model.types)}
     shown = [
         _volume(call, row, kinds[row["type_id"]]) | {"attachments": attached[row["id"]]}
         for row in rows
     ]
-    consistent = consistency.among(work, {row["group_id"] for row in rows} - {""})
+    consistent = consistency.among(tx, {row["group_id"] for row in rows} - {""})
     for row, volume in zip(rows, shown, strict=True):
         volume["consistencygroup_id"] = row["group_id"] if row["group_id"] in consistent else None
-    if work.caller.is_admin:
-        clusters = {name: one.cluster for name, one in backends.known(work).items()}
+    if tx.caller.is_admin:
+        clusters = {name: one.cluster for name, one in backends.known(tx).items()}
         for row, volume in zip(rows, shown, strict=True):
             volume |= _for_admins(call, row, clusters.get(row["host"]))
     return shown
 
 
-def show_changed(work: Work, call: Call[Any], row: Ref) -> Json:
+def show_changed(tx: Transaction, call: Call[Any], row: Json) -> ResponseBody:
     """Return the answer to a change, which shows less of a volume than there is to see."""
-    (shown,) = show(work, call, [row])
+    (shown,) = show(tx, call, [row])
     return {"volume": {name: shown[name] for name in shown if not name.startswith(_ONLY_SEEN)}}
 
 
-def _brief(call: Call[Any], row: Ref) -> Ref:
+def _brief(call: Call[Any], row: Json) -> Json:
     return {"id": row["id"], "name": row["name"], "links": links(call, f"volumes/{row['id']}")}
 
 
-def _volume(call: Call[Any], row: Ref, kind: Ref) -> Ref:
+def _volume(call: Call[Any], row: Json, kind: Json) -> Json:
     same = ("description", "status", "created_at", "updated_at", "user_id")
     read_only = {} if row["is_read_only"] is None else {"readonly": str(row["is_read_only"])}
     return {
@@ -142,7 +143,7 @@ def _volume(call: Call[Any], row: Ref, kind: Ref) -> Ref:
     }
 
 
-def _for_admins(call: Call[Any], row: Ref, cluster: str | None) -> Ref:
+def _for_admins(call: Call[Any], row: Json, cluster: str | None) -> Json:
     is_replaced = row["disk_id"] not in ("", row["id"])
     return {
         "migration_status": row["migration_status"] or None,
@@ -154,7 +155,7 @@ def _for_admins(call: Call[Any], row: Ref, cluster: str | None) -> Ref:
     }
 
 
-def _attachment(one: Ref) -> Ref:
+def _attachment(one: Json) -> Json:
     return {
         "id": one["volume_id"],
         "attachment_id": one["id"],
@@ -167,37 +168,37 @@ def _attachment(one: Ref) -> Ref:
 
 
 @transaction
-def list_volumes(work: Work, call: Call[None]) -> Json:
+def list_volumes(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List volumes."""
     if call.request.scope["path"].endswith("/volumes/"):  # a client's id was empty
         raise MissingError(volumes.KIND, "without an id")
-    answer = LISTER.answer(work, call, dict, ~_TABLE.c.is_hidden)
+    answer = LISTER.answer(tx, call, dict, ~_TABLE.c.is_hidden)
     rows = answer["volumes"]
-    shown = show(work, call, rows) if is_detailed(call) else [_brief(call, row) for row in rows]
+    shown = show(tx, call, rows) if is_detailed(call) else [_brief(call, row) for row in rows]
     return answer | {"volumes": shown}
 
 
 @transaction
-def miss_volume(_work: Work, _call: Call[None]) -> Json:
+def miss_volume(_work: Transaction, _call: Call[None]) -> ResponseBody:
     """Answer 404 to a client whose id of a volume is empty."""
     raise MissingError(volumes.KIND, "without an id")
 
 
 @transaction
-def summarize_volumes(work: Work, call: Call[None]) -> Json:
+def summarize_volumes(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Count volumes, their size, and the values of their metadata."""
     Listing(also=("all_tenants",)).read(call.request.query_params.multi_items())
     seen = select(_TABLE.c.size_gib, _TABLE.c.metadata).where(~_TABLE.c.is_hidden)
-    if not sees_all(work, call):
-        seen = seen.where(_TABLE.c.project_id == work.caller.project_id)
-    rows, values = work.rows(seen), defaultdict(list)
+    if not sees_all(tx, call):
+        seen = seen.where(_TABLE.c.project_id == tx.caller.project_id)
+    rows, values = tx.rows(seen), defaultdict(list)
     for key, value in sorted({pair for row in rows for pair in row["metadata"].items()}):
         values[key].append(value)
     totals = {"total_size": sum(row["size_gib"] for row in rows), "total_count": len(rows)}
     return {"volume-summary": totals | added(call, 36, metadata=values)}
 
 
-async def create_volume(state: Volumes, call: Call[NewVolumeBody]) -> Json:
+async def create_volume(state: Volumes, call: Call[NewVolumeBody]) -> ResponseBody:
     """Create a volume: empty, or from an image, a snapshot, a backup or another volume."""
     caller, asked = await with_quotas(state, caller_of(call)), call.body.volume
     image_id, hints = asked.image_ref or asked.image_id, call.body.hints or Hints()
@@ -220,11 +221,11 @@ async def create_volume(state: Volumes, call: Call[NewVolumeBody]) -> Json:
         **asked.values(),
     )
 
-    def create(work: Work) -> Json:
+    def create(tx: Transaction) -> ResponseBody:
         if asked.consistencygroup_id:
-            consistency.get(work, asked.consistencygroup_id)
-        host = _host_of(work, hints.local_to_instance) if hints.local_to_instance else ""
-        return show_changed(work, call, volumes.create(work, replace(new, host=host)))
+            consistency.get(tx, asked.consistencygroup_id)
+        host = _host_of(tx, hints.local_to_instance) if hints.local_to_instance else ""
+        return show_changed(tx, call, volumes.create(tx, replace(new, host=host)))
 
     return await state.write(caller, create)
 
@@ -243,43 +244,43 @@ def _check(call: Call[Any], asked: NewVolume) -> None:
         raise InvalidError("Invalid input received: a volume has one group at most.")
 
 
-def _host_of(work: Work, server_id: str) -> str:
+def _host_of(tx: Transaction, server_id: str) -> str:
     """Return where a server runs, which is where its disks are served."""
-    for one in work.where(model.attachments, server_id=server_id, is_served=True):
+    for one in tx.where(model.attachments, server_id=server_id, is_served=True):
         # A client may name any server, which must not steer the volumes of other projects.
-        owner = work.get(model.volumes, one["volume_id"], "Volume")["project_id"]
-        if one["is_guarded"] or owner == work.caller.project_id:
+        owner = tx.get(model.volumes, one["volume_id"], "Volume")["project_id"]
+        if one["is_guarded"] or owner == tx.caller.project_id:
             with suppress(MissingError):
-                return str(attachments.get(work, one["id"])["host"])
+                return str(attachments.get(tx, one["id"])["host"])
     raise MissingError("Instance", server_id)
 
 
 @transaction
-def get_volume(work: Work, call: Call[None]) -> Json:
+def get_volume(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a volume."""
-    return {"volume": show(work, call, [volumes.get(work, call.path["volume_id"])])[0]}
+    return {"volume": show(tx, call, [volumes.get(tx, call.path["volume_id"])])[0]}
 
 
 @transaction
-def update_volume(work: Work, call: Call[Any]) -> Json:
+def update_volume(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Change the name, description or metadata of a volume."""
-    volume_id, values = volumes.get(work, call.path["volume_id"])["id"], told(call).values()
+    volume_id, values = volumes.get(tx, call.path["volume_id"])["id"], told(call).values()
     if not values and since(call, 53):
         raise InvalidError("Specify a name, a description or metadata.")
-    work.change(_TABLE, volume_id, **values)
-    return show_changed(work, call, volumes.get(work, volume_id))
+    tx.change(_TABLE, volume_id, **values)
+    return show_changed(tx, call, volumes.get(tx, volume_id))
 
 
 @transaction
-def delete_volume(work: Work, call: Call[None]) -> None:
+def delete_volume(tx: Transaction, call: Call[None]) -> None:
     """Delete a volume, and with `cascade=true` its snapshots."""
-    volume_id, is_forced = volumes.get(work, call.path["volume_id"])["id"], flag(call, "force")
-    if is_forced and not work.caller.is_admin:
+    volume_id, is_forced = volumes.get(tx, call.path["volume_id"])["id"], flag(call, "force")
+    if is_forced and not tx.caller.is_admin:
         raise ForbiddenError("Only administrators may delete by force.")
     if flag(call, "cascade"):
-        for one in work.where(model.snapshots, volume_id=volume_id):
-            snapshots.delete(work, one["id"], is_forced=is_forced)
-    volumes.delete(work, volume_id, is_forced=is_forced)
+        for one in tx.where(model.snapshots, volume_id=volume_id):
+            snapshots.delete(tx, one["id"], is_forced=is_forced)
+    volumes.delete(tx, volume_id, is_forced=is_forced)
 
 
 ONE = "volumes/{volume_id}"

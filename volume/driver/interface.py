@@ -12,7 +12,7 @@ from typing import Protocol, runtime_checkable
 
 from storage.volume.model import Limits, Origin
 from volume.driver.blocks import Blocks
-from volume.wanted import Open, Room
+from volume.protocol import Open, Room
 
 
 class DriverError(Exception):

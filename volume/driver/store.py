@@ -23,7 +23,7 @@ from storage.volume.model import Limits, Mode, Origin
 from storage.volume.nbd.client import ExportError, open_export
 from volume.driver.blocks import Blocks
 from volume.driver.interface import DriverError, check_fit
-from volume.wanted import Open, Room
+from volume.protocol import Open, Room
 
 POOL = "cinder"
 PATIENCE_S = 20.0

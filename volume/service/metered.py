@@ -4,25 +4,26 @@ from __future__ import annotations
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from atoll.times import parse_time_ms
 from atoll.usage import Usage, tell_usage
 from volume.model import volumes
-from volume.service.work import Ref, Work
+from volume.service.transaction import Transaction
 
 
-def tell(work: Work, volume: Ref, *, is_gone: bool = False) -> None:
+def tell(tx: Transaction, volume: Json, *, is_gone: bool = False) -> None:
     """Tell what a volume uses now."""
     if not volume["is_hidden"]:
-        tell_usage(work.connection, usage_of(volume, is_gone=is_gone))
+        tell_usage(tx.connection, usage_of(volume, is_gone=is_gone))
 
 
-def list_usage(work: Work) -> list[Usage]:
+def list_usage(tx: Transaction) -> list[Usage]:
     """Return what volumes use."""
     counted = select(volumes).where(volumes.c.is_hidden.is_(False), volumes.c.disk_id != "")
-    return [usage_of(row) for row in work.rows(counted)]
+    return [usage_of(row) for row in tx.rows(counted)]
 
 
-def usage_of(volume: Ref, *, is_gone: bool = False) -> Usage:
+def usage_of(volume: Json, *, is_gone: bool = False) -> Usage:
     """Return what a volume uses."""
     return Usage(
         kind="volume",

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from storage.volume.model import Limits, Rate
 from volume.model import attachments, qos_specs, volumes
 from volume.model import types as type_table
-from volume.service import orders, types
-from volume.service.orders import Purpose
-from volume.service.work import Ref, Work
-from volume.wanted import Throttle
+from volume.protocol import Throttle
+from volume.service import tasks, types
+from volume.service.tasks import Purpose
+from volume.service.transaction import Transaction
 
 KIND = "QoS specs"
 RATE_MAX = 10**12
@@ -42,29 +43,29 @@ def limits(specs: Mapping[str, str], size_gib: int) -> Limits:
     return Limits(**{name: rate(name) for name in _NAMES})
 
 
-def limits_of(work: Work, volume: Ref) -> Limits:
+def limits_of(tx: Transaction, volume: Json) -> Limits:
     """Return the limits that a volume has by its type."""
-    found = work.find(qos_specs, types.of(work, volume)["qos_id"])
+    found = tx.find(qos_specs, types.of(tx, volume)["qos_id"])
     return limits(found["specs"] if found else {}, volume["size_gib"])
 
 
-def enforce(work: Work, volume: Ref) -> None:
+def enforce(tx: Transaction, volume: Json) -> None:
     """Bring the limits of a volume to its back end, if it is served now."""
-    if work.where(attachments, volume_id=volume["id"], is_served=True):
-        order = Throttle(disk_id=volume["disk_id"], limits=limits_of(work, volume))
-        orders.give(work, volume["host"], order, volume["id"], Purpose.THROTTLE)
+    if tx.where(attachments, volume_id=volume["id"], is_served=True):
+        order = Throttle(disk_id=volume["disk_id"], limits=limits_of(tx, volume))
+        tasks.give(tx, volume["host"], order, volume["id"], Purpose.THROTTLE)
 
 
-def associate(work: Work, type_id: str, qos_id: str) -> None:
+def associate(tx: Transaction, type_id: str, qos_id: str) -> None:
     """Give a type and its volumes some QoS specs, or none."""
-    work.change(type_table, type_id, qos_id=qos_id)
-    for volume in work.where(volumes, type_id=type_id):
-        enforce(work, volume)
+    tx.change(type_table, type_id, qos_id=qos_id)
+    for volume in tx.where(volumes, type_id=type_id):
+        enforce(tx, volume)
 
 
-def change(work: Work, qos_id: str, specs: Mapping[str, str]) -> None:
+def change(tx: Transaction, qos_id: str, specs: Mapping[str, str]) -> None:
     """Replace the specs; raises as `check`."""
     check(specs)
-    work.change(qos_specs, qos_id, specs=dict(specs))
-    for kind in work.where(type_table, qos_id=qos_id):
-        associate(work, kind["id"], qos_id)
+    tx.change(qos_specs, qos_id, specs=dict(specs))
+    for kind in tx.where(type_table, qos_id=qos_id):
+        associate(tx, kind["id"], qos_id)

@@ -6,33 +6,34 @@ from collections.abc import Mapping
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from volume.errors import StateError
 from volume.model import snapshots
-from volume.service import backends, orders, usage, volumes
-from volume.service.orders import Purpose
-from volume.service.work import Ref, Work
-from volume.wanted import GIB, Clone
+from volume.protocol import GIB, Clone
+from volume.service import backends, tasks, usage, volumes
+from volume.service.tasks import Purpose
+from volume.service.transaction import Transaction
 
 KIND = "Snapshot"
 
 
-def get(work: Work, snapshot_id: str) -> Ref:
+def get(tx: Transaction, snapshot_id: str) -> Json:
     """Return a snapshot that the caller sees.
 
     Raises:
         MissingError: there is none.
     """
-    return work.get(snapshots, snapshot_id, KIND)
+    return tx.get(snapshots, snapshot_id, KIND)
 
 
-def of_project(work: Work) -> list[Ref]:
+def of_project(tx: Transaction) -> list[Json]:
     """Return the snapshots of the caller's project."""
-    mine = select(snapshots).where(snapshots.c.project_id == work.caller.project_id)
-    return work.rows(mine.order_by(snapshots.c.created_at, snapshots.c.id))
+    mine = select(snapshots).where(snapshots.c.project_id == tx.caller.project_id)
+    return tx.rows(mine.order_by(snapshots.c.created_at, snapshots.c.id))
 
 
 def create(
-    work: Work,
+    tx: Transaction,
     volume_id: str,
     name: str | None = None,
     description: str | None = None,
@@ -41,12 +42,11 @@ def create(
     is_forced: bool = False,
     snapshot_id: str = "",
     frozen_id: str = "",
-) -> Ref:
+) -> Json:
     """Begin to make a snapshot of a volume.
 
     Args:
-        work: the transaction.
-        volume_id: of the volume.
+        tx: the transaction.
         name: for people.
         description: for people.
         metadata: for people and programs.
@@ -61,14 +61,14 @@ def create(
         NoHostError: its back end has no room.
     """
     states = ("available", "in-use") if is_forced else ("available",)
-    volume = volumes.require("volume", volumes.get(work, volume_id), "take a snapshot", *states)
-    size_gib, host = volume["size_gib"], backends.worker(work, volume["host"])
-    usage.check(work, volume["type_id"], snapshots=1, gigabytes=size_gib)
-    backends.check_clone(work, host, size_gib)
-    id_ = snapshot_id or work.new_id()
+    volume = volumes.require("volume", volumes.get(tx, volume_id), "take a snapshot", *states)
+    size_gib, host = volume["size_gib"], backends.worker(tx, volume["host"])
+    usage.check(tx, volume["type_id"], snapshots=1, gigabytes=size_gib)
+    backends.check_clone(tx, host, size_gib)
+    id_ = snapshot_id or tx.new_id()
     clone = Clone(disk_id=id_, size_bytes=size_gib * GIB, source_id=frozen_id or volume["disk_id"])
-    orders.give(work, host, clone, id_, Purpose.SNAPSHOT)
-    return work.create(
+    tasks.give(tx, host, clone, id_, Purpose.SNAPSHOT)
+    return tx.create(
         snapshots,
         id=id_,
         project_id=volume["project_id"],
@@ -84,7 +84,7 @@ def create(
 
 
 def delete(
-    work: Work, snapshot_id: str, *, is_forced: bool = False, keeps_disk: bool = False
+    tx: Transaction, snapshot_id: str, *, is_forced: bool = False, keeps_disk: bool = False
 ) -> None:
     """Delete a snapshot; volumes that were made of it stay.
 
@@ -92,14 +92,14 @@ def delete(
         MissingError: there is none.
         InvalidError: it is not made yet, is part of a group's, or its back end is frozen.
     """
-    snapshot = get(work, snapshot_id)
+    snapshot = get(tx, snapshot_id)
     if not is_forced:
         if snapshot["status"] not in ("available", "error") or snapshot["group_snapshot_id"]:
             raise StateError(
                 "snapshot",
                 "Snapshot status must be available or error and must not be part of a group.",
             )
-        backends.check_thawed(work, snapshot["host"])
+        backends.check_thawed(tx, snapshot["host"])
     if not keeps_disk:
-        orders.end_disk(work, snapshot)
-    work.remove(snapshots, snapshot_id)
+        tasks.end_disk(tx, snapshot)
+    tx.remove(snapshots, snapshot_id)

@@ -10,10 +10,11 @@ from types import MappingProxyType
 from sqlalchemy import bindparam, func, select
 
 from atoll.failures import TooLargeError
+from atoll.json_types import Json
 from atoll.quotas import admit, limit_of, remaining
 from volume.errors import NoSpaceLeftError, TooLargeVolumeError, TooManyThingsError
 from volume.model import backups, groups, snapshots, types, volumes
-from volume.service.work import Ref, Work
+from volume.service.transaction import Transaction
 
 QUOTAS: Mapping[str, int] = MappingProxyType(
     {
@@ -41,45 +42,45 @@ _COUNTS = {
 }
 
 
-def used(work: Work, project_id: str) -> Counter[str]:
+def used(tx: Transaction, project_id: str) -> Counter[str]:
     """Return what a project has of what counts; the disks of its servers are the servers'."""
     found: Counter[str] = Counter()
     for name, query in _COUNTS.items():
-        for kind, number, size_gib in work.connection.execute(query, {"project_id": project_id}):
+        for kind, number, size_gib in tx.connection.execute(query, {"project_id": project_id}):
             for suffix in ("", f"_{kind}"):
                 found.update({f"{name}{suffix}": number, f"gigabytes{suffix}": int(size_gib)})
     sizes = select(backups.c.size_gib).where(backups.c.project_id == project_id)
-    for size_gib in work.connection.scalars(sizes):
+    for size_gib in tx.connection.scalars(sizes):
         found.update(backups=1, backup_gigabytes=size_gib)
-    found["groups"] = len(work.where(groups, project_id=project_id))
+    found["groups"] = len(tx.where(groups, project_id=project_id))
     return found
 
 
-def of_volume(work: Work, volume: Ref) -> dict[str, int]:
+def of_volume(tx: Transaction, volume: Json) -> dict[str, int]:
     """Return what a volume counts for, with its snapshots."""
-    sizes = [one["size_gib"] for one in work.where(snapshots, volume_id=volume["id"])]
+    sizes = [one["size_gib"] for one in tx.where(snapshots, volume_id=volume["id"])]
     return {"volumes": 1, "snapshots": len(sizes), "gigabytes": volume["size_gib"] + sum(sizes)}
 
 
-def check(work: Work, type_id: str = "", /, **more: int) -> None:
+def check(tx: Transaction, type_id: str = "", /, **more: int) -> None:
     """See that the caller's project may have more, in all and of a volume type.
 
     Raises:
         TooLargeError: it may not.
     """
-    _check(work, more)
+    _check(tx, more)
     if type_id:
-        check_type(work, type_id, more)
+        check_type(tx, type_id, more)
 
 
-def check_type(work: Work, type_id: str, more: Mapping[str, int]) -> None:
+def check_type(tx: Transaction, type_id: str, more: Mapping[str, int]) -> None:
     """See that the caller's project may have more of a volume type; raises as `check`."""
-    (kind,) = work.where(types, id=type_id)
-    _check(work, {f"{name}_{kind['name']}": amount for name, amount in more.items()})
+    (kind,) = tx.where(types, id=type_id)
+    _check(tx, {f"{name}_{kind['name']}": amount for name, amount in more.items()})
 
 
-def _check(work: Work, more: Mapping[str, int]) -> None:
-    admit(work.caller.quotas, more, partial(used, work, work.caller.project_id), _over_quota)
+def _check(tx: Transaction, more: Mapping[str, int]) -> None:
+    admit(tx.caller.quotas, more, partial(used, tx, tx.caller.project_id), _over_quota)
 
 
 def _over_quota(name: str, requested: int, in_use: int, limit: int) -> TooLargeError:
@@ -88,8 +89,8 @@ def _over_quota(name: str, requested: int, in_use: int, limit: int) -> TooLargeE
     return TooManyThingsError(name, limit)
 
 
-def check_size(work: Work, size_gib: int) -> None:
+def check_size(tx: Transaction, size_gib: int) -> None:
     """See that a volume may be so large; raises as `check`."""
-    limit = limit_of(work.caller.quotas, "per_volume_gigabytes")
+    limit = limit_of(tx.caller.quotas, "per_volume_gigabytes")
     if remaining(limit, size_gib) < 0:
         raise TooLargeVolumeError(size_gib, limit)

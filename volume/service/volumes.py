@@ -12,15 +12,17 @@ from dataclasses import dataclass, field
 from sqlalchemy import select
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
+from atoll.sql.transaction import SYSTEM
 from storage.volume.backups import CHUNK_BYTES
+from volume.clients.images import Image
 from volume.errors import MissingError, StateError, UnfitTypeError
-from volume.images import Image
 from volume.model import attachments, backups, groups, snapshots, transfers, volumes
-from volume.scheduler import Backend, Request
-from volume.service import backends, bases, messages, metered, orders, types, usage
-from volume.service.orders import Purpose
-from volume.service.work import ITSELF, Ref, Work
-from volume.wanted import GIB, Archive, Clone, Close, Create, Grow, Order, Restore
+from volume.protocol import GIB, Archive, Clone, Close, Create, Grow, Order, Restore
+from volume.service import backends, image_cache, messages, metered, tasks, types, usage
+from volume.service.scheduler import Backend, Request
+from volume.service.tasks import Purpose
+from volume.service.transaction import Transaction
 
 KIND = "Volume"
 FAILED = ("error", "error_restoring", "error_extending", "error_deleting")
@@ -69,19 +71,19 @@ class NewVolume:
     is_hidden: bool = False
 
 
-def get(work: Work, volume_id: str) -> Ref:
+def get(tx: Transaction, volume_id: str) -> Json:
     """Return a volume that the caller sees.
 
     Raises:
         MissingError: there is none.
     """
-    found = work.get(volumes, volume_id, KIND)
-    if found["is_hidden"] and work.caller is not ITSELF:
+    found = tx.get(volumes, volume_id, KIND)
+    if found["is_hidden"] and tx.caller is not SYSTEM:
         raise MissingError(KIND, volume_id)
     return found
 
 
-def require(kind: str, row: Ref, doing: str, *states: str) -> Ref:
+def require(kind: str, row: Json, doing: str, *states: str) -> Json:
     """Return a volume, snapshot, backup or group that is in one of some states.
 
     Raises:
@@ -98,14 +100,14 @@ def require(kind: str, row: Ref, doing: str, *states: str) -> Ref:
     return row
 
 
-def of_project(work: Work) -> list[Ref]:
+def of_project(tx: Transaction) -> list[Json]:
     """Return the volumes of the caller's project, without those that are parts of servers."""
-    mine = select(volumes).where(volumes.c.project_id == work.caller.project_id)
+    mine = select(volumes).where(volumes.c.project_id == tx.caller.project_id)
     shown = mine.where(volumes.c.is_hidden.is_(False))
-    return work.rows(shown.order_by(volumes.c.created_at, volumes.c.id))
+    return tx.rows(shown.order_by(volumes.c.created_at, volumes.c.id))
 
 
-def create(work: Work, new: NewVolume) -> Ref:
+def create(tx: Transaction, new: NewVolume) -> Json:
     """Begin to make a volume for the caller's project.
 
     As in Cinder, one whose type fits no back end is in state "error", with a message.
@@ -116,17 +118,17 @@ def create(work: Work, new: NewVolume) -> Ref:
         TooLargeError: the project may have no more.
         NoHostError: no back end has room for it.
     """
-    origin = _origin(work, new)
-    inherited = None if new.type else work.find(types.TABLE, origin.get("type_id", ""))
-    kind = types.usable(inherited or types.named(work, new.type))
+    origin = _origin(tx, new)
+    inherited = None if new.type else tx.find(types.TABLE, origin.get("type_id", ""))
+    kind = types.usable(inherited or types.named(tx, new.type))
     size_gib = _size(new, origin)
-    usage.check_size(work, size_gib)
+    usage.check_size(tx, size_gib)
     if not new.is_hidden:
-        usage.check(work, kind["id"], volumes=1, gigabytes=size_gib)
-    request = _request(work, new, origin, kind, size_gib)
-    volume = work.create(
+        usage.check(tx, kind["id"], volumes=1, gigabytes=size_gib)
+    request = _request(tx, new, origin, kind, size_gib)
+    volume = tx.create(
         volumes,
-        id=new.id or work.new_id(),
+        id=new.id or tx.new_id(),
         name=new.name,
         description=new.description,
         status="error",
@@ -141,37 +143,37 @@ def create(work: Work, new: NewVolume) -> Ref:
         group_id=new.group_id,
     )
     try:
-        backend = backends.place(work, request)
+        backend = backends.place(tx, request)
     except UnfitTypeError as error:
-        messages.tell(work, "VOLUME", volume, "schedule allocate volume", str(error))
+        messages.tell(tx, "VOLUME", volume, "schedule allocate volume", str(error))
         return volume
     id_ = volume["id"]
-    host = backends.worker(work, origin["host"]) if "disk_id" in origin else backend.name
-    orders.give(work, host, _order(work, new, origin, volume, backend), id_, Purpose.VOLUME)
+    host = backends.worker(tx, origin["host"]) if "disk_id" in origin else backend.name
+    tasks.give(tx, host, _order(tx, new, origin, volume, backend), id_, Purpose.VOLUME)
     placed = {"status": "creating", "disk_id": id_, "host": host, "zone": backend.zone}
-    work.change(volumes, id_, **placed)
-    metered.tell(work, volume)
+    tx.change(volumes, id_, **placed)
+    metered.tell(tx, volume)
     return volume | placed
 
 
-def _origin(work: Work, new: NewVolume) -> Ref:
+def _origin(tx: Transaction, new: NewVolume) -> Json:
     """Return what a new volume takes from its source."""
     if new.image is not None:
         return {"is_bootable": True, "image_metadata": dict(new.image.facts)}
     if new.snapshot_id:
-        snapshot = work.get(snapshots, new.snapshot_id, "Snapshot")
+        snapshot = tx.get(snapshots, new.snapshot_id, "Snapshot")
         require("snapshot", snapshot, "create a volume", "available")
-        return {**work.where(volumes, id=snapshot["volume_id"])[0], **snapshot}
+        return {**tx.where(volumes, id=snapshot["volume_id"])[0], **snapshot}
     if new.source_id:
         hidden_too = new.is_hidden  # another service copies a server's own
-        source = work.get(volumes, new.source_id, KIND) if hidden_too else get(work, new.source_id)
+        source = tx.get(volumes, new.source_id, KIND) if hidden_too else get(tx, new.source_id)
         return require("volume", source, "be cloned", "available", "in-use")
     if new.backup_id:
-        return require("backup", work.get(backups, new.backup_id, "Backup"), "restore", "available")
+        return require("backup", tx.get(backups, new.backup_id, "Backup"), "restore", "available")
     return {}
 
 
-def _size(new: NewVolume, origin: Ref) -> int:
+def _size(new: NewVolume, origin: Json) -> int:
     least: int = origin.get("size_gib", 0)
     size_gib = least if new.size_gib is None else new.size_gib
     if size_gib < 1:
@@ -187,14 +189,14 @@ def _size(new: NewVolume, origin: Ref) -> int:
     return size_gib
 
 
-def _request(work: Work, new: NewVolume, origin: Ref, kind: Ref, size_gib: int) -> Request:
-    known = backends.known(work)
+def _request(tx: Transaction, new: NewVolume, origin: Json, kind: Json, size_gib: int) -> Request:
+    known = backends.known(tx)
     if known and new.zone and new.zone not in {one.zone for one in known.values()}:
         raise InvalidError(f"Availability zone '{new.zone}' is invalid.")
-    near = [origin, *(get(work, one) for one in new.near)]
-    far = [get(work, one) for one in new.far]
+    near = [origin, *(get(tx, one) for one in new.near)]
+    far = [get(tx, one) for one in new.far]
     if new.group_id:
-        group = work.get(groups, new.group_id, "Group")
+        group = tx.get(groups, new.group_id, "Group")
         if kind["id"] not in group["volume_types"]:
             raise InvalidError(f"Volume type {kind['id']} is not supported by group {group['id']}.")
         near.append(group)
@@ -208,27 +210,27 @@ def _request(work: Work, new: NewVolume, origin: Ref, kind: Ref, size_gib: int) 
     )
 
 
-def _order(work: Work, new: NewVolume, origin: Ref, volume: Ref, backend: Backend) -> Order:
+def _order(tx: Transaction, new: NewVolume, origin: Json, volume: Json, backend: Backend) -> Order:
     disk = {"disk_id": volume["id"], "size_bytes": volume["size_gib"] * GIB}
     if new.image:
-        base = bases.ensure(work, backend, new.image, volume["size_gib"])
+        base = image_cache.ensure(tx, backend, new.image, volume["size_gib"])
         return Clone(**disk, source_id=base["id"])
     if new.backup_id:
         return Restore(**disk, archive=archive_of(origin))
     return Clone(**disk, source_id=new.frozen_id or origin["disk_id"]) if origin else Create(**disk)
 
 
-def archive_of(backup: Ref) -> Archive:
+def archive_of(backup: Json) -> Archive:
     """Return where a backup lies."""
     return Archive(project_id=backup["archive_project_id"], id=backup["archive_id"])
 
 
-def data_bytes(backup: Ref) -> int:
+def data_bytes(backup: Json) -> int:
     """Return how much restoring a backup writes, at most."""
     return int(backup["object_count"]) * CHUNK_BYTES
 
 
-def extend(work: Work, volume_id: str, size_gib: int, *, may_be_used: bool = True) -> None:
+def extend(tx: Transaction, volume_id: str, size_gib: int, *, may_be_used: bool = True) -> None:
     """Let a volume grow.
 
     Raises:
@@ -238,31 +240,31 @@ def extend(work: Work, volume_id: str, size_gib: int, *, may_be_used: bool = Tru
         NoHostError: its back end has no room.
     """
     states = ("available", "in-use") if may_be_used else ("available",)
-    volume = require("volume", get(work, volume_id), "extend", *states)
+    volume = require("volume", get(tx, volume_id), "extend", *states)
     more = size_gib - volume["size_gib"]
     if more <= 0:
         raise InvalidError(
             "Invalid input received: New size for extend must be greater than current size. "
             f"(current: {volume['size_gib']}, extended: {size_gib})."
         )
-    usage.check_size(work, size_gib)
-    usage.check(work, volume["type_id"], gigabytes=more)
-    backends.check_room(work, volume["host"], more * GIB)
-    work.change(volumes, volume_id, size_gib=size_gib)
+    usage.check_size(tx, size_gib)
+    usage.check(tx, volume["type_id"], gigabytes=more)
+    backends.check_room(tx, volume["host"], more * GIB)
+    tx.change(volumes, volume_id, size_gib=size_gib)
     grow = Grow(disk_id=volume["disk_id"], size_bytes=size_gib * GIB)
-    host = backends.worker(work, volume["host"])
-    orders.give(work, host, grow, volume_id, Purpose.EXTEND, size_gib=volume["size_gib"])
-    metered.tell(work, {**volume, "size_gib": size_gib})
+    host = backends.worker(tx, volume["host"])
+    tasks.give(tx, host, grow, volume_id, Purpose.EXTEND, size_gib=volume["size_gib"])
+    metered.tell(tx, {**volume, "size_gib": size_gib})
 
 
-def has_snapshots(work: Work, volume_id: str) -> bool:
+def has_snapshots(tx: Transaction, volume_id: str) -> bool:
     """Return whether a volume has snapshots."""
     of_it = select(snapshots.c.id).where(snapshots.c.volume_id == volume_id)
-    return work.row(of_it) is not None
+    return tx.row(of_it) is not None
 
 
 def delete(
-    work: Work, volume_id: str, *, is_forced: bool = False, keeps_disk: bool = False
+    tx: Transaction, volume_id: str, *, is_forced: bool = False, keeps_disk: bool = False
 ) -> None:
     """Delete a volume; its back end removes the disk as soon as nobody needs that.
 
@@ -270,11 +272,11 @@ def delete(
         MissingError: there is none.
         InvalidError: it is in use, has snapshots, or its back end is frozen.
     """
-    volume = get(work, volume_id)
-    held = work.where(attachments, volume_id=volume_id)
-    is_held = any(one["is_guarded"] or not 0 < one["deadline_ms"] <= work.now_ms for one in held)
+    volume = get(tx, volume_id)
+    held = tx.where(attachments, volume_id=volume_id)
+    is_held = any(one["is_guarded"] or not 0 < one["deadline_ms"] <= tx.now_ms for one in held)
     is_free = volume["status"] in ("available", *FAILED) and not is_held and not volume["group_id"]
-    if has_snapshots(work, volume_id) or not (is_free or is_forced):
+    if has_snapshots(tx, volume_id) or not (is_free or is_forced):
         raise StateError(
             "volume",
             "Volume status must be available or error or error_restoring or error_extending or "
@@ -283,24 +285,24 @@ def delete(
             "transfer.",
         )
     if not is_forced and not volume["is_hidden"]:
-        backends.check_thawed(work, volume["host"])
+        backends.check_thawed(tx, volume["host"])
     for one in held:
-        close(work, volume, one)
+        close(tx, volume, one)
     if not keeps_disk:
-        orders.end_disk(work, volume)
-    work.remove(transfers, *(one["id"] for one in work.where(transfers, volume_id=volume_id)))
-    work.remove(volumes, volume_id)
-    metered.tell(work, volume, is_gone=True)
+        tasks.end_disk(tx, volume)
+    tx.remove(transfers, *(one["id"] for one in tx.where(transfers, volume_id=volume_id)))
+    tx.remove(volumes, volume_id)
+    metered.tell(tx, volume, is_gone=True)
 
 
-def close(work: Work, volume: Ref, attachment: Ref) -> None:
+def close(tx: Transaction, volume: Json, attachment: Json) -> None:
     """End the export of an attachment, if it has one; until it is gone nobody gets the disk."""
-    orders.withdraw(work, attachment["id"])
+    tasks.withdraw(tx, attachment["id"])
     if attachment["is_served"]:
         order = Close(disk_id=volume["disk_id"], export_id=attachment["id"])
-        orders.give(work, backends.worker(work, backend_on(attachment["host"], volume)), order)
+        tasks.give(tx, backends.worker(tx, backend_on(attachment["host"], volume)), order)
 
 
-def backend_on(host: str, volume: Ref) -> str:
+def backend_on(host: str, volume: Json) -> str:
     """Return the name of the back end that would serve a volume on a host."""
     return f"{host}@{volume['host'].partition('@')[2]}"

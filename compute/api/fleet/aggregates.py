@@ -7,13 +7,13 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from atoll.web import Call, Json, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import EMPTY_IS_NULL, Body, Id, Key, Name, Text
 from compute.api.calls import action, asked, caller_of, moment, route, since
-from compute.api.proxies.forwarding import forward
-from compute.service.compute import Compute
-from compute.service.fleet import aggregates
-from compute.service.work import Ref
+from compute.api.proxies.forwarder import forward
+from compute.facade import Compute
+from compute.service.hosts import aggregates
 
 
 class AggregateChanges(Body):
@@ -47,7 +47,7 @@ class CachedImage(Body):
     id: Id
 
 
-def _summary(call: Call[Any], row: Ref) -> Ref:
+def _summary(call: Call[Any], row: Json) -> Json:
     return {
         "id": row["number"],
         "name": row["name"],
@@ -60,37 +60,37 @@ def _summary(call: Call[Any], row: Ref) -> Ref:
     }
 
 
-def _show(call: Call[Any], row: Ref) -> Ref:
+def _show(call: Call[Any], row: Json) -> Json:
     return {**_summary(call, row), "hosts": row["hosts"], "metadata": row["metadata"]}
 
 
 async def _change(
-    compute: Compute, call: Call[Any], change: Callable[..., Ref], *arguments: object
-) -> Json:
+    compute: Compute, call: Call[Any], change: Callable[..., Json], *arguments: object
+) -> ResponseBody:
     row = await compute.write(caller_of(call), change, call.path["aggregate_id"], *arguments)
     return {"aggregate": _show(call, row)}
 
 
-async def list_aggregates(compute: Compute, call: Call[None]) -> Json:
+async def list_aggregates(compute: Compute, call: Call[None]) -> ResponseBody:
     """List aggregates."""
     rows = await compute.read(caller_of(call), aggregates.list_aggregates)
     return {"aggregates": [_show(call, row) for row in rows]}
 
 
-async def create_aggregate(compute: Compute, call: Call[Any]) -> Json:
+async def create_aggregate(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Create an aggregate."""
     told = asked(call)
     row = await compute.write(caller_of(call), aggregates.create, told.name, told.availability_zone)
     return {"aggregate": _summary(call, row)}
 
 
-async def get_aggregate(compute: Compute, call: Call[Any]) -> Json:
+async def get_aggregate(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Show an aggregate."""
     row = await compute.read(caller_of(call), aggregates.get, call.path["aggregate_id"])
     return {"aggregate": _show(call, row)}
 
 
-async def update_aggregate(compute: Compute, call: Call[Any]) -> Json:
+async def update_aggregate(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Rename an aggregate, or its zone."""
     zone = asked(call).model_dump(exclude_unset=True, exclude={"name"})
     return await _change(compute, call, aggregates.change, zone, asked(call).name)
@@ -101,17 +101,17 @@ async def delete_aggregate(compute: Compute, call: Call[None]) -> None:
     await compute.write(caller_of(call), aggregates.remove, call.path["aggregate_id"])
 
 
-async def add_host(compute: Compute, call: Call[Any]) -> Json:
+async def add_host(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Put a host into an aggregate."""
     return await _change(compute, call, aggregates.add_host, asked(call).host)
 
 
-async def remove_host(compute: Compute, call: Call[Any]) -> Json:
+async def remove_host(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Take a host out of an aggregate."""
     return await _change(compute, call, aggregates.remove_host, asked(call).host)
 
 
-async def set_labels(compute: Compute, call: Call[Any]) -> Json:
+async def set_labels(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Set or remove keys of an aggregate's metadata."""
     return await _change(compute, call, aggregates.change, asked(call).metadata)
 

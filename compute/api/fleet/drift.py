@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from atoll.web import Call, Json
+from atoll.web import Call, ResponseBody
 from compute.api.bodies import Body
 from compute.api.calls import action, asked, caller_of, route
-from compute.service.compute import Compute
-from compute.service.fleet import drift
+from compute.facade import Compute
+from compute.service.hosts import drift
 
 
 class Mending(Body):
@@ -18,17 +18,17 @@ class Mending(Body):
     end_unknown: bool = False
 
 
-def _show(found: Iterable[drift.Drift]) -> Json:
+def _show(found: Iterable[drift.Drift]) -> ResponseBody:
     names = "kind", "host", "server_id", "detail"
     return {"drift": [{name: getattr(one, name) for name in names} for one in found]}
 
 
-async def list_drift(compute: Compute, call: Call[None]) -> Json:
+async def list_drift(compute: Compute, call: Call[None]) -> ResponseBody:
     """List where the tables disagree with each other or with the hosts (Atoll's own)."""
-    return await compute.read(caller_of(call), lambda work: _show(drift.find(work)))
+    return await compute.read(caller_of(call), lambda tx: _show(drift.find(tx)))
 
 
-async def mend_drift(compute: Compute, call: Call[Any]) -> Json:
+async def mend_drift(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Mend drift, and list what was mended (Atoll's own)."""
     return _show(
         await compute.write(caller_of(call), drift.mend, ends_unknown=asked(call).end_unknown)

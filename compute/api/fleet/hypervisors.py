@@ -9,26 +9,27 @@ from typing import Any
 
 from sqlalchemy import select
 
-from atoll.web import Call, Json
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody
 from compute.api.calls import Query, caller_of, flag, next_links, page_of, route, since, until
 from compute.api.fleet.services import by_id, identify
 from compute.errors import MissingError
-from compute.service.compute import Compute
-from compute.service.fleet import hosts
-from compute.service.fleet.hosts import HOSTS
+from compute.facade import Compute
+from compute.service.hosts import hosts
+from compute.service.hosts.hosts import HOSTS
 from compute.service.servers import SERVERS
-from compute.service.work import Ref, Work
+from compute.service.transaction import Transaction
 
 
-def _with_servers(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def _with_servers(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     found = {row["name"]: {**row, "servers": []} for row in rows}
     there = select(SERVERS.c.id, SERVERS.c.host, SERVERS.c.task_state)
-    for server in work.rows(there.where(SERVERS.c.host.in_(found))):
+    for server in tx.rows(there.where(SERVERS.c.host.in_(found))):
         found[server["host"]]["servers"].append(server)
     return list(found.values())
 
 
-def _summary(call: Call[Any], host: Ref) -> Ref:
+def _summary(call: Call[Any], host: Json) -> Json:
     shown = {**identify(call, host), "hypervisor_hostname": host["name"]}
     is_asked = flag(call, "with_servers") or call.request.url.path.endswith("/servers")
     if is_asked and (host["servers"] or call.version.minor >= 75):
@@ -36,7 +37,7 @@ def _summary(call: Call[Any], host: Ref) -> Ref:
     return shown
 
 
-def _sizes(rows: Sequence[Ref]) -> dict[str, int]:
+def _sizes(rows: Sequence[Json]) -> dict[str, int]:
     def total(name: str) -> int:
         return sum(row[name] for row in rows)
 
@@ -52,12 +53,12 @@ def _sizes(rows: Sequence[Ref]) -> dict[str, int]:
     }
 
 
-def _uptime(host: Ref) -> str:
+def _uptime(host: Json) -> str:
     heard_s = host["heard_ms"] // 1000
     return f"up {timedelta(seconds=heard_s - (host['facts'].get('booted_s') or heard_s))}"
 
 
-def _details(call: Call[Any], host: Ref) -> Ref:
+def _details(call: Call[Any], host: Json) -> Json:
     facts, shown = host["facts"], _summary(call, host)
     cpu = {"model": facts["cpu"], "accelerator": facts["accelerator"]}
     reason = host["disabled_reason"] or None
@@ -73,13 +74,13 @@ def _details(call: Call[Any], host: Ref) -> Ref:
     }
 
 
-async def list_hypervisors(compute: Compute, call: Call[None]) -> Json:
+async def list_hypervisors(compute: Compute, call: Call[None]) -> ResponseBody:
     """List hypervisors, or those with some text in their name."""
     part = call.path.get("hypervisor_id") or call.request.query_params.get(
         "hypervisor_hostname_pattern", ""
     )
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         rows = hosts.list_hosts(transaction, HOSTS.c.name.contains(part, autoescape=True))
         if part and not rows:
             raise MissingError(f"No hypervisor matching '{part}' could be found.")
@@ -89,26 +90,26 @@ async def list_hypervisors(compute: Compute, call: Call[None]) -> Json:
         )
 
     show = _details if call.request.url.path.endswith("/detail") else _summary
-    shown = [show(call, row) for row in await compute.read(caller_of(call), work)]
+    shown = [show(call, row) for row in await compute.read(caller_of(call), run)]
     return {"hypervisors": shown, **since(call, 33, **next_links(call, "hypervisors", shown))}
 
 
-def _one(work: Work, hypervisor_id: str) -> Ref:
-    return _with_servers(work, [by_id(work, "Hypervisor", hypervisor_id)])[0]
+def _one(tx: Transaction, hypervisor_id: str) -> Json:
+    return _with_servers(tx, [by_id(tx, "Hypervisor", hypervisor_id)])[0]
 
 
-async def get_hypervisor(compute: Compute, call: Call[None]) -> Json:
+async def get_hypervisor(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show a hypervisor."""
     return {"hypervisor": _details(call, await compute.read(caller_of(call), _one, **call.path))}
 
 
-async def get_uptime(compute: Compute, call: Call[None]) -> Json:
+async def get_uptime(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show how long a host had been up when it was last heard."""
     host = await compute.read(caller_of(call), _one, **call.path)
     return {"hypervisor": {**_summary(call, host), "uptime": _uptime(host)}}
 
 
-async def get_statistics(compute: Compute, call: Call[None]) -> Json:
+async def get_statistics(compute: Compute, call: Call[None]) -> ResponseBody:
     """Sum up the hypervisors that are enabled."""
     enabled = await compute.read(caller_of(call), hosts.list_hosts, HOSTS.c.is_enabled)
     rows = await compute.read(caller_of(call), _with_servers, enabled)

@@ -7,15 +7,16 @@ from typing import Annotated, Any, Literal
 from sqlalchemy import String, cast, select
 
 from atoll.failures import InvalidError
-from atoll.web import Call, HttpError, Json
+from atoll.json_types import Json
+from atoll.web import Call, HttpError, ResponseBody
 from compute.api.bodies import Body, Name, Versions
 from compute.api.calls import Query, caller_of, moment, route, since
 from compute.errors import MissingError
-from compute.service.compute import Compute
-from compute.service.fleet import aggregates, hosts
-from compute.service.fleet.hosts import HOSTS
+from compute.facade import Compute
+from compute.service.hosts import aggregates, hosts
+from compute.service.hosts.hosts import HOSTS
 from compute.service.servers import SERVERS
-from compute.service.work import Ref, Work
+from compute.service.transaction import Transaction
 
 BINARY = "nova-compute"
 """As operators and their scripts know the agent of a host."""
@@ -44,7 +45,7 @@ class HostChanges(Body):
     maintenance_mode: Literal["enable", "disable"] | None = None
 
 
-def identify(call: Call[Any], host: Ref) -> Ref:
+def identify(call: Call[Any], host: Json) -> Json:
     """Return what services and hypervisors both show of a host."""
     return {
         "id": host["id" if call.version.minor >= 53 else "number"],
@@ -53,14 +54,14 @@ def identify(call: Call[Any], host: Ref) -> Ref:
     }
 
 
-def by_id(work: Work, kind: str, id_: str) -> Ref:
+def by_id(tx: Transaction, kind: str, id_: str) -> Json:
     """Return a host by its number or its UUID."""
-    for host in hosts.list_hosts(work, (HOSTS.c.id == id_) | (cast(HOSTS.c.number, String) == id_)):
+    for host in hosts.list_hosts(tx, (HOSTS.c.id == id_) | (cast(HOSTS.c.number, String) == id_)):
         return host
     raise MissingError(f"{kind} with ID '{id_}' could not be found.")
 
 
-def _show(call: Call[Any], host: Ref) -> Ref:
+def _show(call: Call[Any], host: Json) -> Json:
     return {
         **identify(call, host),
         "binary": BINARY,
@@ -72,7 +73,7 @@ def _show(call: Call[Any], host: Ref) -> Ref:
     }
 
 
-async def list_services(compute: Compute, call: Call[None]) -> Json:
+async def list_services(compute: Compute, call: Call[None]) -> ResponseBody:
     """List services: the agent of each host."""
     query = call.request.query_params
     only = [HOSTS.c.name == name for name in query.getlist("host")[-1:]]
@@ -80,10 +81,10 @@ async def list_services(compute: Compute, call: Call[None]) -> Json:
     return {"services": [_show(call, row) for row in rows if query.get("binary", BINARY) == BINARY]}
 
 
-def _columns(told: ServiceChanges, status: str | None) -> Ref:
+def _columns(told: ServiceChanges, status: str | None) -> Json:
     if told.disabled_reason and status != "disabled":
         raise InvalidError("Specifying 'disabled_reason' needs the status 'disabled'.")
-    found: Ref = {} if told.forced_down is None else {"is_forced_down": told.forced_down}
+    found: Json = {} if told.forced_down is None else {"is_forced_down": told.forced_down}
     if status:
         found |= {"is_enabled": status == "enabled", "disabled_reason": told.disabled_reason}
     if not found:
@@ -93,7 +94,7 @@ def _columns(told: ServiceChanges, status: str | None) -> Ref:
     return found
 
 
-async def update_service(compute: Compute, call: Call[ServiceChanges]) -> Json:
+async def update_service(compute: Compute, call: Call[ServiceChanges]) -> ResponseBody:
     """Enable or disable a host, or declare it down. Until 2.52 the path names the action."""
     caller, told, named = caller_of(call), call.body, call.path["service_id"]
     if call.version.minor >= 53:
@@ -115,20 +116,20 @@ async def delete_service(compute: Compute, call: Call[None]) -> None:
     await compute.write(caller_of(call), aggregates.forget_host, host["name"])
 
 
-async def list_zones(compute: Compute, call: Call[None]) -> Json:
+async def list_zones(compute: Compute, call: Call[None]) -> ResponseBody:
     """List availability zones."""
     rows = await compute.read(caller_of(call), hosts.list_hosts)
     return {"availabilityZoneInfo": [zone | {"hosts": None} for zone in _zones(rows)]}
 
 
-async def list_zone_details(compute: Compute, call: Call[None]) -> Json:
+async def list_zone_details(compute: Compute, call: Call[None]) -> ResponseBody:
     """List availability zones with their hosts."""
     return {"availabilityZoneInfo": _zones(await compute.read(caller_of(call), hosts.list_hosts))}
 
 
-def _zones(rows: list[Ref]) -> list[Ref]:
+def _zones(rows: list[Json]) -> list[Json]:
     usable = {row["zone"] for row in rows if row["is_up"] and row["is_enabled"]}
-    agents: dict[str, Ref] = {name: {} for name in hosts.zones_of(rows)}
+    agents: dict[str, Json] = {name: {} for name in hosts.zones_of(rows)}
     for row in rows:
         state = {"available": row["is_up"], "active": row["is_enabled"]}
         agents[row["zone"]][row["name"]] = {
@@ -140,7 +141,7 @@ def _zones(rows: list[Ref]) -> list[Ref]:
     ]
 
 
-async def list_hosts(compute: Compute, call: Call[None]) -> Json:
+async def list_hosts(compute: Compute, call: Call[None]) -> ResponseBody:
     """List hosts."""
     only = [HOSTS.c.zone == zone for zone in call.request.query_params.getlist("zone")[-1:] if zone]
     rows = await compute.read(caller_of(call), hosts.list_hosts, *only)
@@ -151,10 +152,10 @@ async def list_hosts(compute: Compute, call: Call[None]) -> Json:
     }
 
 
-async def get_host(compute: Compute, call: Call[None]) -> Json:
+async def get_host(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show what a host has, and what each project uses of it."""
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         host = hosts.get(transaction, call.path["host_name"])
         sizes = {"(total)": (host["vcpus"], host["memory_mib"])}
         sizes["(used_now)"] = sizes["(used_max)"] = host["vcpus_used"], host["memory_used_mib"]
@@ -172,10 +173,10 @@ async def get_host(compute: Compute, call: Call[None]) -> Json:
             for name, (vcpus, memory_mib) in sizes.items()
         ]
 
-    return {"host": [{"resource": one} for one in await compute.read(caller_of(call), work)]}
+    return {"host": [{"resource": one} for one in await compute.read(caller_of(call), run)]}
 
 
-async def update_host(compute: Compute, call: Call[HostChanges]) -> Json:
+async def update_host(compute: Compute, call: Call[HostChanges]) -> ResponseBody:
     """Enable or disable a host."""
     name, told = call.path["host_name"], call.body
     if told.maintenance_mode:

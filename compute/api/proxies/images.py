@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from atoll.json_types import Json
 from atoll.times import format_time_ms
-from atoll.web import Call, Json
+from atoll.web import Call, ResponseBody
 from compute.api.bodies import AllMetadata, MetadataItem
 from compute.api.calls import Query, item_of, links, next_links, number, parse_ms
-from compute.api.proxies.forwarding import forward, proxy, without_id
+from compute.api.proxies.forwarder import forward, proxy, without_id
+from compute.facade import Compute
 from compute.service import metadata
-from compute.service.compute import Compute
-from compute.service.work import Ref
 
 _STATUSES = {
     "active": "ACTIVE",
@@ -28,7 +28,7 @@ _ATTRIBUTES = (
 )
 
 
-def _metadata(image: Ref) -> dict[str, str]:
+def _metadata(image: Json) -> dict[str, str]:
     return {
         name: value
         for name, value in image.items()
@@ -36,11 +36,11 @@ def _metadata(image: Ref) -> dict[str, str]:
     }
 
 
-def _summary(call: Call[Any], image: Ref) -> Ref:
+def _summary(call: Call[Any], image: Json) -> Json:
     return {"id": image["id"], "name": image["name"], "links": links(call, f"images/{image['id']}")}
 
 
-def _show(call: Call[Any], image: Ref) -> Ref:
+def _show(call: Call[Any], image: Json) -> Json:
     shown = _summary(call, image) | {
         "status": _STATUSES.get(image["status"], "UNKNOWN"),
         "progress": _PROGRESS.get(image["status"], 0),
@@ -56,7 +56,7 @@ def _show(call: Call[Any], image: Ref) -> Ref:
     return shown
 
 
-async def list_images(compute: Compute, call: Call[None]) -> Json:
+async def list_images(compute: Compute, call: Call[None]) -> ResponseBody:
     """List images."""
     told = dict(call.request.query_params)
     told |= {
@@ -83,7 +83,7 @@ async def _image(
     return await forward(compute, call, "image", method, "images", call.path["image_id"], body=body)
 
 
-async def get_image(compute: Compute, call: Call[None]) -> Json:
+async def get_image(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show an image."""
     return {"image": _show(call, await _image(compute, call))}
 
@@ -93,7 +93,7 @@ async def delete_image(compute: Compute, call: Call[None]) -> None:
     await _image(compute, call, "DELETE")
 
 
-async def get_image_metadata(compute: Compute, call: Call[None]) -> Json:
+async def get_image_metadata(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the metadata of an image, or one item of it."""
     found, key = _metadata(await _image(compute, call)), call.path.get("key")
     return {"meta": {key: metadata.item(found, key)}} if key else {"metadata": found}
@@ -101,7 +101,7 @@ async def get_image_metadata(compute: Compute, call: Call[None]) -> Json:
 
 async def _patch(
     compute: Compute, call: Call[Any], added: Mapping[str, str], removed: Iterable[str] = ()
-) -> Ref:
+) -> Json:
     def pointer(key: str) -> str:
         return "/" + key.replace("~", "~0").replace("/", "~1")
 
@@ -110,7 +110,7 @@ async def _patch(
     return _metadata(await _image(compute, call, "PATCH", changes))
 
 
-async def set_image_metadata(compute: Compute, call: Call[AllMetadata]) -> Json:
+async def set_image_metadata(compute: Compute, call: Call[AllMetadata]) -> ResponseBody:
     """Add to the metadata of an image (POST), or replace it (PUT)."""
     old = _metadata(await _image(compute, call)) if call.request.method == "PUT" else {}
     return {
@@ -118,7 +118,7 @@ async def set_image_metadata(compute: Compute, call: Call[AllMetadata]) -> Json:
     }
 
 
-async def set_image_item(compute: Compute, call: Call[MetadataItem]) -> Json:
+async def set_image_item(compute: Compute, call: Call[MetadataItem]) -> ResponseBody:
     """Set an item of the metadata of an image."""
     await _image(compute, call)
     await _patch(compute, call, item_of(call, call.body.meta))

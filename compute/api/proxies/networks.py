@@ -5,14 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 from atoll.failures import ConflictError, InvalidError
-from atoll.web import Call, Json
+from atoll.json_types import Json
+from atoll.sql.transaction import SYSTEM
+from atoll.web import Call, ResponseBody
 from compute.api.bodies import Body, Name, Text
 from compute.api.calls import action, asked, server_of
-from compute.api.proxies.forwarding import forward, proxy
+from compute.api.proxies.forwarder import forward, proxy
 from compute.errors import MissingError
+from compute.facade import Compute
 from compute.service import interfaces
-from compute.service.compute import Compute
-from compute.service.work import ITSELF, Ref
 
 
 class Pool(Body):
@@ -33,13 +34,13 @@ class Association(FloatingAddress):
     fixed_address: Text | None = None
 
 
-async def listed(compute: Compute, call: Call[Any], plural: str, **query: object) -> list[Ref]:
+async def listed(compute: Compute, call: Call[Any], plural: str, **query: object) -> list[Json]:
     """Return what the API of networks lists."""
     found = await forward(compute, call, "network", "GET", plural, query=query)
     return list(found[plural.replace("-", "_")])
 
 
-async def list_networks(compute: Compute, call: Call[None]) -> Json:
+async def list_networks(compute: Compute, call: Call[None]) -> ResponseBody:
     """List networks, or show one."""
     only = {"id": call.path["network_id"]} if call.path else {}
     ranges = {one["network_id"]: one["cidr"] for one in await listed(compute, call, "subnets")}
@@ -55,18 +56,18 @@ async def _pools(compute: Compute, call: Call[Any]) -> dict[str, str]:
     return {row["id"]: row["name"] for row in rows}
 
 
-async def list_pools(compute: Compute, call: Call[None]) -> Json:
+async def list_pools(compute: Compute, call: Call[None]) -> ResponseBody:
     """List the networks that floating IPs come from."""
     return {
         "floating_ip_pools": [{"name": name} for name in (await _pools(compute, call)).values()]
     }
 
 
-async def _show(compute: Compute, call: Call[Any], *rows: Ref) -> list[Ref]:
+async def _show(compute: Compute, call: Call[Any], *rows: Json) -> list[Json]:
     pools, ids = await _pools(compute, call), [row["port_id"] for row in rows if row["port_id"]]
     holders: dict[str, str] = {}
     for project_id in {row["project_id"] for row in rows if row["port_id"]}:
-        attached = await compute.read(ITSELF, interfaces.of_ports, project_id, ids)
+        attached = await compute.read(SYSTEM, interfaces.of_ports, project_id, ids)
         holders |= {port_id: one["server_id"] for port_id, one in attached.items()}
     return [
         {
@@ -80,13 +81,13 @@ async def _show(compute: Compute, call: Call[Any], *rows: Ref) -> list[Ref]:
     ]
 
 
-async def list_floating_ips(compute: Compute, call: Call[None]) -> Json:
+async def list_floating_ips(compute: Compute, call: Call[None]) -> ResponseBody:
     """List floating IPs."""
     rows = await listed(compute, call, "floatingips", project_id=call.caller.project_id)
     return {"floating_ips": await _show(compute, call, *rows)}
 
 
-async def create_floating_ip(compute: Compute, call: Call[Pool]) -> Json:
+async def create_floating_ip(compute: Compute, call: Call[Pool]) -> ResponseBody:
     """Create a floating IP."""
     for id_, name in (await _pools(compute, call)).items():
         if call.body.pool in (None, id_, name):
@@ -96,7 +97,7 @@ async def create_floating_ip(compute: Compute, call: Call[Pool]) -> Json:
     raise MissingError("Floating IP pool not found.")
 
 
-async def get_floating_ip(compute: Compute, call: Call[None]) -> Json:
+async def get_floating_ip(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show a floating IP."""
     found = await forward(compute, call, "network", "GET", "floatingips", *call.path.values())
     return {"floating_ip": (await _show(compute, call, found["floatingip"]))[0]}
@@ -120,7 +121,7 @@ async def associate(compute: Compute, call: Call[Any]) -> None:
         for one in port.addresses
         if one.subnet_id and "." in one.ip
     }
-    target: Ref = {"port_id": None}
+    target: Json = {"port_id": None}
     if isinstance(told, Association):
         address = told.fixed_address or next(iter(fixed), "")
         if address not in fixed:

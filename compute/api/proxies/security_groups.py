@@ -8,13 +8,13 @@ from typing import Annotated, Any
 from pydantic import BeforeValidator, Field
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import Body, Id, OptionalId, Text
 from compute.api.calls import SERVER, asked, caller_of, flag, route, server_of
-from compute.api.proxies.forwarding import forward, without_id
+from compute.api.proxies.forwarder import forward, without_id
 from compute.api.proxies.networks import listed
-from compute.service.compute import Compute
-from compute.service.work import Ref
+from compute.facade import Compute
 
 GROUPS, RULES = "security-groups", "security-group-rules"
 EVERYWHERE = "0.0.0.0/0"
@@ -45,7 +45,7 @@ GroupBody = enclosed("security_group", Group)
 RuleBody = enclosed("security_group_rule", NewRule)
 
 
-def _show(group: Mapping[str, Any], names: Mapping[str, str]) -> Ref:
+def _show(group: Mapping[str, Any], names: Mapping[str, str]) -> Json:
     told = {name: group[name] for name in ("id", "name", "description", "tenant_id")}
     rules = [one for one in group["security_group_rules"] if one["direction"] == "ingress"]
     return {
@@ -54,7 +54,7 @@ def _show(group: Mapping[str, Any], names: Mapping[str, str]) -> Ref:
     }
 
 
-def _show_rule(rule: Mapping[str, Any], names: Mapping[str, str]) -> Ref:
+def _show_rule(rule: Mapping[str, Any], names: Mapping[str, str]) -> Json:
     first, last = rule["port_range_min"], rule["port_range_max"]
     if first is None and last is None and rule["protocol"]:
         first, last = _PORTS if rule["protocol"] in ("tcp", "udp") else (ANY, ANY)
@@ -71,7 +71,7 @@ def _show_rule(rule: Mapping[str, Any], names: Mapping[str, str]) -> Ref:
     }
 
 
-async def _ask(compute: Compute, call: Call[Any], plural: str, **body: Ref) -> Any:
+async def _ask(compute: Compute, call: Call[Any], plural: str, **body: Json) -> Any:
     """Pass a request on, with its method and its id."""
     target = call.request.method.replace("HEAD", "GET"), plural, *call.path.values()
     found = await forward(compute, call, "network", *target, body=body or None)
@@ -85,7 +85,7 @@ async def _names(compute: Compute, call: Call[Any], project_id: str) -> Mapping[
     }
 
 
-async def list_groups(compute: Compute, call: Call[None]) -> Json:
+async def list_groups(compute: Compute, call: Call[None]) -> ResponseBody:
     """List security groups."""
     is_of_all = caller_of(call).is_admin and flag(call, "all_tenants")
     found = await listed(
@@ -95,7 +95,7 @@ async def list_groups(compute: Compute, call: Call[None]) -> Json:
     return {"security_groups": [_show(one, names) for one in found]}
 
 
-async def list_groups_of_server(compute: Compute, call: Call[None]) -> Json:
+async def list_groups_of_server(compute: Compute, call: Call[None]) -> ResponseBody:
     """List the security groups of a server."""
     server = await server_of(compute, call)
     ports = (await compute.ports([server["id"]])).get(server["id"], ())
@@ -105,7 +105,7 @@ async def list_groups_of_server(compute: Compute, call: Call[None]) -> Json:
     return {"security_groups": [_show(one, names) for one in found]}
 
 
-async def pass_group(compute: Compute, call: Call[Any]) -> Json:
+async def pass_group(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Create, show, rename or delete a security group."""
     body = {"security_group": asked(call).model_dump(exclude_unset=True)} if call.body else {}
     if found := await _ask(compute, call, GROUPS, **body):
@@ -113,7 +113,7 @@ async def pass_group(compute: Compute, call: Call[Any]) -> Json:
     return None
 
 
-async def create_rule(compute: Compute, call: Call[Any]) -> Json:
+async def create_rule(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Let something in to a security group."""
     told = asked(call)
     if told.cidr and told.group_id:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from atoll.web import Call, Json, Route, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route, enclosed
 from compute.api.bodies import Body, Count, Id, Metadata, Text
 from compute.api.calls import Query, asked, page_of
-from compute.api.proxies.forwarding import forward, proxy, refuse_empty_id, without_id
-from compute.service.compute import Compute
-from compute.service.work import Ref
+from compute.api.proxies.forwarder import forward, proxy, refuse_empty_id, without_id
+from compute.facade import Compute
 
 
 class _Named(Body):
@@ -35,7 +35,7 @@ class NewSnapshot(_Named):
     force: bool = False
 
 
-def _basics(found: Ref) -> Ref:
+def _basics(found: Json) -> Json:
     return {
         **{name: found[name] for name in ("id", "status", "size")},
         "createdAt": found["created_at"],
@@ -44,7 +44,7 @@ def _basics(found: Ref) -> Ref:
     }
 
 
-def _show_volume(volume: Ref) -> Ref:
+def _show_volume(volume: Json) -> Json:
     ids = dict.fromkeys(("id", "volumeId"), volume["id"])
     held = [
         {**ids, "serverId": one["server_id"], "device": one["device"]}
@@ -59,23 +59,23 @@ def _show_volume(volume: Ref) -> Ref:
     }
 
 
-def _show_snapshot(snapshot: Ref) -> Ref:
+def _show_snapshot(snapshot: Json) -> Json:
     return _basics(snapshot) | {"volumeId": snapshot["volume_id"]}
 
 
 def _routes(
-    name: str, new: type[Body], show: Callable[[Ref], Ref]
+    name: str, new: type[Body], show: Callable[[Json], Json]
 ) -> Iterator[Route[Compute, Any]]:
     plural = f"{name}s"
 
-    async def list_all(compute: Compute, call: Call[None]) -> Json:
+    async def list_all(compute: Compute, call: Call[None]) -> ResponseBody:
         """List them."""
         if call.request.url.path.endswith("/"):
             await refuse_empty_id(compute, call)
         found = await forward(compute, call, "volume", "GET", plural, "detail")
         return {plural: [show(one) for one in page_of(call, found[plural])]}
 
-    async def create(compute: Compute, call: Call[Any]) -> Json:
+    async def create(compute: Compute, call: Call[Any]) -> ResponseBody:
         """Create one."""
         told = asked(call).model_dump(exclude_none=True)
         body = {name: {key.removeprefix("display_"): value for key, value in told.items()}}
@@ -83,7 +83,7 @@ def _routes(
             name: show((await forward(compute, call, "volume", "POST", plural, body=body))[name])
         }
 
-    async def get(compute: Compute, call: Call[None]) -> Json:
+    async def get(compute: Compute, call: Call[None]) -> ResponseBody:
         """Show one."""
         return {
             name: show(

@@ -9,15 +9,16 @@ from pydantic import BeforeValidator, Field
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json
+from atoll.web import Call, ResponseBody
 from compute.api.bodies import Amount, Body, Line, Metadata, Name, Text, Versions
 from compute.api.calls import Handler, action, answer, asked, caller_of, with_owners_quotas
 from compute.api.servers.mappings import find_image, with_bytes
 from compute.api.servers.resource import origin_of, password_of
-from compute.service import locking, power, quotas, servers
-from compute.service.compute import Compute
-from compute.service.sagas import removing, rescuing, snapshots
-from compute.service.work import Work
+from compute.facade import Compute
+from compute.service import locks, power, quotas, servers
+from compute.service.sagas import delete, snapshots
+from compute.service.sagas import rescue as rescuing
+from compute.service.transaction import Transaction
 
 
 class Reboot(Body):
@@ -62,7 +63,7 @@ class NewBackup(NewImage):
     rotation: Amount
 
 
-def plain(change: Callable[[Work, str], None]) -> Handler:
+def plain(change: Callable[[Transaction, str], None]) -> Handler:
     """Return the handler of an action without arguments, named and described as the change is."""
 
     async def handle(compute: Compute, call: Call[Any]) -> None:
@@ -81,7 +82,7 @@ async def reboot(compute: Compute, call: Call[Any]) -> None:
 async def lock(compute: Compute, call: Call[Any]) -> None:
     """Have nothing done to a server until it is unlocked."""
     reason = (asked(call) or Lock()).locked_reason or ""
-    await compute.write(caller_of(call), locking.lock, call.path["server_id"], reason)
+    await compute.write(caller_of(call), locks.lock, call.path["server_id"], reason)
 
 
 async def reset_state(compute: Compute, call: Call[Any]) -> None:
@@ -91,12 +92,12 @@ async def reset_state(compute: Compute, call: Call[Any]) -> None:
     )
 
 
-def inject_network_info(work: Work, server_id: str) -> None:
+def inject_network_info(tx: Transaction, server_id: str) -> None:
     """Send a server's ports to its host again. Guests read their networks from the metadata."""
-    servers.tell_host(work, servers.find_unlocked(work, server_id))
+    servers.tell_host(tx, servers.find_unlocked(tx, server_id))
 
 
-async def rescue(compute: Compute, call: Call[Any]) -> Json:
+async def rescue(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Boot a server from a fresh disk, with its own disks behind that."""
     caller, server_id, told = caller_of(call), call.path["server_id"], asked(call) or Rescue()
     server = await compute.read(caller, servers.find_ready, server_id, "rescue", *rescuing.STATES)
@@ -106,16 +107,16 @@ async def rescue(compute: Compute, call: Call[Any]) -> Json:
     image = with_bytes(await find_image(compute, server["project_id"], reference, server["flavor"]))
     password = password_of(call, told.adminPass)
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         rescuing.rescue(transaction, server_id, image)
         if server["has_config_drive"]:
             servers.change(transaction, server_id, admin_password=password)
 
-    await compute.write(caller, work)
+    await compute.write(caller, run)
     return {"adminPass": password}
 
 
-async def create_image(compute: Compute, call: Call[Any]) -> Json | Response:
+async def create_image(compute: Compute, call: Call[Any]) -> ResponseBody | Response:
     """Make an image of a server, which may run. A backup replaces the oldest of its kind."""
     caller, told = await with_owners_quotas(compute, call), asked(call)
     await compute.read(caller, quotas.check_contents, {"metadata": told.metadata})
@@ -145,11 +146,11 @@ ROUTES = (
     action("suspend", plain(power.suspend), "suspend_server"),
     action("resume", plain(power.resume), "suspend_server"),
     action("lock", lock, "lock_server", Lock | None),
-    action("unlock", plain(locking.unlock), "lock_server"),
+    action("unlock", plain(locks.unlock), "lock_server"),
     action("rescue", rescue, "rescue_server", Rescue | None, 200, requires=("image:get_image",)),
     action("unrescue", plain(rescuing.unrescue), "rescue_server"),
     action("restore", plain(power.restore), "restore_server"),
-    action("forceDelete", plain(removing.delete), "delete_server"),
+    action("forceDelete", plain(delete.delete), "delete_server"),
     action("createImage", create_image, "create_server_image", NewImage, requires=_NEW_IMAGE),
     action("createBackup", create_image, "create_server_image", NewBackup, requires=_NEW_BACKUP),
     action("os-resetState", reset_state, "reset_server", Reset),

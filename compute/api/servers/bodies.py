@@ -24,8 +24,8 @@ from compute.api.bodies import (
     Text,
     Versions,
 )
+from compute.protocol.desired_state import DEVICES_MAX
 from compute.service import tags
-from compute.wanted import DEVICES_MAX
 
 USER_DATA_LENGTH_MAX = 65_535
 SERVERS_MAX = 1000

@@ -10,19 +10,19 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from atoll.failures import ConflictError, InvalidError, NotFoundError, UnavailableError
-from atoll.web import Call, Json, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, enclosed
 from atoll.web.call import origin
 from compute.api.bodies import EMPTY_IS_NULL, Body, Line
 from compute.api.calls import SERVER, action, asked, caller_of, route, server_of
 from compute.console.tokens import console_url, read_token
 from compute.driver.interface import Console, Diagnostics
 from compute.errors import MissingError
-from compute.questions import Questions
-from compute.service import actions, documents, servers, states
-from compute.service.compute import Compute
-from compute.service.fleet import hosts
-from compute.service.work import Ref
-from compute.wanted import Power
+from compute.facade import Compute
+from compute.protocol.desired_state import Power
+from compute.service import actions, desired_state, servers, states
+from compute.service.agent_rpc import Questions
+from compute.service.hosts import hosts
 
 CONSOLE_SIZE_BYTES_MAX = 100 * 1024
 """As much as Nova shows."""
@@ -59,7 +59,7 @@ class Password(Body):
 
 
 @contextmanager
-def _asking(compute: Compute, server: Ref) -> Iterator[Questions]:
+def _asking(compute: Compute, server: Json) -> Iterator[Questions]:
     """Ask a server's host.
 
     Raises:
@@ -76,7 +76,7 @@ def _asking(compute: Compute, server: Ref) -> Iterator[Questions]:
         raise ConflictError(f"The host of instance {server['id']} does not answer.") from error
 
 
-async def _running(compute: Compute, call: Call[Any]) -> Ref:
+async def _running(compute: Compute, call: Call[Any]) -> Json:
     """Return a server whose guest has a process."""
     server = await server_of(compute, call)
     if not server["is_defined"] or server["power"] not in (Power.ON, Power.PAUSED):
@@ -84,13 +84,13 @@ async def _running(compute: Compute, call: Call[Any]) -> Ref:
     return server
 
 
-async def read_console(compute: Compute, server: Ref) -> str:
+async def read_console(compute: Compute, server: Json) -> str:
     """Return the end of what a server wrote to its console; raises ConflictError."""
     with _asking(compute, server) as guest:
         return await guest.read_console(CONSOLE_SIZE_BYTES_MAX)
 
 
-async def get_console_output(compute: Compute, call: Call[Any]) -> Json:
+async def get_console_output(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Show the end of what a server wrote to its console."""
     lines = (await read_console(compute, await server_of(compute, call))).split("\n")
     length = asked(call).length
@@ -99,7 +99,7 @@ async def get_console_output(compute: Compute, call: Call[Any]) -> Json:
     }
 
 
-async def open_console(compute: Compute, call: Call[Any]) -> Json:
+async def open_console(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Return the address of a server's screen or serial console; it is good for ten minutes."""
     server, told = await _running(compute, call), asked(call).model_dump()
     console = _CONSOLES.get(told["type"])
@@ -111,7 +111,7 @@ async def open_console(compute: Compute, call: Call[Any]) -> Json:
     return {"remote_console" if "protocol" in told else "console": {**told, "url": url}}
 
 
-async def get_console_token(compute: Compute, call: Call[None]) -> Json:
+async def get_console_token(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show where the token of a console leads."""
     caller = caller_of(call)
     access = read_token(compute.metadata_key, call.path["token"], compute.now_s())
@@ -129,7 +129,7 @@ async def change_password(compute: Compute, call: Call[Any]) -> None:
     server = await compute.read(
         caller, servers.find_ready, call.path["server_id"], name, states.ACTIVE
     )
-    if not documents.has_option(server, "qemu_guest_agent"):
+    if not desired_state.has_option(server, "qemu_guest_agent"):
         raise ConflictError(
             "QEMU guest agent is not enabled: set hw_qemu_guest_agent=yes on the image."
         )
@@ -142,7 +142,7 @@ async def change_password(compute: Compute, call: Call[Any]) -> None:
     await compute.write(caller, actions.note_done, server, name)
 
 
-async def get_password(compute: Compute, call: Call[None]) -> Json:
+async def get_password(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the encrypted password that a guest has posted."""
     return {"password": (await server_of(compute, call))["password"]}
 
@@ -162,13 +162,13 @@ async def trigger_crash_dump(compute: Compute, call: Call[Any]) -> None:
     await compute.write(caller, actions.note_done, server, "trigger_crash_dump")
 
 
-async def get_load(compute: Compute, call: Call[None]) -> Json:
+async def get_load(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the counters of a running server to its users (Atoll's own)."""
     with _asking(compute, await _running(compute, call)) as guest:
         return _load(await guest.diagnose())
 
 
-def _load(found: Diagnostics) -> Ref:
+def _load(found: Diagnostics) -> Json:
     times = enumerate(found.cpu_times_ns)
     return {
         "uptime": found.uptime_s,
@@ -184,7 +184,7 @@ def _load(found: Diagnostics) -> Ref:
     }
 
 
-async def get_diagnostics(compute: Compute, call: Call[None]) -> Json:
+async def get_diagnostics(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the counters of a running server."""
     caller, server = caller_of(call), await _running(compute, call)
     with _asking(compute, server) as guest:
@@ -201,7 +201,7 @@ async def get_diagnostics(compute: Compute, call: Call[None]) -> Json:
     }
 
 
-def _old_diagnostics(found: Diagnostics, disks: list[Ref]) -> Ref:
+def _old_diagnostics(found: Diagnostics, disks: list[Json]) -> Json:
     shown = {f"cpu{number}_time": time_ns for number, time_ns in enumerate(found.cpu_times_ns)}
     for disk in disks:
         if counters := found.disks.get(disk["id"]):
@@ -216,7 +216,7 @@ def _old_diagnostics(found: Diagnostics, disks: list[Ref]) -> Ref:
     return shown | {"memory": found.memory_mib * 1024, "memory-rss": found.memory_used_mib * 1024}
 
 
-async def get_topology(compute: Compute, call: Call[None]) -> Json:
+async def get_topology(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the NUMA nodes of a server: guests have none."""
     await server_of(compute, call)
     return {"nodes": [], "pagesize_kb": None}

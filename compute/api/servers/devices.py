@@ -10,7 +10,9 @@ from pydantic import Field
 from starlette.responses import Response
 
 from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
-from atoll.web import Call, Json, enclosed
+from atoll.json_types import Json
+from atoll.sql.transaction import Caller
+from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import EMPTY_IS_NULL, Body, Id, OptionalId, Tag, Text, Versions
 from compute.api.calls import (
     SERVER,
@@ -24,14 +26,14 @@ from compute.api.calls import (
     since,
 )
 from compute.api.servers.bodies import Address
-from compute.api.servers.planning import port_permission
+from compute.api.servers.plan import port_permission
+from compute.clients.networks import Asked
 from compute.errors import MissingError
-from compute.networks import Asked
+from compute.facade import Compute
 from compute.service import power, servers
-from compute.service.compute import Compute
-from compute.service.sagas import plugging
+from compute.service.sagas import attach
 from compute.service.servers import DISKS
-from compute.service.work import Caller, Ref, Work
+from compute.service.transaction import Transaction
 
 
 class NewVolumeAttachment(Body):
@@ -84,7 +86,7 @@ class Event(Body):
     tag: Text | None = None
 
 
-def _show_disk(call: Call[Any], row: Ref) -> Ref:
+def _show_disk(call: Call[Any], row: Json) -> Json:
     ids = {"id": row["volume_id"]}
     if call.version.minor >= 89 and call.request.method == "GET":
         ids = {"attachment_id": row["attachment_id"], "bdm_uuid": row["id"]}
@@ -98,7 +100,7 @@ def _show_disk(call: Call[Any], row: Ref) -> Ref:
     }
 
 
-async def list_volumes(compute: Compute, call: Call[None]) -> Json:
+async def list_volumes(compute: Compute, call: Call[None]) -> ResponseBody:
     """List the volumes of a server."""
     server = await server_of(compute, call)
     rows = await compute.read(caller_of(call), servers.disks_of, server["id"])
@@ -106,19 +108,19 @@ async def list_volumes(compute: Compute, call: Call[None]) -> Json:
     return {"volumeAttachments": [_show_disk(call, row) for row in page]}
 
 
-async def get_volume(compute: Compute, call: Call[None]) -> Json:
+async def get_volume(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show how a server has a volume."""
-    row = await compute.read(caller_of(call), plugging.find_disk, **call.path)
+    row = await compute.read(caller_of(call), attach.find_disk, **call.path)
     return {"volumeAttachment": _show_disk(call, row)}
 
 
-async def attach_volume(compute: Compute, call: Call[Any]) -> Json:
+async def attach_volume(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Attach a volume to a server."""
     told = asked(call)
     if told.delete_on_termination:
         call.require("volume:delete_volume")
     what = caller_of(call), call.path["server_id"], told.volumeId
-    row = await plugging.attach(
+    row = await attach.attach(
         compute, *what, tag=told.tag or "", dies_with_server=told.delete_on_termination
     )
     return {"volumeAttachment": _show_disk(call, row)}
@@ -127,8 +129,8 @@ async def attach_volume(compute: Compute, call: Call[Any]) -> Json:
 async def update_volume(compute: Compute, call: Call[Any]) -> None:
     """Say whether a volume is deleted with its server."""
 
-    def work(transaction: Work) -> None:
-        row = plugging.find_disk(transaction, **call.path)
+    def run(transaction: Transaction) -> None:
+        row = attach.find_disk(transaction, **call.path)
         servers.find_unlocked(transaction, row["server_id"])
         told = asked(call).model_dump(exclude_unset=True)
         dies = told.pop("delete_on_termination", row["dies_with_server"])
@@ -140,15 +142,15 @@ async def update_volume(compute: Compute, call: Call[Any]) -> None:
             raise InvalidError(f"The {name} property is immutable.")
         transaction.update(DISKS, DISKS.c.id == row["id"], dies_with_server=dies)
 
-    await compute.write(caller_of(call), work)
+    await compute.write(caller_of(call), run)
 
 
 async def detach_volume(compute: Compute, call: Call[None]) -> None:
     """Detach a volume from a server."""
-    await compute.write(caller_of(call), plugging.detach, **call.path)
+    await compute.write(caller_of(call), attach.detach, **call.path)
 
 
-async def _interfaces(compute: Compute, call: Call[Any]) -> dict[str, Ref]:
+async def _interfaces(compute: Compute, call: Call[Any]) -> dict[str, Json]:
     server_id = (await server_of(compute, call))["id"]
     rows = await compute.read(caller_of(call), servers.interfaces_of, server_id)
     tags = {row["id"]: row["tag"] for row in rows}
@@ -169,12 +171,12 @@ async def _interfaces(compute: Compute, call: Call[Any]) -> dict[str, Ref]:
     }
 
 
-async def list_interfaces(compute: Compute, call: Call[None]) -> Json:
+async def list_interfaces(compute: Compute, call: Call[None]) -> ResponseBody:
     """List the interfaces of a server."""
     return {"interfaceAttachments": list((await _interfaces(compute, call)).values())}
 
 
-async def get_interface(compute: Compute, call: Call[Any], port_id: str = "") -> Json:
+async def get_interface(compute: Compute, call: Call[Any], port_id: str = "") -> ResponseBody:
     """Show an interface of a server."""
     found, port_id = await _interfaces(compute, call), port_id or call.path["port_id"]
     if port_id not in found:
@@ -184,7 +186,7 @@ async def get_interface(compute: Compute, call: Call[Any], port_id: str = "") ->
     return {"interfaceAttachment": found[port_id]}
 
 
-async def attach_interface(compute: Compute, call: Call[Any]) -> Json:
+async def attach_interface(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Give a server an interface: a port that is there, or a new one in a network."""
     told = asked(call)
     if told.net_id and told.port_id:
@@ -198,13 +200,13 @@ async def attach_interface(compute: Compute, call: Call[Any]) -> Json:
         tag=told.tag,
     )
     call.require(port_permission(wanted))
-    port_id = await plugging.plug_in(compute, caller_of(call), call.path["server_id"], wanted)
+    port_id = await attach.plug_in(compute, caller_of(call), call.path["server_id"], wanted)
     return await get_interface(compute, call, port_id)
 
 
 async def detach_interface(compute: Compute, call: Call[None]) -> None:
     """Take an interface from a server."""
-    await compute.write(caller_of(call), plugging.unplug, **call.path)
+    await compute.write(caller_of(call), attach.unplug, **call.path)
 
 
 async def create_events(compute: Compute, call: Call[Any]) -> Response:
@@ -213,7 +215,7 @@ async def create_events(compute: Compute, call: Call[Any]) -> Response:
     for event in asked(call):
         try:
             await _deliver(compute, caller_of(call), event)
-            outcome: Ref = {"code": 200}
+            outcome: Json = {"code": 200}
         except Failure as failure:
             outcome = {
                 "code": 404 if isinstance(failure, NotFoundError) else 422,
@@ -229,11 +231,11 @@ async def _deliver(compute: Compute, caller: Caller, event: Event) -> None:
         raise ConflictError("It has no host.")
     match event.name, event.tag:
         case "network-vif-deleted", _:
-            await plugging.forget_lost_ports(compute, [server["id"]])
+            await attach.forget_lost_ports(compute, [server["id"]])
         case "volume-extended", str(volume_id):
             volume = await compute.neighbours.volumes.get(server["project_id"], volume_id)
             await compute.write(
-                caller, plugging.note_growth, server["id"], volume_id, volume.size_gib
+                caller, attach.note_growth, server["id"], volume_id, volume.size_gib
             )
         case "power-update", "POWER_ON" | "POWER_OFF":
             await compute.write(

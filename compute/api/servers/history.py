@@ -7,8 +7,9 @@ from typing import Any
 
 from sqlalchemy import or_, select
 
+from atoll.json_types import Json
 from atoll.sql.paging import read_page
-from atoll.web import Call, Json
+from atoll.web import Call, ResponseBody
 from compute.api.calls import (
     SERVER,
     Query,
@@ -25,11 +26,11 @@ from compute.api.calls import (
 )
 from compute.api.servers.views import host_id
 from compute.errors import MissingError
+from compute.facade import Compute
 from compute.service import actions, migrations, servers
-from compute.service.compute import Compute
 from compute.service.migrations import MIGRATIONS
 from compute.service.sagas import live_migration
-from compute.service.work import Ref, Work
+from compute.service.transaction import Transaction
 
 _PERIOD = ("changes-since", "changes-before")
 _FILTERS = {
@@ -40,12 +41,12 @@ _FILTERS = {
 }
 
 
-def _actions(work: Work, call: Call[None]) -> tuple[Ref, list[Ref]]:
-    server = servers.find(work, call.path["server_id"], or_deleted=call.version.minor >= 21)
-    return server, actions.of_server(work, server["id"])
+def _actions(tx: Transaction, call: Call[None]) -> tuple[Json, list[Json]]:
+    server = servers.find(tx, call.path["server_id"], or_deleted=call.version.minor >= 21)
+    return server, actions.of_server(tx, server["id"])
 
 
-async def list_actions(compute: Compute, call: Call[None]) -> Json:
+async def list_actions(compute: Compute, call: Call[None]) -> ResponseBody:
     """List what was done to a server, newest first."""
     _, rows = await compute.read(caller_of(call), _actions, call)
     first_ms, last_ms = changes_ms(call)
@@ -55,7 +56,7 @@ async def list_actions(compute: Compute, call: Call[None]) -> Json:
     return {"instanceActions": [_show_action(call, row) for row in page], **more}
 
 
-async def get_action(compute: Compute, call: Call[None]) -> Json:
+async def get_action(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show something that was done to a server, step by step."""
     caller, wanted = caller_of(call), call.path["request_id"]
     server, rows = await compute.read(caller, _actions, call)
@@ -68,7 +69,7 @@ async def get_action(compute: Compute, call: Call[None]) -> Json:
     raise MissingError(f"Action {wanted} on instance {server['id']} not found")
 
 
-def _show_action(call: Call[None], row: Ref) -> Ref:
+def _show_action(call: Call[None], row: Json) -> Json:
     return {
         "action": row["name"],
         "instance_uuid": row["server_id"],
@@ -79,7 +80,7 @@ def _show_action(call: Call[None], row: Ref) -> Ref:
     }
 
 
-def _show_event(call: Call[None], event: Ref) -> Ref:
+def _show_event(call: Call[None], event: Json) -> Json:
     result = "Error" if event["message"] else "Success"
     return {
         "event": f"compute_{event['name']}",
@@ -91,7 +92,7 @@ def _show_event(call: Call[None], event: Ref) -> Ref:
     }
 
 
-def _show_migration(call: Call[None], row: Ref) -> Ref:
+def _show_migration(call: Call[None], row: Json) -> Json:
     return {
         "id": row["number"],
         "status": row["status"],
@@ -104,7 +105,7 @@ def _show_migration(call: Call[None], row: Ref) -> Ref:
     }
 
 
-async def list_migrations(compute: Compute, call: Call[None]) -> Json:
+async def list_migrations(compute: Compute, call: Call[None]) -> ResponseBody:
     """List migrations, resizes and evacuations, newest first."""
     query, table = call.request.query_params, MIGRATIONS.c
     equal = {column: query[name] for name, column in _FILTERS.items() if name in query}
@@ -116,13 +117,13 @@ async def list_migrations(compute: Compute, call: Call[None]) -> Json:
             or_(table.source == query["host"], table.destination == query["host"])
         )
 
-    def work(transaction: Work) -> list[Ref]:
+    def run(transaction: Transaction) -> list[Json]:
         page = replace(call.page, sort=(("number", True),))
         return [
             dict(row) for row in read_page(transaction.connection, wanted, MIGRATIONS, page).entries
         ]
 
-    rows = [] if flag(call, "hidden") else await compute.read(caller_of(call), work)
+    rows = [] if flag(call, "hidden") else await compute.read(caller_of(call), run)
     shown = []
     for row in rows:
         one = _show_migration(call, row) | since(call, 23, migration_type=row["kind"])
@@ -137,8 +138,8 @@ async def list_migrations(compute: Compute, call: Call[None]) -> Json:
     return {"migrations": shown, **since(call, 59, **next_links(call, "migrations", rows))}
 
 
-def _under_way(work: Work, call: Call[None]) -> list[Ref]:
-    server = servers.find(work, call.path["server_id"])
+def _under_way(tx: Transaction, call: Call[None]) -> list[Json]:
+    server = servers.find(tx, call.path["server_id"])
     progress = server["found"].get("progress", {})
     counters = {
         "server_uuid": server["id"],
@@ -148,16 +149,16 @@ def _under_way(work: Work, call: Call[None]) -> list[Ref]:
         **{f"disk_{name}_bytes": 0 for name in ("total", "processed", "remaining")},
     }
     mine = select(MIGRATIONS).filter_by(server_id=server["id"])
-    rows = work.rows(mine.where(MIGRATIONS.c.status.in_(migrations.LIVE_STATUSES)))
+    rows = tx.rows(mine.where(MIGRATIONS.c.status.in_(migrations.LIVE_STATUSES)))
     return [_show_migration(call, row) | counters for row in rows]
 
 
-async def list_live_migrations(compute: Compute, call: Call[None]) -> Json:
+async def list_live_migrations(compute: Compute, call: Call[None]) -> ResponseBody:
     """List the live migrations of a server that are under way."""
     return {"migrations": await compute.read(caller_of(call), _under_way, call)}
 
 
-async def get_live_migration(compute: Compute, call: Call[None]) -> Json:
+async def get_live_migration(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show how far a live migration is."""
     for shown in await compute.read(caller_of(call), _under_way, call):
         if str(shown["id"]) == call.path["migration_id"]:
@@ -165,9 +166,9 @@ async def get_live_migration(compute: Compute, call: Call[None]) -> Json:
     raise MissingError(f"In-progress live migration {call.path['migration_id']} is not found.")
 
 
-def _migration(work: Work, call: Call[Any]) -> Ref:
-    server_id, wanted = servers.find(work, call.path["server_id"])["id"], call.path["migration_id"]
-    for row in work.rows(select(MIGRATIONS).filter_by(server_id=server_id)):
+def _migration(tx: Transaction, call: Call[Any]) -> Json:
+    server_id, wanted = servers.find(tx, call.path["server_id"])["id"], call.path["migration_id"]
+    for row in tx.rows(select(MIGRATIONS).filter_by(server_id=server_id)):
         if wanted in (str(row["number"]), row["id"]):
             return row
     raise MissingError(f"Migration {wanted} not found for instance {server_id}")
@@ -175,16 +176,12 @@ def _migration(work: Work, call: Call[Any]) -> Ref:
 
 async def abort_migration(compute: Compute, call: Call[None]) -> None:
     """End a live migration, with the server where it was."""
-    await compute.write(
-        caller_of(call), lambda work: live_migration.cancel(work, _migration(work, call))
-    )
+    await compute.write(caller_of(call), lambda tx: live_migration.cancel(tx, _migration(tx, call)))
 
 
 async def force_migration(compute: Compute, call: Call[Any]) -> None:
     """Pause a server until its live migration has ended."""
-    await compute.write(
-        caller_of(call), lambda work: live_migration.force(work, _migration(work, call))
-    )
+    await compute.write(caller_of(call), lambda tx: live_migration.force(tx, _migration(tx, call)))
 
 
 _ACTIONS, _MIGRATION = f"{SERVER}/os-instance-actions", f"{SERVER}/migrations/{{migration_id}}"

@@ -11,16 +11,17 @@ from typing import Any
 from sqlalchemy import ColumnElement, and_, case, or_, select
 
 from atoll.failures import ForbiddenError, InvalidError
+from atoll.json_types import Json
 from atoll.patterns import Pattern
+from atoll.sql.transaction import Caller
 from atoll.times import format_time_ms
 from atoll.web import Call
 from compute.api.calls import Query, caller_of, changes_ms, flag, number, parse_ms
-from compute.networks import Port
+from compute.clients.networks import Port
+from compute.facade import Compute
 from compute.service import servers, states
-from compute.service.compute import Compute
 from compute.service.servers import SERVERS
 from compute.service.tags import COUNT_MAX, TAGS
-from compute.service.work import Caller, Ref
 
 _SAME = ("key_name", "reservation_id", "task_state", "user_id", "vm_state", "locked_by")
 _EQUAL = {
@@ -82,7 +83,7 @@ _PATTERN_LENGTH_MAX = 512
 _TEXT_SIZE_BYTES_MAX = 4 * 255  # of a name or a description
 
 
-async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list[Ref]:
+async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list[Json]:
     """Return the servers that a query asks for, with these columns or with all."""
     caller, query = caller_of(call), call.request.query_params
     wanted = select(*SERVERS.c[columns]) if columns else select(SERVERS)
@@ -97,7 +98,7 @@ async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list
     patterns = [Pattern(_pattern(query[name])) for name in ("ip", "ip6") if name in query]
     if not patterns:
         return await compute.read(caller, servers.list_servers, page, wanted)
-    found: list[Ref] = []
+    found: list[Json] = []
     page = replace(page, limit=LISTING.limit_max)
     while len(found) < call.page.limit and (
         rows := await compute.read(caller, servers.list_servers, page, wanted)

@@ -9,14 +9,14 @@ from pydantic import TypeAdapter, ValidationError
 
 from atoll.failures import InvalidError, NotFoundError
 from atoll.json_input import check_json
+from atoll.json_types import Json
 from compute.api.servers.bodies import DiskMapping, NewServer
+from compute.clients.volumes import Image, for_guests
+from compute.facade import Compute
 from compute.service import servers
-from compute.service.compute import Compute
-from compute.service.sagas.plugging import disk_of_volume
+from compute.service.sagas.attach import disk_of_volume
 from compute.service.sagas.snapshots import MAPPING
 from compute.service.servers import NewDisk
-from compute.service.work import Ref
-from compute.volumes import Image, for_guests
 
 _GIB = 2**30
 _LAST = 2**31
@@ -28,7 +28,7 @@ class _MappingError(InvalidError):
 
 
 async def find_image(
-    compute: Compute, project_id: str, reference: str, flavor: Ref, *, is_local: bool = False
+    compute: Compute, project_id: str, reference: str, flavor: Json, *, is_local: bool = False
 ) -> Image:
     """Return the image that a request names, if it fits a flavor; a local one fits its disk too."""
     image_id = reference.rpartition("/")[2]
@@ -70,8 +70,8 @@ def _of_image(image: Image) -> list[DiskMapping]:
 
 
 async def plan_disks(
-    compute: Compute, project_id: str, asked: NewServer, flavor: Ref
-) -> tuple[list[NewDisk], Ref]:
+    compute: Compute, project_id: str, asked: NewServer, flavor: Json
+) -> tuple[list[NewDisk], Json]:
     """Return a new server's disks, its root disk first, and the properties of that."""
     image = (
         await find_image(compute, project_id, asked.imageRef, flavor) if asked.imageRef else None
@@ -143,7 +143,7 @@ def _place(one: DiskMapping) -> int:
     return _LAST if one.boot_index is None or one.boot_index < 0 else one.boot_index
 
 
-def _rest_of_flavor(disks: Sequence[NewDisk], flavor: Ref) -> list[NewDisk]:
+def _rest_of_flavor(disks: Sequence[NewDisk], flavor: Json) -> list[NewDisk]:
     """Return the blank disks of a flavor that a request does not lay out itself."""
     given = {disk.role: disk for disk in servers.disks_of_flavor(flavor)}
     for role in (servers.EPHEMERAL, servers.SWAP):
@@ -153,7 +153,7 @@ def _rest_of_flavor(disks: Sequence[NewDisk], flavor: Ref) -> list[NewDisk]:
     return list(given.values())
 
 
-async def _disk(compute: Compute, project_id: str, one: DiskMapping, flavor: Ref) -> NewDisk:
+async def _disk(compute: Compute, project_id: str, one: DiskMapping, flavor: Json) -> NewDisk:
     """Return a disk as a request describes it."""
     kind = one.source_type
     named = "" if kind == "blank" else one.uuid or getattr(one, f"{kind}_id")
@@ -180,7 +180,7 @@ async def _disk(compute: Compute, project_id: str, one: DiskMapping, flavor: Ref
 
 
 async def _local(
-    compute: Compute, project_id: str, one: DiskMapping, named: str, flavor: Ref
+    compute: Compute, project_id: str, one: DiskMapping, named: str, flavor: Json
 ) -> NewDisk:
     """Return a disk that is a part of its server."""
     own = NewDisk(is_hidden=True, dies_with_server=True)

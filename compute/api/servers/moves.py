@@ -11,8 +11,11 @@ from compute.api.bodies import Body, Name, Text, Versions
 from compute.api.calls import action, asked, caller_of, with_owners_quotas
 from compute.api.servers.actions import plain
 from compute.api.servers.bodies import DiskConfig
-from compute.service.compute import Compute
-from compute.service.sagas import evacuating, live_migration, resizing, shelving
+from compute.facade import Compute
+from compute.service.sagas import evacuate as evacuating
+from compute.service.sagas import live_migration
+from compute.service.sagas import resize as resizing
+from compute.service.sagas import shelve as shelving
 
 
 class Resize(Body):

@@ -10,7 +10,7 @@ from pydantic import TypeAdapter, ValidationError
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, enclosed
+from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import AllMetadata, Body, Id, MetadataItem, Tag, Text
 from compute.api.calls import (
     SERVER,
@@ -26,11 +26,11 @@ from compute.api.calls import (
 )
 from compute.api.servers.bodies import GroupName, Tags
 from compute.api.servers.views import addresses
+from compute.clients.networks import Interfaces
 from compute.errors import MissingError
-from compute.networks import Interfaces
+from compute.facade import Compute
 from compute.service import metadata, servers, tags
-from compute.service.compute import Compute
-from compute.service.work import Work
+from compute.service.transaction import Transaction
 
 
 class NetworkOfAddress(Body):
@@ -45,25 +45,25 @@ class HeldAddress(Body):
     address: Text
 
 
-async def get_metadata(compute: Compute, call: Call[None]) -> Json:
+async def get_metadata(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the metadata of a server."""
     return {"metadata": (await server_of(compute, call))["metadata"]}
 
 
-async def set_metadata(compute: Compute, call: Call[AllMetadata]) -> Json:
+async def set_metadata(compute: Compute, call: Call[AllMetadata]) -> ResponseBody:
     """Add to the metadata of a server (POST), or replace it (PUT)."""
     caller, replaces = await with_owners_quotas(compute, call), call.request.method == "PUT"
     what = call.path["server_id"], call.body.metadata
     return {"metadata": await compute.write(caller, metadata.change, *what, replaces=replaces)}
 
 
-async def get_item(compute: Compute, call: Call[None]) -> Json:
+async def get_item(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show an item of the metadata of a server."""
     server, key = await server_of(compute, call), call.path["key"]
     return {"meta": {key: metadata.item(server["metadata"], key)}}
 
 
-async def set_item(compute: Compute, call: Call[MetadataItem]) -> Json:
+async def set_item(compute: Compute, call: Call[MetadataItem]) -> ResponseBody:
     """Set an item of the metadata of a server."""
     caller = await with_owners_quotas(compute, call)
     await compute.write(
@@ -77,15 +77,15 @@ async def delete_item(compute: Compute, call: Call[None]) -> None:
     await compute.write(caller_of(call), metadata.remove, **call.path)
 
 
-def _tags(work: Work, server_id: str, tag: str = "") -> list[str]:
+def _tags(tx: Transaction, server_id: str, tag: str = "") -> list[str]:
     """Return the tags of a server, which has the one that is named."""
-    found = tags.of_servers(work, servers.find(work, server_id)["id"])[server_id]
+    found = tags.of_servers(tx, servers.find(tx, server_id)["id"])[server_id]
     if tag and tag not in found:
         raise MissingError(f"Server {server_id} has no tag '{tag}'")
     return found
 
 
-async def list_tags(compute: Compute, call: Call[None]) -> Json:
+async def list_tags(compute: Compute, call: Call[None]) -> ResponseBody:
     """List the tags of a server."""
     return {"tags": await compute.read(caller_of(call), _tags, **call.path)}
 
@@ -95,7 +95,7 @@ async def check_tag(compute: Compute, call: Call[None]) -> None:
     await compute.read(caller_of(call), _tags, **call.path)
 
 
-async def replace_tags(compute: Compute, call: Call[Any]) -> Json:
+async def replace_tags(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Replace the tags of a server."""
     server = await server_of(compute, call)
     await compute.write(caller_of(call), tags.replace, server["id"], asked(call))
@@ -110,12 +110,12 @@ async def add_tag(compute: Compute, call: Call[None]) -> Response:
     except ValidationError as error:
         raise InvalidError("A tag has up to 60 printable characters, and no ',' or '/'.") from error
 
-    def work(transaction: Work) -> bool:
+    def run(transaction: Transaction) -> bool:
         before = _tags(transaction, server_id)
         tags.replace(transaction, server_id, [*before, tag])
         return tag in before
 
-    status = 204 if await compute.write(caller_of(call), work) else 201
+    status = 204 if await compute.write(caller_of(call), run) else 201
     return answer(
         None, status, location=call.url(f"{VERSION}/servers/{server_id}/tags/{quote(tag)}")
     )
@@ -124,14 +124,14 @@ async def add_tag(compute: Compute, call: Call[None]) -> Response:
 async def delete_tags(compute: Compute, call: Call[None]) -> None:
     """Take a tag from a server, or all."""
 
-    def work(transaction: Work) -> None:
+    def run(transaction: Transaction) -> None:
         kept = [one for one in _tags(transaction, **call.path) if one != call.path.get("tag", one)]
         tags.replace(transaction, call.path["server_id"], kept)
 
-    await compute.write(caller_of(call), work)
+    await compute.write(caller_of(call), run)
 
 
-async def list_addresses(compute: Compute, call: Call[None]) -> Json:
+async def list_addresses(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the addresses of a server, in all networks or in one."""
     server_id, label = (await server_of(compute, call))["id"], call.path.get("network_label")
     found = addresses((await compute.ports([server_id])).get(server_id, ()), is_plain=True)

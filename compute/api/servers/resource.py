@@ -7,7 +7,8 @@ from typing import Any
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, Limits, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, Limits, ResponseBody, enclosed
 from compute.api.calls import (
     SERVER,
     action,
@@ -25,25 +26,27 @@ from compute.api.calls import (
 from compute.api.servers.bodies import NewServerBody, Rebuild, ServerChanges
 from compute.api.servers.listing import LISTING, find_servers
 from compute.api.servers.mappings import find_image, with_bytes
-from compute.api.servers.planning import key_columns, plan
+from compute.api.servers.plan import key_columns, plan
 from compute.api.servers.views import ATTRIBUTE, show, show_one, summary
+from compute.facade import Compute
 from compute.service import servers
-from compute.service.compute import Compute
-from compute.service.sagas import building, rebuilding, removing
-from compute.service.work import Ref, Work
+from compute.service.sagas import create
+from compute.service.sagas import delete as removing
+from compute.service.sagas import rebuild as rebuilding
+from compute.service.transaction import Transaction
 
 _LARGE = Limits(body_size_bytes_max=256 * 1024)
 """Room for user data, files and metadata, each at its own limit."""
 
 
-async def list_servers(compute: Compute, call: Call[None]) -> Json:
+async def list_servers(compute: Compute, call: Call[None]) -> ResponseBody:
     """List servers."""
     rows = await find_servers(compute, call, "id", "name")
     root = call.url("")
     return {"servers": [summary(root, row) for row in rows], **next_links(call, "servers", rows)}
 
 
-async def list_details(compute: Compute, call: Call[None]) -> Json:
+async def list_details(compute: Compute, call: Call[None]) -> ResponseBody:
     """List servers in full."""
     rows = await find_servers(compute, call)
     return {"servers": await show(compute, call, rows), **next_links(call, "servers", rows)}
@@ -59,7 +62,7 @@ def _check_hostname(call: Call[Any], told: ServerChanges) -> None:
         raise InvalidError("Invalid input for hostname: it may have dots from 2.94 on.")
 
 
-async def create_server(compute: Compute, call: Call[NewServerBody]) -> Json | Response:
+async def create_server(compute: Compute, call: Call[NewServerBody]) -> ResponseBody | Response:
     """Create a server, or several."""
     call.own_project()
     caller, told = await with_quotas(compute, caller_of(call)), call.body.server
@@ -70,7 +73,7 @@ async def create_server(compute: Compute, call: Call[NewServerBody]) -> Json | R
     _check_hostname(call, told)
     told.adminPass = password_of(call, told.adminPass)
     new = await plan(compute, caller, call.body, call.require)
-    first, *_ = await compute.write(caller, building.create, new)
+    first, *_ = await compute.write(caller, create.create, new)
     if told.return_reservation_id:
         return {
             "reservation_id": (await compute.read(caller, servers.find, first))["reservation_id"]
@@ -87,24 +90,24 @@ async def create_server(compute: Compute, call: Call[NewServerBody]) -> Json | R
     return answer({"server": shown}, 202, location=where[0]["href"])
 
 
-async def get_server(compute: Compute, call: Call[None]) -> Json:
+async def get_server(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show a server."""
     return {"server": await show_one(compute, call, await server_of(compute, call))}
 
 
-async def update_server(compute: Compute, call: Call[Any]) -> Json:
+async def update_server(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Change a server's names, its description, or what is said of its addresses."""
     _check_hostname(call, asked(call))
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         server = servers.find(transaction, call.path["server_id"])
         servers.change(transaction, server["id"], **asked(call).columns())
         return servers.find(transaction, server["id"])
 
-    return {"server": await show_one(compute, call, await compute.write(caller_of(call), work))}
+    return {"server": await show_one(compute, call, await compute.write(caller_of(call), run))}
 
 
-async def rebuild(compute: Compute, call: Call[Any]) -> Json:
+async def rebuild(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Give a server an image anew. Its addresses and its other volumes stay."""
     told: Rebuild = asked(call)
     caller, server_id = await with_owners_quotas(compute, call), call.path["server_id"]
@@ -120,7 +123,7 @@ async def rebuild(compute: Compute, call: Call[Any]) -> Json:
         raise InvalidError("Unable to rebuild with a different image for a volume-backed server.")
     password = password_of(call, told.adminPass)
 
-    def work(transaction: Work) -> Ref:
+    def run(transaction: Transaction) -> Json:
         columns = told.columns() | {
             "admin_password": password if server["has_config_drive"] else ""
         }
@@ -130,7 +133,7 @@ async def rebuild(compute: Compute, call: Call[Any]) -> Json:
         rebuilding.rebuild(transaction, server_id, image, columns, **keeps)
         return servers.find(transaction, server_id)
 
-    row = await compute.write(caller, work)
+    row = await compute.write(caller, run)
     shown = await show_one(compute, call, row)
     shown.pop(f"{ATTRIBUTE}user_data", None)
     shown |= since(call, 54, key_name=row["key_name"] or None)
@@ -138,7 +141,7 @@ async def rebuild(compute: Compute, call: Call[Any]) -> Json:
     return {"server": {**shown, "adminPass": password}}
 
 
-async def origin_of(compute: Compute, server: Ref, root: Ref) -> str:
+async def origin_of(compute: Compute, server: Json, root: Json) -> str:
     """Return the id of the image that a server's root disk was made of, if any."""
     if root["is_hidden"]:
         return str(server["image_id"])

@@ -8,19 +8,20 @@ from typing import Any
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from atoll.web import Call
 from compute.api.calls import caller_of, flag, links_below, since
-from compute.networks import Port
+from compute.clients.networks import Port
+from compute.facade import Compute
 from compute.service import servers, states, tags
-from compute.service.compute import Compute
-from compute.service.fleet import hosts
-from compute.service.work import Ref, Work
+from compute.service.hosts import hosts
+from compute.service.transaction import Transaction
 
 _PROGRESS = frozenset(("ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", "MIGRATING"))
 ATTRIBUTE = "OS-EXT-SRV-ATTR:"
 
 
-def summary(root: str, row: Ref) -> Ref:
+def summary(root: str, row: Json) -> Json:
     """Return a server in short, given the URL of the service."""
     return {
         "id": row["id"],
@@ -29,13 +30,13 @@ def summary(root: str, row: Ref) -> Ref:
     }
 
 
-async def show_one(compute: Compute, call: Call[Any], row: Ref) -> Ref:
+async def show_one(compute: Compute, call: Call[Any], row: Json) -> Json:
     """Return a server in full, as it is shown, changed or rebuilt."""
     (shown,) = await show(compute, call, [row])
     return shown | since(call, 71, server_groups=[row["group_id"]] if row["group_id"] else [])
 
 
-async def show(compute: Compute, call: Call[Any], rows: Sequence[Ref]) -> list[Ref]:
+async def show(compute: Compute, call: Call[Any], rows: Sequence[Json]) -> list[Json]:
     """Return servers in full, with what networks know of them."""
     caller, ids = caller_of(call), [row["id"] for row in rows]
     is_extended = call.request.method in ("GET", "HEAD") or call.version.minor >= 75
@@ -54,23 +55,23 @@ async def show(compute: Compute, call: Call[Any], rows: Sequence[Ref]) -> list[R
     return found
 
 
-def _with_parts(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def _with_parts(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return servers with their tags, their volumes, and how their hosts are."""
-    labels = tags.of_servers(work, *(row["id"] for row in rows))
+    labels = tags.of_servers(tx, *(row["id"] for row in rows))
     whole = {row["id"]: {**row, "tags": labels[row["id"]], "volumes": []} for row in rows}
     disks = servers.DISKS
     visible = select(disks).where(disks.c.server_id.in_(whole), ~disks.c.is_hidden)
-    for disk in work.rows(visible.order_by(disks.c.number)):
+    for disk in tx.rows(visible.order_by(disks.c.number)):
         whole[disk["server_id"]]["volumes"].append(disk)
-    if work.caller.is_admin:
-        used = hosts.list_hosts(work, hosts.HOSTS.c.name.in_({row["host"] for row in rows}))
+    if tx.caller.is_admin:
+        used = hosts.list_hosts(tx, hosts.HOSTS.c.name.in_({row["host"] for row in rows}))
         statuses = {host["name"]: _host_status(host) for host in used}
         for row in whole.values():
             row["host_status"] = statuses.get(row["host"], "")
     return list(whole.values())
 
 
-def _host_status(host: Ref) -> str:
+def _host_status(host: Json) -> str:
     if not host["is_enabled"]:
         return "MAINTENANCE"
     if host["is_forced_down"]:
@@ -78,7 +79,7 @@ def _host_status(host: Ref) -> str:
     return "UP" if host["is_up"] else "UNKNOWN"
 
 
-def _basics(call: Call[Any], root: str, row: Ref, ports: Sequence[Port]) -> Ref:
+def _basics(call: Call[Any], root: str, row: Json, ports: Sequence[Port]) -> Json:
     status = states.status_of(row["vm_state"], row["task_state"])
     is_plain = call.request.method in ("PUT", "POST") and call.version.minor < 75
     shown = {
@@ -110,7 +111,7 @@ def _basics(call: Call[Any], root: str, row: Ref, ports: Sequence[Port]) -> Ref:
     return shown
 
 
-def _first_boot_fault(row: Ref) -> Ref | None:
+def _first_boot_fault(row: Json) -> Json | None:
     boot = row["first_boot"]
     if boot.get("state") != "failed":
         return None
@@ -120,7 +121,7 @@ def _first_boot_fault(row: Ref) -> Ref | None:
     return {"code": 400, "message": message, "created": row["launched_at"] or row["created_at"]}
 
 
-def _extensions(call: Call[Any], row: Ref, ports: Sequence[Port]) -> Ref:
+def _extensions(call: Call[Any], row: Json, ports: Sequence[Port]) -> Json:
     shown = {
         "OS-EXT-AZ:availability_zone": row["zone"],
         "config_drive": "True" if row["has_config_drive"] else "",
@@ -145,7 +146,7 @@ def _extensions(call: Call[Any], row: Ref, ports: Sequence[Port]) -> Ref:
     return shown
 
 
-def _for_admins(call: Call[Any], row: Ref) -> Ref:
+def _for_admins(call: Call[Any], row: Json) -> Json:
     host = row["host"] or None
     told = {"host": host, "hypervisor_hostname": host, "instance_name": row["id"]} | since(
         call,
@@ -162,11 +163,11 @@ def _for_admins(call: Call[Any], row: Ref) -> Ref:
     return named | since(call, 16, host_status=row["host_status"])
 
 
-def _bookmark(root: str, kind: str, id_: str) -> Ref:
+def _bookmark(root: str, kind: str, id_: str) -> Json:
     return {"id": id_, "links": links_below(root, f"{kind}/{id_}")[1:]}
 
 
-def _flavor(call: Call[Any], root: str, flavor: Ref) -> Ref:
+def _flavor(call: Call[Any], root: str, flavor: Json) -> Json:
     if call.version.minor < 47:
         return _bookmark(root, "flavors", flavor["id"])
     return {
@@ -180,12 +181,12 @@ def _flavor(call: Call[Any], root: str, flavor: Ref) -> Ref:
     }
 
 
-def addresses(ports: Sequence[Port], *, is_plain: bool) -> Mapping[str, list[Ref]]:
+def addresses(ports: Sequence[Port], *, is_plain: bool) -> Mapping[str, list[Json]]:
     """Return the addresses of a server, by the name of the network."""
-    found: dict[str, list[Ref]] = {}
+    found: dict[str, list[Json]] = {}
     for port in ports:
         for address in port.addresses:
-            shown: Ref = {"version": 6 if ":" in address.ip else 4, "addr": address.ip}
+            shown: Json = {"version": 6 if ":" in address.ip else 4, "addr": address.ip}
             if not is_plain:
                 shown["OS-EXT-IPS:type"] = "floating" if address.is_floating else "fixed"
                 shown["OS-EXT-IPS-MAC:mac_addr"] = port.mac

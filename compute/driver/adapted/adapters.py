@@ -23,8 +23,8 @@ from compute.driver.interface import Tap
 from compute.driver.qemu.devices import device_name, disk_node, explain, socket_of
 from compute.driver.qemu.folder import open_folders
 from compute.driver.qemu.process import KILL_DEADLINE_S, run
-from compute.lack import PROGRAM
-from compute.wanted import Disk
+from compute.preflight import PROGRAM
+from compute.protocol.desired_state import Disk
 
 DISK, PORT = "-flat.vmdk", ".port"
 RECONNECT_S = 86_400

@@ -14,10 +14,10 @@ from atoll.errors import OperatorError
 from atoll.world import DiskError, Stream, World
 from compute.driver.adapted.adapters import Adapters
 from compute.driver.adapted.hypervisor import Hypervisor
+from compute.driver.base import Stationary
 from compute.driver.interface import Console, Diagnostics, DriverError, Found, Host, Phase, Tap
 from compute.driver.qemu.folder import DRIVE, GuestFolder, Spec
-from compute.driver.stationary import Stationary
-from compute.wanted import Disk, Guest
+from compute.protocol.desired_state import Disk, Guest
 
 CALL_DEADLINE_S, LOOK_DEADLINE_S = 120.0, 10.0
 LOOK_INTERVAL_S = 2.0

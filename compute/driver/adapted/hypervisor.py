@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from compute.driver.interface import Host, Phase
-from compute.wanted import Disk, Guest
+from compute.protocol.desired_state import Disk, Guest
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -15,8 +15,6 @@ class Bridged:
     """A port as a Linux bridge of its own, whose frames pass the port's rules.
 
     Attributes:
-        id: of the port.
-        mac: of the guest.
         bridge: its name.
         link: what the guest's interface in it must be called, or begin with.
     """

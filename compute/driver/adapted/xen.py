@@ -18,8 +18,8 @@ from compute.driver.adapted.driver import AdaptedDriver, adapt
 from compute.driver.adapted.hypervisor import Bridged
 from compute.driver.interface import Host, Phase
 from compute.driver.libvirt.domain import find
+from compute.protocol.desired_state import Disk, Guest
 from compute.settings import ComputeSettings
-from compute.wanted import Disk, Guest
 
 _LETTERS = ascii_lowercase.replace("d", "")  # the config drive is hdd, which Xen counts as xvdd
 _PHASES = {libvirt.VIR_DOMAIN_PAUSED: Phase.PAUSED, libvirt.VIR_DOMAIN_CRASHED: Phase.BROKEN}

@@ -9,7 +9,7 @@ from xml.sax.saxutils import escape, quoteattr
 
 from compute.driver.qemu.devices import export_of, socket_of
 from compute.driver.qemu.folder import DRIVE, Spec
-from compute.wanted import Disk
+from compute.protocol.desired_state import Disk
 
 TARGETS = tuple(f"vd{letter}" for letter in ascii_lowercase)
 ALIAS = "ua-"

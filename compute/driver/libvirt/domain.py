@@ -21,7 +21,7 @@ from compute.driver.libvirt.description import ALIAS, TARGETS, disk_xml, targets
 from compute.driver.qemu.devices import device_id, device_name, port_device
 from compute.driver.qemu.folder import Spec
 from compute.driver.qemu.machine import PHASES
-from compute.wanted import Disk
+from compute.protocol.desired_state import Disk
 
 _SLOTS = frozenset(range(32))
 _READS_TO_RECONNECT = 4
@@ -79,7 +79,7 @@ def plug_disk(domain: Any, disk: Disk) -> None:
 
 
 def grow_disk(domain: Any, disk: Disk) -> None:
-    """Tell a guest that a disk grew; see `compute.driver.qemu.growing.grow_disk`."""
+    """Tell a guest that a disk grew; see `compute.driver.qemu.hotplug.grow_disk`."""
     read = f'qemu-io -d {ALIAS}{disk.id}/virtio-backend "read -q 0 512"'
     for _ in range(_READS_TO_RECONNECT):
         ask(domain, "human-monitor-command", (), **{"command-line": read})

@@ -14,6 +14,7 @@ from pydantic import ValidationError
 from atoll.errors import OperatorError
 from atoll.qmp import RefusedError
 from atoll.world import DiskError, Stream, World
+from compute.driver.base import Stationary
 from compute.driver.interface import (
     NO_AGENT,
     Console,
@@ -37,11 +38,10 @@ from compute.driver.qemu.folder import DRIVE, GuestFolder, Spec
 from compute.driver.qemu.machine import LOOK_DEADLINE_S
 from compute.driver.qemu.program import Program, examine
 from compute.driver.qemu.users import GuestUsers
-from compute.driver.stationary import Stationary
+from compute.driver.streams import SocketEnd
 from compute.driver.this_host import this_host
+from compute.protocol.desired_state import Disk, Guest
 from compute.settings import ComputeSettings
-from compute.streams import SocketEnd
-from compute.wanted import Disk, Guest
 
 URI = "qemu:///system"
 CALL_DEADLINE_S = 60.0

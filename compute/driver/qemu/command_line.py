@@ -19,7 +19,7 @@ from compute.driver.qemu.devices import (
 )
 from compute.driver.qemu.folder import CONSOLE_SIZE_BYTES_MAX, DRIVE, Spec
 from compute.driver.qemu.users import GuestUsers
-from compute.lack import PROGRAM
+from compute.preflight import PROGRAM
 
 LAUNCH = 'echo $$ >pid; echo 500 >/proc/self/oom_score_adj; cd /; exec "$@"'
 """Run in the guest's folder. If memory runs out, a guest ends before what looks after it."""
@@ -41,7 +41,6 @@ def command_line(
         spec: what is started.
         users: of whom the guest runs as one.
         fds: descriptors that it inherits, by their names in its folder; "state" brings its memory.
-        taps: of its ports.
     """
     return [
         *("setsid", "--fork", "sh", "-c", LAUNCH, "sh"),

@@ -11,7 +11,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 from uuid import UUID
 
 from compute.driver.interface import Tap
-from compute.wanted import Disk
+from compute.protocol.desired_state import Disk
 from storage.volume.nbd.grants import public_name
 
 RECONNECT_S = 5

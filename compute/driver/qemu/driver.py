@@ -27,7 +27,7 @@ from compute.driver.interface import (
     Tap,
     room_to_grow,
 )
-from compute.driver.qemu import growing, transfer
+from compute.driver.qemu import hotplug, transfer
 from compute.driver.qemu.cgroups import OVERHEAD_MIB_MAX, Cgroup, delegated
 from compute.driver.qemu.command_line import command_line
 from compute.driver.qemu.devices import MIB, socket_of
@@ -47,10 +47,10 @@ from compute.driver.qemu.process import LOOK_S, UnkillableError, ended, kill, la
 from compute.driver.qemu.program import Program, examine
 from compute.driver.qemu.saved import SavedState
 from compute.driver.qemu.users import GuestUsers
+from compute.driver.streams import Buffered, SocketEnd, pour
 from compute.driver.this_host import this_host
+from compute.protocol.desired_state import Disk, Guest
 from compute.settings import ComputeSettings
-from compute.streams import Buffered, SocketEnd, pour
-from compute.wanted import Disk, Guest
 
 START_DEADLINE_S = 30.0
 DISK_RESERVED_MIB = 1024
@@ -243,12 +243,12 @@ class QemuDriver:
         with _blaming(guest_id):
             machine = await self._reach(guest_id)
             self._confine(guest_id, vcpus, memory_mib)
-            await growing.grow(machine.monitor, machine.spec, vcpus, memory_mib)
+            await hotplug.grow(machine.monitor, machine.spec, vcpus, memory_mib)
 
     async def grow_disk(self, guest_id: str, disk: Disk) -> None:
         """Tell a guest the new size of a disk."""
         with _blaming(guest_id):
-            await growing.grow_disk((await self._reach(guest_id)).monitor, disk)
+            await hotplug.grow_disk((await self._reach(guest_id)).monitor, disk)
 
     async def send(self, guest_id: str, stream: Buffered) -> None:
         """Send a guest to another process."""

@@ -33,8 +33,8 @@ from atoll.world import read_file
 from compute.driver.interface import Found, Phase
 from compute.driver.qemu.devices import explain
 from compute.driver.qemu.grants import GuestGrants
-from compute.streams import FRAME_SIZE_BYTES_MAX
-from compute.wanted import CloudId, Guest
+from compute.driver.streams import FRAME_SIZE_BYTES_MAX
+from compute.protocol.desired_state import CloudId, Guest
 
 SOCKETS = ("qmp", "qmp2", "serial", "agent")
 DRIVE, SAVED = "drive.iso", "saved"

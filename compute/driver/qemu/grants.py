@@ -16,7 +16,7 @@ from pydantic import TypeAdapter
 from atoll.world import Disk as FileSystem
 from atoll.world import read_file
 from compute.driver.qemu.devices import export_of, socket_of
-from compute.wanted import Disk
+from compute.protocol.desired_state import Disk
 from storage.volume.nbd.grants import Grants
 
 _RECORD_SIZE_BYTES_MAX = 256 * 1024

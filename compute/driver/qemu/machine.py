@@ -22,8 +22,8 @@ from compute.driver.qemu.devices import (
     port_device,
 )
 from compute.driver.qemu.folder import Spec
-from compute.driver.qemu.growing import measure
-from compute.wanted import Disk
+from compute.driver.qemu.hotplug import measure
+from compute.protocol.desired_state import Disk
 
 LOOK_DEADLINE_S = 3.0
 QUIT_DEADLINE_S = 3.0

@@ -15,7 +15,7 @@ from atoll.log import get_logger
 from atoll.qmp import Codec, Greeting, Response
 from compute.driver.qemu.folder import Accelerator
 from compute.driver.qemu.users import KVM, GuestUsers
-from compute.lack import PROGRAM
+from compute.preflight import PROGRAM
 from compute.settings import ComputeSettings
 
 DEADLINE_S = 30.0

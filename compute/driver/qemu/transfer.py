@@ -13,10 +13,10 @@ import trio
 from atoll.qmp import COMMAND_DEADLINE_S, LostError, Monitor, RefusedError
 from compute.driver.qemu.devices import device_id, slot_key
 from compute.driver.qemu.folder import Spec
-from compute.driver.qemu.growing import measure
+from compute.driver.qemu.hotplug import measure
 from compute.driver.qemu.process import LOOK_S
-from compute.streams import Buffered, SocketEnd, pour
-from compute.wanted import Guest
+from compute.driver.streams import Buffered, SocketEnd, pour
+from compute.protocol.desired_state import Guest
 
 SILENCE_S_MAX = 60.0
 _PARAMETERS = {"downtime-limit": 200, "max-bandwidth": 2**34}  # in ms, and in bytes a second

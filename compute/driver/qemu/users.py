@@ -31,7 +31,6 @@ class GuestUsers:
     Attributes:
         first_user: id of the first.
         first_group: id of its group.
-        count: of them.
         is_root: whether we may become whoever we like.
         kvm_group: that they belong to besides, if any.
     """

@@ -4,33 +4,35 @@ from __future__ import annotations
 
 from sqlalchemy import Table
 
+from atoll.json_types import Json
 from atoll.saga import Facts
-from compute.networks import Asked, Owner
+from atoll.sql.transaction import SYSTEM
+from compute.clients.networks import Asked, Owner
+from compute.clients.volumes import Attachment, Source
 from compute.service import servers
-from compute.service.fleet import hosts
+from compute.service.hosts import hosts
 from compute.service.sagas import guests
-from compute.service.sagas.running import Job
+from compute.service.sagas.base import Job
 from compute.service.servers import DISKS, INTERFACES, OPEN, PLANNED
-from compute.service.work import ITSELF, Ref, Work
-from compute.volumes import Attachment, Source
+from compute.service.transaction import Transaction
 
 
-async def disks(job: Job) -> list[Ref]:
+async def disks(job: Job) -> list[Json]:
     """Return the disks of a server, the one that it boots from first."""
-    return await job.compute.read(ITSELF, servers.disks_of, job.id)
+    return await job.compute.read(SYSTEM, servers.disks_of, job.id)
 
 
-async def interfaces(job: Job) -> list[Ref]:
+async def interfaces(job: Job) -> list[Json]:
     """Return the interfaces of a server."""
-    return await job.compute.read(ITSELF, servers.interfaces_of, job.id)
+    return await job.compute.read(SYSTEM, servers.interfaces_of, job.id)
 
 
-async def change(job: Job, table: Table, row: Ref, /, **values: object) -> None:
+async def change(job: Job, table: Table, row: Json, /, **values: object) -> None:
     """Change columns of a disk or an interface."""
-    await job.compute.write(ITSELF, Work.update, table, table.c.id == row["id"], **values)
+    await job.compute.write(SYSTEM, Transaction.update, table, table.c.id == row["id"], **values)
 
 
-async def open_port(job: Job, row: Ref) -> None:
+async def open_port(job: Job, row: Json) -> None:
     """Have the port of an interface, bound to its server's host."""
     server = job.server
     owner = Owner(
@@ -49,10 +51,10 @@ async def open_port(job: Job, row: Ref) -> None:
     await change(job, INTERFACES, row, state=OPEN)
 
 
-async def close_port(job: Job, row: Ref) -> None:
+async def close_port(job: Job, row: Json) -> None:
     """Have an interface no longer. Its port goes, or is free if it is its user's."""
     await job.compute.neighbours.networks.unplug(row["id"], is_ours=row["dies_with_server"])
-    await job.compute.write(ITSELF, Work.delete, INTERFACES, INTERFACES.c.id == row["id"])
+    await job.compute.write(SYSTEM, Transaction.delete, INTERFACES, INTERFACES.c.id == row["id"])
 
 
 async def close_ports(job: Job, _facts: Facts) -> None:
@@ -61,13 +63,13 @@ async def close_ports(job: Job, _facts: Facts) -> None:
         await close_port(job, row)
 
 
-def attachment(row: Ref) -> Attachment:
+def attachment(row: Json) -> Attachment:
     """Return where a disk is served."""
     same = {name: row[name] for name in ("volume_id", "server_id", "host", "device")}
     return Attachment(id=row["attachment_id"], **same)
 
 
-async def open_disk(job: Job, row: Ref) -> None:
+async def open_disk(job: Job, row: Json) -> None:
     """Have the volume of a disk that a server is to have, served to the server's host."""
     volumes, volume_id = job.compute.neighbours.volumes, row["volume_id"]
     host = job.server["host"] or (await disks(job))[0]["host"]  # a shelved one: its last
@@ -89,14 +91,14 @@ async def open_disks(job: Job, _facts: Facts) -> None:
         await job.compute.neighbours.volumes.complete(row["attachment_id"])
 
 
-async def close_disk(job: Job, row: Ref, *, deletes: bool = False) -> None:
+async def close_disk(job: Job, row: Json, *, deletes: bool = False) -> None:
     """Have a disk no longer, which no guest has any more; and perhaps not its volume."""
     volumes = job.compute.neighbours.volumes
     await drop_spare(job, row)
     await volumes.detach(row["attachment_id"])
     if deletes:
         await volumes.delete(row["volume_id"])
-    await job.compute.write(ITSELF, Work.delete, DISKS, DISKS.c.id == row["id"])
+    await job.compute.write(SYSTEM, Transaction.delete, DISKS, DISKS.c.id == row["id"])
 
 
 async def drop_disks(job: Job, *roles: str) -> None:
@@ -106,7 +108,7 @@ async def drop_disks(job: Job, *roles: str) -> None:
             await close_disk(job, row, deletes=True)
 
 
-async def grow(job: Job, row: Ref, size_gib: int) -> None:
+async def grow(job: Job, row: Json, size_gib: int) -> None:
     """Have a hidden disk at least so large."""
     if row["is_hidden"] and row["size_gib"] < size_gib:
         await job.compute.neighbours.volumes.extend(row["volume_id"], size_gib)
@@ -116,11 +118,11 @@ async def grow(job: Job, row: Ref, size_gib: int) -> None:
 async def fit_flavor(job: Job, facts: Facts) -> None:
     """Have the disks that the `flavor` of the facts comes with. None shrinks, and none goes."""
 
-    def add_missing(work: Work, _server: Ref) -> None:
-        roles = {row["role"] for row in servers.disks_of(work, job.id)}
+    def add_missing(tx: Transaction, _server: Json) -> None:
+        roles = {row["role"] for row in servers.disks_of(tx, job.id)}
         for disk in wanted:
             if disk.role not in roles:
-                servers.add_disk(work, job.id, servers.free_number(work, DISKS, job.id), disk)
+                servers.add_disk(tx, job.id, servers.free_number(tx, DISKS, job.id), disk)
 
     wanted = servers.disks_of_flavor(facts["flavor"])
     await job.write(add_missing)
@@ -132,17 +134,21 @@ async def fit_flavor(job: Job, facts: Facts) -> None:
         await grow(job, first, disk.size_gib - sum(row["size_gib"] for row in more))
 
 
-async def note_spare(job: Job, row: Ref, host: str) -> Ref:
+async def note_spare(job: Job, row: Json, host: str) -> Json:
     """Return the second attachment that a disk is to have. Its id is kept before it is used."""
     if row["spare"].get("host") == host:
         return dict(row["spare"])
     await drop_spare(job, row)
-    spare = {"attachment_id": await job.compute.read(ITSELF, Work.new_id), "host": host, "uri": ""}
+    spare = {
+        "attachment_id": await job.compute.read(SYSTEM, Transaction.new_id),
+        "host": host,
+        "uri": "",
+    }
     await change(job, DISKS, row, spare=spare)
     return spare
 
 
-async def drop_spare(job: Job, row: Ref) -> None:
+async def drop_spare(job: Job, row: Json) -> None:
     """End the second attachment of a disk, if it has one."""
     if row["spare"]:
         await job.compute.neighbours.volumes.detach(row["spare"]["attachment_id"])
@@ -158,8 +164,8 @@ async def move(job: Job, host: str, *left: str) -> None:
     4. Packets go there, and no longer to the hosts that it has `left`.
     """
 
-    def arrive(work: Work, _server: Ref) -> None:
-        servers.change(work, job.id, host=host, zone=hosts.get(work, host)["zone"])
+    def arrive(tx: Transaction, _server: Json) -> None:
+        servers.change(tx, job.id, host=host, zone=hosts.get(tx, host)["zone"])
 
     volumes, networks = job.compute.neighbours.volumes, job.compute.neighbours.networks
     await guests.end(job, {})

@@ -5,56 +5,58 @@ from __future__ import annotations
 from dataclasses import replace
 
 from atoll.failures import ConflictError, InvalidError, UnavailableError
+from atoll.json_types import Json
 from atoll.saga import Facts, Step
+from atoll.sql.transaction import SYSTEM
 from compute.service import actions, migrations, servers, states
-from compute.service.fleet import hosts, placing
+from compute.service.hosts import allocations, hosts
 from compute.service.sagas import devices, guests
-from compute.service.sagas.running import Job, ServerSaga
-from compute.service.work import ITSELF, Ref, Work
+from compute.service.sagas.base import Job, ServerSaga
+from compute.service.transaction import Transaction
 
 DEADLINE_S = 3600.0
 
 
-def migrate(work: Work, server_id: str, host: str = "") -> None:
+def migrate(tx: Transaction, server_id: str, host: str = "") -> None:
     """Begin to move a running server to another host."""
-    server = servers.find_ready(work, server_id, "os-migrateLive", states.ACTIVE, states.PAUSED)
-    source = hosts.get(work, server["host"])
+    server = servers.find_ready(tx, server_id, "os-migrateLive", states.ACTIVE, states.PAUSED)
+    source = hosts.get(tx, server["host"])
     if not source["is_up"]:
         raise InvalidError(f"Compute service of {source['name']} is unavailable at this time.")
     if host == source["name"]:
         raise InvalidError(f"Unable to migrate instance ({server_id}) to current host ({host}).")
-    if not (kind := placing.live_kind(source)):
+    if not (kind := allocations.live_kind(source)):
         raise InvalidError(f"The hypervisor of {source['name']} has no live migration.")
     request = replace(
-        placing.request_of(work, server), host=host, leaves=source["name"], live_kind=kind
+        allocations.request_of(tx, server), host=host, leaves=source["name"], live_kind=kind
     )
-    host = placing.place(work, server_id, request)
-    migrations.create(work, server, migrations.LIVE, host)
-    MIGRATE.begin(work, server, source=source["name"], destination=host)
+    host = allocations.place(tx, server_id, request)
+    migrations.create(tx, server, migrations.LIVE, host)
+    MIGRATE.begin(tx, server, source=source["name"], destination=host)
 
 
-def cancel(work: Work, migration: Ref) -> None:
+def cancel(tx: Transaction, migration: Json) -> None:
     """End a live migration, with the server where it was."""
-    server = _under_way(work, migration, "abort", migrations.PREPARING, migrations.RUNNING)
-    actions.note_done(work, server, "live_migration_cancel")
-    migrations.abort(work, server["id"], "The live migration was cancelled.", migrations.CANCELLED)
+    server = _under_way(tx, migration, "abort", migrations.PREPARING, migrations.RUNNING)
+    actions.note_done(tx, server, "live_migration_cancel")
+    migrations.abort(tx, server["id"], "The live migration was cancelled.", migrations.CANCELLED)
 
 
-def force(work: Work, migration: Ref) -> None:
+def force(tx: Transaction, migration: Json) -> None:
     """Pause a server, so that its live migration ends."""
-    server = _under_way(work, migration, "force complete", migrations.RUNNING)
-    actions.note_done(work, server, "live_migration_force_complete")
-    migrations.change(work, server["id"], is_forced=True)
-    servers.tell_host(work, server)
+    server = _under_way(tx, migration, "force complete", migrations.RUNNING)
+    actions.note_done(tx, server, "live_migration_force_complete")
+    migrations.change(tx, server["id"], is_forced=True)
+    servers.tell_host(tx, server)
 
 
-def _under_way(work: Work, migration: Ref, verb: str, *statuses: str) -> Ref:
+def _under_way(tx: Transaction, migration: Json, verb: str, *statuses: str) -> Json:
     if migration["status"] not in statuses:
         raise InvalidError(
             f"Migration {migration['number']} state of instance {migration['server_id']} is "
             f"{migration['status']}. Cannot {verb} while the migration is in this state."
         )
-    return servers.find(work, migration["server_id"])
+    return servers.find(tx, migration["server_id"])
 
 
 async def _prepare(job: Job, facts: Facts) -> None:
@@ -73,24 +75,24 @@ async def _transfer(job: Job, facts: Facts) -> None:
     """Have the hosts send the guest, until that is decided."""
     began_ms, destination = job.compute.now_ms(), facts["destination"]
 
-    def begin(work: Work, server: Ref) -> None:
-        if migrations.last(work, job.id)["status"] == migrations.PREPARING:
-            migrations.change(work, job.id, status=migrations.RUNNING)
-            hosts.unbury(work, destination, job.id)
-            servers.tell_host(work, server)
-            work.hosts.add(destination)
+    def begin(tx: Transaction, server: Json) -> None:
+        if migrations.last(tx, job.id)["status"] == migrations.PREPARING:
+            migrations.change(tx, job.id, status=migrations.RUNNING)
+            hosts.unbury(tx, destination, job.id)
+            servers.tell_host(tx, server)
+            tx.hosts.add(destination)
 
-    def is_decided(work: Work, _server: Ref) -> bool:
-        if work.now_ms - began_ms > guests.PATIENCE_MS and not hosts.is_heard(work, destination):
+    def is_decided(tx: Transaction, _server: Json) -> bool:
+        if tx.now_ms - began_ms > guests.PATIENCE_MS and not hosts.is_heard(tx, destination):
             raise UnavailableError("The live migration failed: the new host does not answer.")
-        return bool(migrations.last(work, job.id)["status"] != migrations.RUNNING)
+        return bool(migrations.last(tx, job.id)["status"] != migrations.RUNNING)
 
     await job.write(begin)
     try:
         await guests.wait(job, is_decided, "The live migration failed", DEADLINE_S)
     except UnavailableError as error:
-        await job.compute.write(ITSELF, migrations.abort, job.id, str(error))
-    decided = await job.compute.read(ITSELF, migrations.last, job.id)
+        await job.compute.write(SYSTEM, migrations.abort, job.id, str(error))
+    decided = await job.compute.read(SYSTEM, migrations.last, job.id)
     if decided["status"] != migrations.COMMITTED:
         raise ConflictError(decided["message"])
     ports = await job.compute.interfaces(job.id)
@@ -98,7 +100,7 @@ async def _transfer(job: Job, facts: Facts) -> None:
 
 
 async def _abort(job: Job, facts: Facts) -> None:
-    await job.compute.write(ITSELF, migrations.abort, job.id, facts["cause"])
+    await job.compute.write(SYSTEM, migrations.abort, job.id, facts["cause"])
 
 
 async def _tidy(job: Job, facts: Facts) -> None:
@@ -114,11 +116,11 @@ async def _tidy(job: Job, facts: Facts) -> None:
     await neighbours.networks.unbind(ports, other)
 
 
-def _end(work: Work, server: Ref, facts: Facts) -> None:
-    migrations.abort(work, server["id"], facts.get("cause", ""))
+def _end(tx: Transaction, server: Json, facts: Facts) -> None:
+    migrations.abort(tx, server["id"], facts.get("cause", ""))
     if server["host"] == facts["destination"]:
-        migrations.change(work, server["id"], status="completed")
-    placing.settle(work, server["id"])
+        migrations.change(tx, server["id"], status="completed")
+    allocations.settle(tx, server["id"])
 
 
 MIGRATE = ServerSaga(

@@ -14,13 +14,15 @@ from dataclasses import replace
 import trio
 
 from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
+from atoll.json_types import Json
 from atoll.saga import Facts, Step
+from atoll.sql.transaction import SYSTEM, Caller
+from compute.clients.volumes import NewImage, Source
 from compute.errors import StateError
+from compute.facade import Compute
 from compute.service import servers, states
-from compute.service.compute import Compute
-from compute.service.sagas.running import Job, ServerSaga, nothing, wait_for_sagas
-from compute.service.work import ITSELF, Caller, Ref, Work
-from compute.volumes import NewImage, Source
+from compute.service.sagas.base import Job, ServerSaga, nothing, wait_for_sagas
+from compute.service.transaction import Transaction
 
 MAPPING = "block_device_mapping"
 LOOK_S = 0.5
@@ -37,13 +39,11 @@ _NOT_INHERITED = (
 )
 
 
-def look(work: Work, server_id: str, action: str) -> tuple[Ref, list[Ref]]:
+def look(tx: Transaction, server_id: str, action: str) -> tuple[Json, list[Json]]:
     """Return a server that can be copied now, and its disks."""
-    server = servers.find(work, server_id)
+    server = servers.find(tx, server_id)
     servers.check_state(server, action, *states.OF_POWER.values())
-    return server, [
-        row for row in servers.disks_of(work, server_id) if row["state"] == servers.OPEN
-    ]
+    return server, [row for row in servers.disks_of(tx, server_id) if row["state"] == servers.OPEN]
 
 
 async def begin_snapshot(
@@ -60,9 +60,6 @@ async def begin_snapshot(
     Args:
         compute: the servers.
         caller: who asks.
-        server_id: of the server.
-        name: of the image.
-        properties: of the image.
         by_reference: whether a server that boots from a volume gets snapshots instead of a copy.
 
     Raises:
@@ -73,7 +70,9 @@ async def begin_snapshot(
         raise StateError(SNAPSHOT.name, server_id, "task_state", "image_uploading")
     if disks[0]["is_hidden"] or not by_reference:
         return await begin_with_image(compute, caller, SNAPSHOT, server_id, name, properties)
-    shots = {await compute.read(ITSELF, Work.new_id): row for row in disks if not row["is_hidden"]}
+    shots = {
+        await compute.read(SYSTEM, Transaction.new_id): row for row in disks if not row["is_hidden"]
+    }
     mapping = json.dumps([_mapping(id_, row) for id_, row in shots.items()])
     told = {**properties, MAPPING: mapping, "bdm_v2": "True", "root_device_name": "/dev/vda"}
     volumes = {id_: row["volume_id"] for id_, row in shots.items()}
@@ -83,7 +82,7 @@ async def begin_snapshot(
     return image_id
 
 
-def _mapping(snapshot_id: str, disk: Ref) -> Ref:
+def _mapping(snapshot_id: str, disk: Json) -> Json:
     return {
         "source_type": "snapshot",
         "destination_type": "volume",
@@ -131,11 +130,11 @@ async def begin_with_image(
     image = await _describe(compute, server, root, name, properties)
     image_id = await images.create(project_id, replace(image, has_bytes=saga is not BY_REFERENCE))
 
-    def note(work: Work) -> None:
-        fresh, _ = look(work, server_id, action)
-        servers.change(work, server_id, snapshot_id=image_id)
-        copy = {"volume_id": root["volume_id"], "size_gib": image.size_gib, "id": work.new_id()}
-        saga.begin(work, fresh, action, image_id=image_id, copy=copy, **facts)
+    def note(tx: Transaction) -> None:
+        fresh, _ = look(tx, server_id, action)
+        servers.change(tx, server_id, snapshot_id=image_id)
+        copy = {"volume_id": root["volume_id"], "size_gib": image.size_gib, "id": tx.new_id()}
+        saga.begin(tx, fresh, action, image_id=image_id, copy=copy, **facts)
 
     try:
         await compute.write(caller, note)
@@ -146,7 +145,7 @@ async def begin_with_image(
 
 
 async def _describe(
-    compute: Compute, server: Ref, disk: Ref, name: str, properties: Mapping[str, str]
+    compute: Compute, server: Json, disk: Json, name: str, properties: Mapping[str, str]
 ) -> NewImage:
     """Return the image that a server becomes; it keeps what is said of the one it was made from."""
     neighbours, project_id = compute.neighbours, server["project_id"]

@@ -5,11 +5,11 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import Final
 
+from dashboard.confirmations import Deletion
+from dashboard.formatting import called, names
+from dashboard.page_context import PageContext, View
 from dashboard.pages.networks.networks import own, server_ports
-from dashboard.questions import Deletion
 from dashboard.routing import page
-from dashboard.telling import called, names
-from dashboard.visit import View, Visit
 
 ADDRESSES: Final = ("network", "floatingips")
 _DELETE: Final = Deletion(
@@ -17,7 +17,7 @@ _DELETE: Final = Deletion(
 )
 
 
-async def list_addresses(visit: Visit) -> View:
+async def list_addresses(visit: PageContext) -> View:
     """Show the project's public addresses."""
     found = await own(visit, "floatingips")
     return View(
@@ -32,14 +32,14 @@ async def list_addresses(visit: Visit) -> View:
     )
 
 
-async def get_address(visit: Visit) -> str:
+async def get_address(visit: PageContext) -> str:
     """Get a public address that leads to the port of a form."""
     new = {"floating_network_id": visit.text("outside"), "port_id": visit.text("port") or None}
     made = await visit.ask("POST", *ADDRESSES, body={"floatingip": new})
     return f"{made['floatingip']['floating_ip_address']} is yours"
 
 
-async def _lead(visit: Visit) -> str:
+async def _lead(visit: PageContext) -> str:
     body = {"floatingip": {"port_id": visit.text("port") or None}}
     await visit.each(
         visit.typed.getlist("address"), lambda one: visit.ask("PUT", *ADDRESSES, one, body=body)

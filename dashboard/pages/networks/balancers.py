@@ -6,12 +6,12 @@ from typing import Final
 
 from starlette.responses import Response
 
+from dashboard.confirmations import Deletion
+from dashboard.formatting import State, called, names, words
+from dashboard.page_context import PageContext, Thing, View
 from dashboard.pages.networks.addresses import get_address
 from dashboard.pages.networks.networks import find_networks, own, server_ports
-from dashboard.questions import Deletion
 from dashboard.routing import page
-from dashboard.telling import State, called, names, words
-from dashboard.visit import Thing, View, Visit
 
 SERVICE: Final = "load-balancer"
 BALANCERS: Final = (SERVICE, "loadbalancers")
@@ -42,12 +42,12 @@ def health(part: Thing) -> State:
     return _HEALTH.get(status) or State("warn", words(status))
 
 
-async def _public(visit: Visit) -> dict[str, str]:
+async def _public(visit: PageContext) -> dict[str, str]:
     """Return the project's public addresses by the ports that they lead to."""
     return {one["port_id"]: one["floating_ip_address"] for one in await own(visit, "floatingips")}
 
 
-async def list_balancers(visit: Visit) -> View:
+async def list_balancers(visit: PageContext) -> View:
     """Show the project's load balancers."""
     found = await visit.all(*BALANCERS, project_id=visit.session.project_id)
     networks = await find_networks(visit)
@@ -61,7 +61,7 @@ async def list_balancers(visit: Visit) -> View:
     )
 
 
-async def _create(visit: Visit) -> Response:
+async def _create(visit: PageContext) -> Response:
     """Create a balancer with a listener, its pool and a health monitor, in one request."""
     both = {"name": visit.text("name"), "protocol": visit.text("protocol")}
     pool = {**both, "lb_algorithm": "ROUND_ROBIN", "healthmonitor": CHECK}
@@ -71,7 +71,7 @@ async def _create(visit: Visit) -> Response:
     return visit.go("networks", "balancers", made["loadbalancer"]["id"], done="Balancer created")
 
 
-async def show_balancer(visit: Visit) -> View:
+async def show_balancer(visit: PageContext) -> View:
     """Show where a balancer listens, and which of its servers answer."""
     balancer = await visit.one(*BALANCERS, visit.path["balancer_id"])
     pools = await visit.all(SERVICE, "pools", loadbalancer_id=balancer["id"])
@@ -92,7 +92,7 @@ async def show_balancer(visit: Visit) -> View:
     )
 
 
-async def _add(visit: Visit) -> str:
+async def _add(visit: PageContext) -> str:
     member = {"address": visit.text("address"), "protocol_port": visit.number("port", 1, 65_535)}
     await visit.ask(
         "POST", SERVICE, "pools", visit.text("pool"), "members", body={"member": member}
@@ -100,7 +100,7 @@ async def _add(visit: Visit) -> str:
     return "Server added"
 
 
-async def _remove(visit: Visit) -> str:
+async def _remove(visit: PageContext) -> str:
     await visit.ask("DELETE", SERVICE, "pools", visit.text("pool"), "members", visit.text("member"))
     return "Server removed"
 

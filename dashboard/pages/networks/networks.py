@@ -6,10 +6,10 @@ from collections import Counter, defaultdict
 from typing import Final
 
 from atoll.web import HttpError
-from dashboard.questions import Deletion, question
+from dashboard.confirmations import Deletion, question
+from dashboard.formatting import called, count, names, words
+from dashboard.page_context import PageContext, Thing, View, undoing
 from dashboard.routing import page
-from dashboard.telling import called, count, names, words
-from dashboard.visit import Thing, View, Visit, undoing
 
 INTERFACE: Final = "network:router_interface"
 _DELETE_ROUTERS: Final = Deletion(
@@ -17,7 +17,7 @@ _DELETE_ROUTERS: Final = Deletion(
 )
 
 
-async def find_networks(visit: Visit) -> list[Thing]:
+async def find_networks(visit: PageContext) -> list[Thing]:
     """Return the networks that the project has or may use, each with its subnets' `ranges`."""
     ranges: dict[str, list[str]] = defaultdict(list)
     for one in await visit.all("network", "subnets"):
@@ -30,12 +30,12 @@ async def find_networks(visit: Visit) -> list[Thing]:
     ]
 
 
-async def own(visit: Visit, kind: str, **query: str) -> list[Thing]:
+async def own(visit: PageContext, kind: str, **query: str) -> list[Thing]:
     """Return the project's own things of a kind."""
     return await visit.all("network", kind, project_id=visit.session.project_id, **query)
 
 
-async def server_ports(visit: Visit) -> list[Thing]:
+async def server_ports(visit: PageContext) -> list[Thing]:
     """Return the ports of servers, each called as its server, and by its address if it has more."""
     servers = names(await visit.all("compute", "servers"))
     ports = [
@@ -50,13 +50,13 @@ async def server_ports(visit: Visit) -> list[Thing]:
     return sorted(map(named, ports), key=called)
 
 
-async def find_ways(visit: Visit) -> dict[str, str]:
+async def find_ways(visit: PageContext) -> dict[str, str]:
     """Return the id of the router of each network that has one."""
     ports = await visit.all("network", "ports", device_owner=INTERFACE)
     return {one["network_id"]: one["device_id"] for one in ports}
 
 
-async def list_networks(visit: Visit) -> View:
+async def list_networks(visit: PageContext) -> View:
     """Show the networks of the project, and those that lead outside."""
     networks = await find_networks(visit)
     taken = {cidr for one in networks for cidr in one["ranges"]}
@@ -71,7 +71,7 @@ async def list_networks(visit: Visit) -> View:
     )
 
 
-async def _create(visit: Visit) -> str:
+async def _create(visit: PageContext) -> str:
     """Create a network with its range, and join it to a router; or none of it."""
     name, cidr = visit.text("name"), visit.text("range").strip()
     made = await visit.ask("POST", "network", "networks", body={"network": {"name": name}})
@@ -90,7 +90,7 @@ async def _create(visit: Visit) -> str:
     return "Network created"
 
 
-async def _create_router(visit: Visit) -> str:
+async def _create_router(visit: PageContext) -> str:
     router: dict[str, object] = {"name": visit.text("name")}
     if outside := visit.text("outside"):
         router["external_gateway_info"] = {"network_id": outside}
@@ -98,11 +98,11 @@ async def _create_router(visit: Visit) -> str:
     return "Router created"
 
 
-async def _cascade(visit: Visit, network_id: str) -> None:
+async def _cascade(visit: PageContext, network_id: str) -> None:
     await visit.ask("DELETE", "network", "networks", network_id, query={"cascade": "true"})
 
 
-async def _delete(visit: Visit) -> View | str:
+async def _delete(visit: PageContext) -> View | str:
     ids = visit.typed.getlist("network")
     if visit.text("sure") or not ids:
         await visit.each(ids, lambda one: _cascade(visit, one))

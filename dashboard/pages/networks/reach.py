@@ -10,11 +10,11 @@ from functools import partial
 from typing import Final
 
 from atoll.web import HttpError
+from dashboard.formatting import names
+from dashboard.page_context import PageContext, Thing, View, whole_number
 from dashboard.pages.networks.networks import find_networks, find_ways, own, server_ports
 from dashboard.pages.networks.rules import SERVICES
 from dashboard.routing import page
-from dashboard.telling import names
-from dashboard.visit import Thing, View, Visit, whole_number
 
 INTERNET: Final = "internet"
 STRANGER: Final = "198.51.100.1"
@@ -31,7 +31,7 @@ _WORDS: Final = {
 }
 
 
-async def show_map(visit: Visit) -> View:
+async def show_map(visit: PageContext) -> View:
     """Show routers, networks and servers, and whether the two picked ones can talk."""
     ports, ways, answer = await server_ports(visit), await find_ways(visit), None
     behind: dict[str, list[Thing]] = defaultdict(list)
@@ -55,7 +55,7 @@ async def show_map(visit: Visit) -> View:
     )
 
 
-async def _check(visit: Visit) -> Thing:
+async def _check(visit: PageContext) -> Thing:
     ends = (visit.query.get(one, "") for one in ("from", "to"))
     source, destination = (
         {"ip_address": STRANGER} if one == INTERNET else {"port_id": one} for one in ends
@@ -79,7 +79,7 @@ def _reword(ports: Mapping[str, str], sentence: str) -> str:
     return re.sub(r"[Pp]ort ([0-9a-f-]{36})", lambda found: ports.get(found[1], found[0]), sentence)
 
 
-async def _mend(visit: Visit) -> str:
+async def _mend(visit: PageContext) -> str:
     """Do what the network service suggests, if it still is what the user read."""
     remedy = (await _check(visit))["remedy"]
     if not remedy or not remedy.get("request") or remedy["description"] != visit.text("remedy"):

@@ -8,11 +8,11 @@ from typing import Any, Final
 from starlette.responses import Response
 
 from atoll.web import HttpError
+from dashboard.confirmations import Deletion
+from dashboard.formatting import called, names
+from dashboard.page_context import PageContext, Thing, View, whole_number
 from dashboard.pages.networks.networks import own
-from dashboard.questions import Deletion
 from dashboard.routing import page
-from dashboard.telling import called, names
-from dashboard.visit import Thing, View, Visit, whole_number
 
 SERVICES: Final = {
     22: "SSH",
@@ -58,18 +58,18 @@ def lets_in(group: Thing) -> str:
     return "; ".join(sorted(found)) or "Nothing"
 
 
-async def list_groups(visit: Visit) -> View:
+async def list_groups(visit: PageContext) -> View:
     """Show the groups of access rules."""
     groups = sorted(await own(visit, "security-groups"), key=called)
     return View("networks/groups.html", groups=groups, lets_in=lets_in)
 
 
-async def _create(visit: Visit) -> Response:
+async def _create(visit: PageContext) -> Response:
     made = await visit.ask("POST", *GROUPS, body={"security_group": {"name": visit.text("name")}})
     return visit.go("networks", "rules", made["security_group"]["id"], done="Group created")
 
 
-async def show_group(visit: Visit) -> View:
+async def show_group(visit: PageContext) -> View:
     """Show the rules of a group."""
     group = await visit.one(*GROUPS, visit.path["group_id"])
     rules = group["security_group_rules"]
@@ -85,7 +85,7 @@ async def show_group(visit: Visit) -> View:
     )
 
 
-async def _add(visit: Visit) -> str:
+async def _add(visit: PageContext) -> str:
     protocol, whom = visit.text("protocol"), visit.text("range").strip()
     rule: dict[str, object] = {
         "direction": visit.text("direction") or "ingress",
@@ -105,7 +105,7 @@ async def _add(visit: Visit) -> str:
     return "Rule added"
 
 
-async def _remove(visit: Visit) -> str:
+async def _remove(visit: PageContext) -> str:
     await visit.each(visit.typed.getlist("rule"), lambda one: visit.ask("DELETE", *RULES, one))
     return "Deleted"
 

@@ -9,12 +9,12 @@ from urllib.parse import unquote, unquote_plus
 from starlette.responses import Response
 
 from atoll.web import HttpError
+from dashboard.confirmations import question
+from dashboard.page_context import PageContext, View
 from dashboard.pages.objects.folders import BUCKET, ROWS, next_page
-from dashboard.questions import question
 from dashboard.routing import TRANSFER, page
 from dashboard.store.s3 import Bucket, leaves
 from dashboard.store.swift import LINK_KEY
-from dashboard.visit import View, Visit
 from storage.s3.xml import Content, content_of
 
 ANYBODY: Final = ".r:*"
@@ -26,13 +26,13 @@ EXPIRIES: Final[Mapping[str, tuple[str, str]]] = {
 """Element of a lifecycle rule that has days → the element around it, and what it deletes."""
 
 
-async def list_buckets(visit: Visit) -> View:
+async def list_buckets(visit: PageContext) -> View:
     """Show the project's buckets."""
     found = await visit.objects.entries(marker=visit.query.get("after", ""), limit=str(ROWS))
     return View("objects/buckets.html", buckets=found, next=next_page(visit, found))
 
 
-async def _create(visit: Visit) -> Response:
+async def _create(visit: PageContext) -> Response:
     from storage.s3.names import is_bucket_name  # which brings the engine
 
     name = visit.text("name").strip()
@@ -42,7 +42,7 @@ async def _create(visit: Visit) -> Response:
     return visit.go("objects", name, done="Bucket created")
 
 
-async def _delete(visit: Visit) -> View | str:
+async def _delete(visit: PageContext) -> View | str:
     buckets = [unquote(one) for one in visit.typed.getlist("bucket")]
     if buckets and not visit.text("sure"):
         text = "All objects in it go with it, and all their versions. This can't be undone."
@@ -51,7 +51,7 @@ async def _delete(visit: Visit) -> View | str:
     return "Deleted" if buckets else ""
 
 
-async def show_settings(visit: Visit) -> View:
+async def show_settings(visit: PageContext) -> View:
     """Show what a bucket uses, who may read it, and what it keeps for how long."""
     bucket = visit.bucket
     about, has_s3 = await visit.objects.about(bucket.name), await bucket.is_known()
@@ -76,17 +76,17 @@ def _readers(about: Mapping[str, str]) -> list[str]:
     return [one for one in about.get("x-container-read", "").split(",") if one]
 
 
-async def _set(visit: Visit, header: str, value: str) -> None:
+async def _set(visit: PageContext, header: str, value: str) -> None:
     await visit.objects.ask("POST", visit.bucket.name, headers={header: value})
 
 
-async def _keep_versions(visit: Visit) -> str:
+async def _keep_versions(visit: PageContext) -> str:
     is_on = bool(visit.text("on"))
     await _set(visit, "x-versions-enabled", str(is_on).lower())
     return "Versions are kept" if is_on else "No more versions are kept"
 
 
-async def _publish(visit: Visit) -> View | str:
+async def _publish(visit: PageContext) -> View | str:
     name, is_on = visit.bucket.name, bool(visit.text("on"))
     if is_on and not visit.text("sure"):
         text = "Anybody who knows or guesses the name of an object can read it, without signing in."
@@ -96,17 +96,17 @@ async def _publish(visit: Visit) -> View | str:
     return "Bucket published" if is_on else "Bucket made private"
 
 
-async def _end_links(visit: Visit) -> str:
+async def _end_links(visit: PageContext) -> str:
     await _set(visit, LINK_KEY, "")
     return "Links ended"
 
 
-async def _set_policy(visit: Visit) -> str:
+async def _set_policy(visit: PageContext) -> str:
     await visit.bucket.set_setting("policy", visit.text("policy").strip().encode())
     return "Policy saved"
 
 
-async def _add_rule(visit: Visit) -> View | str:
+async def _add_rule(visit: PageContext) -> View | str:
     what, prefix, days = visit.text("what"), visit.text("prefix"), visit.number("days", 1, 36_500)
     if what not in EXPIRIES:
         raise HttpError(400, "Choose what the rule deletes.")
@@ -124,13 +124,13 @@ async def _add_rule(visit: Visit) -> View | str:
     return "Rule added"
 
 
-async def _remove_rule(visit: Visit) -> str:
+async def _remove_rule(visit: PageContext) -> str:
     others = (one for one in await visit.bucket.rules() if one.value("ID") != visit.text("rule"))
     await visit.bucket.set_rules([content_of(one) for one in others])
     return "Rule removed"
 
 
-async def _discard(visit: Visit) -> str:
+async def _discard(visit: PageContext) -> str:
     for one in await visit.bucket.uploads():
         if one["UploadId"] == visit.text("upload"):
             await visit.bucket.ask("DELETE", unquote_plus(one["Key"]), uploadId=one["UploadId"])

@@ -10,11 +10,11 @@ from typing import Final
 from urllib.parse import quote
 
 from atoll.web import HttpError
+from dashboard.page_context import PageContext, View, optional
 from dashboard.pages.objects.folders import BUCKET, crumbs
 from dashboard.pages.objects.transfers import medium_of
 from dashboard.routing import TRANSFER, page
 from dashboard.store.swift import is_deletion
-from dashboard.visit import View, Visit, optional
 
 TEXT_BYTES_MAX: Final = 32 * 1024
 VERSIONS_MAX: Final = 100
@@ -22,13 +22,13 @@ LIFETIMES: Final = {3600: "1 hour", 86_400: "1 day", 604_800: "7 days"}
 _META: Final = "x-object-meta-"
 
 
-def _named(visit: Visit) -> tuple[str, str]:
+def _named(visit: PageContext) -> tuple[str, str]:
     if not visit.query.get("name"):
         raise HttpError(404, "The address names no object.")
     return visit.path["bucket"], visit.query["name"]
 
 
-async def show_object(visit: Visit, link: str = "", until: str = "") -> View:
+async def show_object(visit: PageContext, link: str = "", until: str = "") -> View:
     """Show an object, or the versions of one that was deleted."""
     bucket, name = _named(visit)
     listed = await visit.objects.entries(bucket, prefix=name, versions="1", limit=str(VERSIONS_MAX))
@@ -62,7 +62,7 @@ async def show_object(visit: Visit, link: str = "", until: str = "") -> View:
     )
 
 
-async def _beginning(visit: Visit, about: Mapping[str, str]) -> str:
+async def _beginning(visit: PageContext, about: Mapping[str, str]) -> str:
     span = range(min(int(about["content-length"]), TEXT_BYTES_MAX))
     pieces = [one async for one in visit.objects.read(*_named(visit), about["etag"], span)]
     return as_text(b"".join(pieces))
@@ -78,7 +78,7 @@ def as_text(data: bytes) -> str:
     return "" if min(text, default="") < "\a" else text
 
 
-async def _restore(visit: Visit) -> str:
+async def _restore(visit: PageContext) -> str:
     if not (version := visit.text("version")):  # the same request without one empties the object
         raise HttpError(400, "Choose the version to restore.")
     query = {"version-id": version}
@@ -90,21 +90,21 @@ async def _restore(visit: Visit) -> str:
     return "Version restored"
 
 
-async def _link(visit: Visit) -> View:
+async def _link(visit: PageContext) -> View:
     until_s = int(visit.now_s) + visit.number("seconds", 1, max(LIFETIMES))
     key = visit.dashboard.world.random.randbytes(32).hex()
     link = await visit.objects.link(*_named(visit), until_s, key)
     return await show_object(visit, link, datetime.fromtimestamp(until_s, UTC).isoformat())
 
 
-async def _tag(visit: Visit) -> str:
+async def _tag(visit: PageContext) -> str:
     _, name = _named(visit)
     tags = await visit.bucket.tags(name)
     await visit.bucket.set_tags(name, {**tags, visit.text("tag"): visit.text("value")})
     return "Tag added"
 
 
-async def _untag(visit: Visit) -> str:
+async def _untag(visit: PageContext) -> str:
     _, name = _named(visit)
     tags = await visit.bucket.tags(name)
     tags.pop(visit.text("tag"), None)

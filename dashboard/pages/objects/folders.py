@@ -12,12 +12,12 @@ from typing import Final
 from urllib.parse import quote, unquote
 
 from atoll.web import HttpError
-from dashboard.addresses import address
-from dashboard.questions import question
+from dashboard.confirmations import question
+from dashboard.page_context import PageContext, Thing, View
 from dashboard.routing import TRANSFER, page
 from dashboard.store.swift import is_deletion
 from dashboard.uploads import UploadForm
-from dashboard.visit import Thing, View, Visit
+from dashboard.urls import address
 
 BUCKET: Final = "/objects/{bucket}"
 ROWS: Final = 100
@@ -25,7 +25,7 @@ ROWS: Final = 100
 FOLDER_TYPE: Final = "application/directory"
 
 
-def next_page(visit: Visit, found: Sequence[Thing]) -> str:
+def next_page(visit: PageContext, found: Sequence[Thing]) -> str:
     """Return the query of a list's next page, if there may be one."""
     if len(found) < ROWS:
         return ""
@@ -42,7 +42,7 @@ def crumbs(bucket: str, key: str) -> Iterator[tuple[str, str]]:
         yield above[depth - 1] or "/" if depth else bucket, address("objects", bucket, folder=path)
 
 
-async def list_objects(visit: Visit) -> View:
+async def list_objects(visit: PageContext) -> View:
     """Show what is in a bucket or in a folder of it, or what was deleted there."""
     bucket, folder = visit.path["bucket"], visit.query.get("folder", "")
     deleted = visit.query.get("deleted", "")
@@ -82,7 +82,7 @@ def _row(one: Thing, base: str, folder: str, more: str) -> tuple[str, str, str, 
     return name, encoded, f"{base}/object?name={encoded}", icon, one
 
 
-async def _create(visit: Visit) -> str:
+async def _create(visit: PageContext) -> str:
     name = visit.text("name")
     if not name.strip() or "/" in name:
         raise HttpError(400, "Enter a name for the folder, without a slash.")
@@ -91,7 +91,7 @@ async def _create(visit: Visit) -> str:
     return "Folder created"
 
 
-async def _delete(visit: Visit) -> View | str:
+async def _delete(visit: PageContext) -> View | str:
     bucket, keys = visit.path["bucket"], [unquote(one) for one in visit.typed.getlist("key")]
     folders = [one for one in keys if one.endswith("/")]
     if keys and not visit.text("sure"):
@@ -105,7 +105,7 @@ async def _delete(visit: Visit) -> View | str:
     return "Deleted" if keys else ""
 
 
-async def _upload(visit: Visit) -> str:
+async def _upload(visit: PageContext) -> str:
     """Store the files of a form that was sent without script."""
     async with aclosing(UploadForm(visit.request).files()) as files:
         async for file in files:

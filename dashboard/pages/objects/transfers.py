@@ -20,12 +20,12 @@ from starlette.responses import JSONResponse, Response
 from atoll.web import HttpError
 from atoll.web.app import read_body
 from atoll.web.streaming import Stream
+from dashboard.page_context import PageContext, optional, whole_number
 from dashboard.pages.objects.folders import BUCKET
 from dashboard.responses import HEADERS
 from dashboard.routing import FORM_BYTES_MAX, TRANSFER, route
 from dashboard.store.s3 import CHECKSUM, checksum_of
 from dashboard.uploads import exactly, read_json
-from dashboard.visit import Visit, optional, whole_number
 
 BATCH_BYTES_MAX: Final = 9 * 2**20
 AT_ONCE: Final = 8
@@ -55,7 +55,7 @@ def medium_of(content_type: str) -> str:
     return content_type.partition("/")[0] if _MEDIUM.fullmatch(content_type) else ""
 
 
-async def download(visit: Visit) -> Response:
+async def download(visit: PageContext) -> Response:
     """Download an object. Browsers keep it as a file or show it as a medium, and never run it."""
     bucket, name = visit.path["bucket"], visit.query.get("name", "")
     version = visit.query.get("version", "")
@@ -97,7 +97,7 @@ async def _side_by_side(things: Iterable[T], work: Callable[[T], Awaitable[None]
             nursery.start_soon(worker)
 
 
-async def store_batch(visit: Visit) -> Response:
+async def store_batch(visit: PageContext) -> Response:
     """Store small files: a line of JSON describes them, their bytes follow. Returns the refused."""
     line, _, data = (await read_body(visit.request, BATCH_BYTES_MAX)).partition(b"\n")
     files = read_json(list[Announced], line)
@@ -121,7 +121,7 @@ async def store_batch(visit: Visit) -> Response:
     return JSONResponse(refused)
 
 
-async def find_stored(visit: Visit) -> Response:
+async def find_stored(visit: PageContext) -> Response:
     """Return the names of those files that are stored already, with their size and time."""
     stored: list[str] = []
 
@@ -138,7 +138,7 @@ async def find_stored(visit: Visit) -> Response:
     return JSONResponse(stored)
 
 
-async def begin_parts(visit: Visit) -> Response:
+async def begin_parts(visit: PageContext) -> Response:
     """Begin or resume an upload in parts; return its id and the checksums of what has arrived."""
     file, bucket = (
         read_json(Announced, await read_body(visit.request, FORM_BYTES_MAX)),
@@ -157,7 +157,7 @@ async def begin_parts(visit: Visit) -> Response:
     return JSONResponse({"upload": file.upload, "parts": checksums})
 
 
-async def store_part(visit: Visit) -> Response:
+async def store_part(visit: PageContext) -> Response:
     """Pass on a part while it arrives; the store compares it with its checksum."""
     request = visit.request
     name, upload, number, checksum = told = [
@@ -178,14 +178,14 @@ async def store_part(visit: Visit) -> Response:
     return JSONResponse(None)
 
 
-async def complete_parts(visit: Visit) -> Response:
+async def complete_parts(visit: PageContext) -> Response:
     """Make the object of its parts."""
     file = read_json(Announced, await read_body(visit.request, FORM_BYTES_MAX))
     await visit.bucket.complete(file.name, file.upload, file.checksums)
     return JSONResponse(None)
 
 
-async def store_whole(visit: Visit) -> Response:
+async def store_whole(visit: PageContext) -> Response:
     """Store a large file in one piece, in a bucket that S3 does not know."""
     name, kind, mtime = (visit.query.get(one, "") for one in ("name", "type", "mtime"))
     pieces = exactly(visit.request, whole_number(visit.query.get("size", ""), 1, 2**50))

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from dashboard.addresses import address
+from dashboard.formatting import names
+from dashboard.page_context import PageContext, View
 from dashboard.routing import page
-from dashboard.telling import names
-from dashboard.visit import View, Visit
+from dashboard.urls import address
 
 ROWS: Final = 100
 _FILTERS: Final = ("user_id", "project_id", "refused", "marker")
 
 
-async def show_audit(visit: Visit) -> View:
+async def show_audit(visit: PageContext) -> View:
     """Show the latest records of the audit log."""
     query = {name: visit.query[name] for name in _FILTERS if visit.query.get(name)}
     found = await visit.get("admin", "audit", query={**query, "limit": str(ROWS)})

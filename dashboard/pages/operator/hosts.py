@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from dashboard.page_context import PageContext, View, optional
 from dashboard.routing import page
-from dashboard.visit import View, Visit, optional
 
 
-async def show_hosts(visit: Visit) -> View:
+async def show_hosts(visit: PageContext) -> View:
     """Show how full each host is, and which agents and processes work."""
     known = await visit.all("identity", "services")
     agents = [
@@ -32,7 +32,7 @@ async def show_hosts(visit: Visit) -> View:
     )
 
 
-async def _switch(visit: Visit) -> str:
+async def _switch(visit: PageContext) -> str:
     body, verb = {name: visit.text(name) for name in ("host", "binary")}, visit.text("do")
     await visit.ask("PUT", visit.text("service"), "os-services", verb, body=body)
     return f"{verb.capitalize()}d"

@@ -7,14 +7,14 @@ from typing import Final
 from starlette.responses import Response
 
 from atoll.web import HttpError
+from dashboard.page_context import PageContext, Thing, View, whole_number
 from dashboard.routing import page
-from dashboard.visit import Thing, View, Visit, whole_number
 
 NODES: Final = "/operator/nodes"
 DAY_S: Final = 86_400
 
 
-async def show_nodes(visit: Visit) -> View:
+async def show_nodes(visit: PageContext) -> View:
     """Show the store's nodes and devices, its copies, and the repairs under way."""
     fleet = await visit.one("admin", "fleet")
     sized = [one for one in fleet["devices"] if one["total_bytes"]]
@@ -33,18 +33,18 @@ async def show_nodes(visit: Visit) -> View:
     )
 
 
-async def show_ledger(visit: Visit) -> View:
+async def show_ledger(visit: PageContext) -> View:
     """Show how many copies the partitions of each ring have, and when that was proven."""
     return View(
         "operator/ledger.html", ledger=await visit.one("admin", "ledger"), now_s=visit.now_s
     )
 
 
-def _devices(visit: Visit) -> list[int]:
+def _devices(visit: PageContext) -> list[int]:
     return [whole_number(one, 0) for one in visit.query.get("devices", "").split(",")]
 
 
-def _change(visit: Visit) -> tuple[str, Thing]:
+def _change(visit: PageContext) -> tuple[str, Thing]:
     """Return the operation that the address asks for, and its body."""
     match visit.path["change"], _devices(visit):
         case "drain", devices:
@@ -54,7 +54,7 @@ def _change(visit: Visit) -> tuple[str, Thing]:
     raise HttpError(404, "Devices can be drained, and one at a time can be replaced.")
 
 
-async def show_change(visit: Visit) -> View:
+async def show_change(visit: PageContext) -> View:
     """Show what draining or replacing would do, or how far it is."""
     (change, body), fleet = _change(visit), await visit.one("admin", "fleet")
     facts = {"change": change, "fleet": fleet, "numbers": _devices(visit)}
@@ -71,7 +71,7 @@ async def show_change(visit: Visit) -> View:
     return View("operator/preview.html", preview=preview, refusal="", **facts)
 
 
-async def _begin(visit: Visit) -> Response:
+async def _begin(visit: PageContext) -> Response:
     change, body = _change(visit)
     await visit.ask("POST", "admin", change, body=body)
     return visit.go("operator", "nodes", change, devices=visit.query["devices"], begun="yes")

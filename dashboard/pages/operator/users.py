@@ -7,11 +7,11 @@ from typing import Final
 from starlette.responses import Response
 
 from atoll.web import HttpError
+from dashboard.confirmations import Deletion
+from dashboard.formatting import called, names
+from dashboard.page_context import PageContext, Thing, View, undoing
 from dashboard.pages.access import find_members, grant, revoke
-from dashboard.questions import Deletion
 from dashboard.routing import page
-from dashboard.telling import called, names
-from dashboard.visit import Thing, View, Visit, undoing
 
 USERS: Final = ("identity", "users")
 PROJECTS: Final = ("identity", "projects")
@@ -25,7 +25,7 @@ _DELETE_PROJECTS: Final = Deletion(
 )
 
 
-async def list_users(visit: Visit) -> View:
+async def list_users(visit: PageContext) -> View:
     """Show all users."""
     return View(
         "operator/users.html",
@@ -35,7 +35,7 @@ async def list_users(visit: Visit) -> View:
     )
 
 
-async def _create_user(visit: Visit) -> str:
+async def _create_user(visit: PageContext) -> str:
     project = await visit.one(*PROJECTS, visit.text("project"))
     user = {
         "name": visit.text("name"),
@@ -50,12 +50,12 @@ async def _create_user(visit: Visit) -> str:
     return "User created"
 
 
-def _spare(visit: Visit, thing: str, own_id: str) -> None:
+def _spare(visit: PageContext, thing: str, own_id: str) -> None:
     if own_id in visit.typed.getlist(thing):
         raise HttpError(409, f"You are signed in with this {thing}, and would lock yourself out.")
 
 
-async def _switch(visit: Visit) -> str:
+async def _switch(visit: PageContext) -> str:
     is_on = visit.text("do") == "enable"
     if not is_on:
         _spare(visit, "user", visit.session.user_id)
@@ -66,35 +66,35 @@ async def _switch(visit: Visit) -> str:
     return "Enabled" if is_on else "Disabled"
 
 
-async def _set_password(visit: Visit) -> str:
+async def _set_password(visit: PageContext) -> str:
     await visit.ask(
         "PATCH", *USERS, visit.text("user"), body={"user": {"password": visit.text("password")}}
     )
     return "Password set"
 
 
-async def _delete_users(visit: Visit) -> View | str:
+async def _delete_users(visit: PageContext) -> View | str:
     _spare(visit, "user", visit.session.user_id)
     return await _DELETE_USERS(visit)
 
 
-async def list_projects(visit: Visit) -> View:
+async def list_projects(visit: PageContext) -> View:
     """Show all projects."""
     return View("operator/projects.html", found=sorted(await visit.all(*PROJECTS), key=called))
 
 
-async def _create_project(visit: Visit) -> Response:
+async def _create_project(visit: PageContext) -> Response:
     project = {name: visit.text(name) for name in ("name", "description")}
     made = await visit.ask("POST", *PROJECTS, body={"project": project})
     return visit.go("operator", "users", "projects", made["project"]["id"], done="Project created")
 
 
-async def _delete_projects(visit: Visit) -> View | str:
+async def _delete_projects(visit: PageContext) -> View | str:
     _spare(visit, "project", visit.session.project_id)
     return await _DELETE_PROJECTS(visit)
 
 
-async def _quotas(visit: Visit) -> list[Thing]:
+async def _quotas(visit: PageContext) -> list[Thing]:
     """Return the registered limits, each with the project's `own` limit if it has one."""
     kinds = {one["id"]: one["type"] for one in await visit.all("identity", "services")}
     limits = await visit.all("identity", "limits", project_id=visit.path["project_id"])
@@ -109,7 +109,7 @@ async def _quotas(visit: Visit) -> list[Thing]:
     ]
 
 
-async def show_project(visit: Visit) -> View:
+async def show_project(visit: PageContext) -> View:
     """Show the members and the quotas of a project."""
     project = await visit.one(*PROJECTS, visit.path["project_id"])
     return View(
@@ -120,7 +120,7 @@ async def show_project(visit: Visit) -> View:
     )
 
 
-async def _set_quotas(visit: Visit) -> str:
+async def _set_quotas(visit: PageContext) -> str:
     """Set the limits that were typed; an empty field stands for the default."""
     wanted = [
         (one, visit.number(one["id"], -1) if visit.text(one["id"]) else None)

@@ -17,12 +17,12 @@ from starlette.responses import Response
 from atoll.failures import ConflictError, Failure, UnavailableError
 from atoll.web import HttpError
 from atoll.world import Stream
-from dashboard.origin import check_origin
+from dashboard.csrf import check_origin
+from dashboard.page_context import PageContext, optional
 from dashboard.routing import route
-from dashboard.visit import Visit, optional
 
 if TYPE_CHECKING:
-    from compute.console.service import Consoles
+    from compute.console.declaration import Consoles
 
 CHECK_INTERVAL_S: Final = 5.0
 TYPES: Final = {"serial": "serial", "vnc": "novnc"}
@@ -30,13 +30,13 @@ TYPES: Final = {"serial": "serial", "vnc": "novnc"}
 _FILE: Final = ("{first}", "{second}", "{third}", "{fourth}", "{fifth}", "{sixth}")
 
 
-def _consoles(visit: Visit) -> Consoles:
+def _consoles(visit: PageContext) -> Consoles:
     if visit.dashboard.consoles is None:
         raise HttpError(404, "The service console does not run in this cloud.")
     return visit.dashboard.consoles
 
 
-async def open_console(visit: Visit) -> Response:
+async def open_console(visit: PageContext) -> Response:
     """Show the console `serial` or `vnc` of `server`; as a WebSocket, carry its bytes."""
     page = _consoles(visit).send(f"{visit.path['protocol']}.html")
     if visit.request.headers.get("upgrade", "").lower() != "websocket":
@@ -48,7 +48,7 @@ async def open_console(visit: Visit) -> Response:
     return Upgrade(visit.request, partial(_connect, visit))
 
 
-async def _connect(visit: Visit, user: Stream) -> None:
+async def _connect(visit: PageContext, user: Stream) -> None:
     """Have a user at a console; the text of a `Failure` is shown to them."""
     from compute.driver.interface import Console
 
@@ -75,7 +75,7 @@ async def _connect(visit: Visit, user: Stream) -> None:
         raise failure
 
 
-async def _end_with_session(visit: Visit, console: trio.CancelScope) -> None:
+async def _end_with_session(visit: PageContext, console: trio.CancelScope) -> None:
     """Close a console once the session's token has expired or is revoked, as by signing out."""
     with suppress(HttpError):
         while True:
@@ -84,7 +84,7 @@ async def _end_with_session(visit: Visit, console: trio.CancelScope) -> None:
     console.cancel()
 
 
-async def get_console_file(visit: Visit) -> Response:
+async def get_console_file(visit: PageContext) -> Response:
     """Return a script or a style sheet of the consoles."""
     return _consoles(visit).send("/".join(visit.path.values()))
 

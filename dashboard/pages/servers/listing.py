@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-from dashboard.addresses import address
-from dashboard.questions import Deletion
+from dashboard.confirmations import Deletion
+from dashboard.formatting import SERVER_STATES, names
+from dashboard.page_context import PageContext, Thing, View
 from dashboard.routing import page
-from dashboard.telling import SERVER_STATES, names
-from dashboard.visit import Thing, View, Visit
+from dashboard.urls import address
 
 ROWS: Final = 30
 """Of one page, which fills two screens. The script fetches the next ones while the user scrolls."""
@@ -35,7 +35,7 @@ _DELETE: Final = Deletion(
 )
 
 
-async def list_servers(visit: Visit) -> View:
+async def list_servers(visit: PageContext) -> View:
     """Show the project's servers; to a browser that has them, only those that changed since."""
     name, state, sort, after, since = (
         visit.query.get(one, "") for one in ("name", "state", "sort", "after", "since")
@@ -68,7 +68,7 @@ async def list_servers(visit: Visit) -> View:
     )
 
 
-async def with_names(visit: Visit, servers: Sequence[Thing]) -> list[Thing]:
+async def with_names(visit: PageContext, servers: Sequence[Thing]) -> list[Thing]:
     """Return servers with the names of their images as `system`."""
     used = {one["image"]["id"] for one in servers if one["image"]}
     only = {"id": f"in:{','.join(used)}"} if len(used) <= ROWS else {}  # filters are bounded
@@ -79,7 +79,7 @@ async def with_names(visit: Visit, servers: Sequence[Thing]) -> list[Thing]:
     ]
 
 
-async def _power(visit: Visit) -> str:
+async def _power(visit: PageContext) -> str:
     (body, done), ids = POWER[visit.text("do")], visit.typed.getlist("server")
     await visit.each(
         ids, lambda one: visit.ask("POST", "compute", "servers", one, "action", body=body)

@@ -10,11 +10,11 @@ from typing import Final
 from starlette.datastructures import QueryParams
 from starlette.responses import Response
 
+from dashboard.formatting import called, next_name
+from dashboard.page_context import PageContext, Thing, View
 from dashboard.pages.networks.networks import find_networks
 from dashboard.pages.usage import monthly_prices
 from dashboard.routing import page
-from dashboard.telling import called, next_name
-from dashboard.visit import Thing, View, Visit
 
 COMFORTABLE_MIB: Final = 2048
 """Memory of the size that is chosen at first, if the image does not need more."""
@@ -57,7 +57,7 @@ class Wish:
     boot: str
 
 
-async def _choices(visit: Visit) -> Choices:
+async def _choices(visit: PageContext) -> Choices:
     flavors = await visit.all("compute", "flavors", "detail")
     return Choices(
         images=sorted(await visit.all("image", "images", status="active"), key=called),
@@ -75,7 +75,7 @@ async def _choices(visit: Visit) -> Choices:
     )
 
 
-async def _networks(visit: Visit) -> list[Thing]:
+async def _networks(visit: PageContext) -> list[Thing]:
     """Return the networks for servers, each with the ranges of its addresses."""
     return [
         one for one in await find_networks(visit) if one["ranges"] and not one["router:external"]
@@ -119,7 +119,7 @@ def _fits(image: Thing, size: Thing) -> bool:
     return is_large_enough and bool(image["min_ram"] <= size["ram"])
 
 
-async def show_new_server(visit: Visit) -> View:
+async def show_new_server(visit: PageContext) -> View:
     """Show the form for a new server; its address may have what is chosen."""
     there = await _choices(visit)
     wish = wish_of(visit.typed or visit.query, there)
@@ -150,7 +150,7 @@ def _called(thing: Thing | None, others: Sequence[Thing]) -> str:
     return str(thing["name"] if thing["name"] and is_alone else thing["id"])
 
 
-async def _create(visit: Visit) -> Response:
+async def _create(visit: PageContext) -> Response:
     typed = dict(visit.typed)
     if typed.get("size") == typed.get("suggested"):
         size = wish_of(visit.typed, await _choices(visit)).size

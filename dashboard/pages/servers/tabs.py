@@ -6,42 +6,42 @@ from typing import Any, Final
 
 from starlette.responses import JSONResponse, Response
 
-from compute.names import FIRST_KEY_PAIR
+from compute.defaults.names import FIRST_KEY_PAIR
+from dashboard.formatting import plain
+from dashboard.page_context import PageContext, Thing, View, optional
 from dashboard.pages.networks.addresses import get_address
 from dashboard.pages.networks.rules import lets_in
 from dashboard.pages.servers.listing import POWER_ACTIONS
 from dashboard.responses import HEADERS
 from dashboard.routing import page, route
-from dashboard.telling import plain
-from dashboard.visit import Thing, View, Visit, optional
 
 SERVER: Final = "/servers/{server_id}"
 LAST_LINES: Final = 15
 BOOT_LINES: Final = 2000
 
 
-def _path(visit: Visit) -> tuple[str, ...]:
+def _path(visit: PageContext) -> tuple[str, ...]:
     return "compute", "servers", visit.path["server_id"]
 
 
-async def _find(visit: Visit) -> Thing:
+async def _find(visit: PageContext) -> Thing:
     found = await visit.get(*_path(visit), query={"with_first_boot": "true"})
     server = {"fault": None, "security_groups": (), **found["server"]}
     image = server["image"] and await optional(visit.get("image", "images", server["image"]["id"]))
     return {**server, "system": image}
 
 
-async def _action(visit: Visit, name: str, /, **arguments: object) -> Any:
+async def _action(visit: PageContext, name: str, /, **arguments: object) -> Any:
     return await visit.ask("POST", *_path(visit), "action", body={name: arguments})
 
 
-async def _output(visit: Visit, lines: int) -> str:
+async def _output(visit: PageContext, lines: int) -> str:
     """Return what a server last wrote to its console. If there is nothing, its state says why."""
     found = await optional(_action(visit, "os-getConsoleOutput", length=lines))
     return plain(found["output"]) if found else ""
 
 
-async def show_server(visit: Visit) -> View:
+async def show_server(visit: PageContext) -> View:
     """Show a server, with its load and the end of its console."""
     return View(
         "servers/summary.html",
@@ -52,7 +52,7 @@ async def show_server(visit: Visit) -> View:
     )
 
 
-async def get_load(visit: Visit) -> Response:
+async def get_load(visit: PageContext) -> Response:
     """Return a running server's counters, of which the script draws graphs."""
     found = await visit.get(*_path(visit), "os-load")
     memory, disks = found["memory_details"], found["disk_details"]
@@ -67,22 +67,22 @@ async def get_load(visit: Visit) -> Response:
     return JSONResponse(counters, headers=HEADERS)
 
 
-async def _resize(visit: Visit) -> str:
+async def _resize(visit: PageContext) -> str:
     await _action(visit, "resize", flavorRef=visit.text("size"))
     return "Resizing"
 
 
-async def _rename(visit: Visit) -> str:
+async def _rename(visit: PageContext) -> str:
     await visit.ask("PUT", *_path(visit), body={"server": {"name": visit.text("name")}})
     return "Server renamed"
 
 
-async def _make_image(visit: Visit) -> Response:
+async def _make_image(visit: PageContext) -> Response:
     await _action(visit, "createImage", name=visit.text("name"))
     return visit.go("images", done="Making the image")
 
 
-async def show_console(visit: Visit) -> View:
+async def show_console(visit: PageContext) -> View:
     """Show a server's serial terminal or its screen in a frame, which `consoles.py` serves."""
     kind = "screen" if visit.query.get("kind") == "screen" else "terminal"
     consoles, lack = visit.dashboard.consoles, ""
@@ -93,7 +93,7 @@ async def show_console(visit: Visit) -> View:
     return View("servers/console.html", server=await _find(visit), kind=kind, lack=lack)
 
 
-async def show_disks(visit: Visit) -> View:
+async def show_disks(visit: PageContext) -> View:
     """Show the volumes of a server."""
     server = await _find(visit)
     return View(
@@ -101,7 +101,7 @@ async def show_disks(visit: Visit) -> View:
     )
 
 
-async def attach(visit: Visit) -> str:
+async def attach(visit: PageContext) -> str:
     """Attach the volume of a form to its server."""
     body = {"volumeAttachment": {"volumeId": visit.text("volume")}}
     await visit.ask(
@@ -110,7 +110,7 @@ async def attach(visit: Visit) -> str:
     return "Attaching"
 
 
-async def detach(visit: Visit) -> str:
+async def detach(visit: PageContext) -> str:
     """Detach the volume of a form from its server."""
     await visit.ask(
         "DELETE",
@@ -123,7 +123,7 @@ async def detach(visit: Visit) -> str:
     return "Detaching"
 
 
-async def show_network(visit: Visit) -> View:
+async def show_network(visit: PageContext) -> View:
     """Show the addresses of a server, and the rules that guard it."""
     server = await _find(visit)
     # Not by `device_id`, which any project can set to this server.
@@ -143,17 +143,17 @@ async def show_network(visit: Visit) -> View:
     )
 
 
-async def _join(visit: Visit) -> str:
+async def _join(visit: PageContext) -> str:
     await _action(visit, "addSecurityGroup", name=visit.text("group"))
     return "Group added"
 
 
-async def _leave(visit: Visit) -> str:
+async def _leave(visit: PageContext) -> str:
     await _action(visit, "removeSecurityGroup", name=visit.text("group"))
     return "Group removed"
 
 
-async def show_events(visit: Visit) -> View:
+async def show_events(visit: PageContext) -> View:
     """Show what was done to a server, and what failed."""
     server = await _find(visit)
     return View(
@@ -163,7 +163,7 @@ async def show_events(visit: Visit) -> View:
     )
 
 
-async def show_boot(visit: Visit) -> View:
+async def show_boot(visit: PageContext) -> View:
     """Show how the first boot went, and the console's log."""
     return View(
         "servers/boot.html", server=await _find(visit), output=await _output(visit, BOOT_LINES)

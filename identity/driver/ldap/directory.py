@@ -1,7 +1,7 @@
 """The users and groups of one domain, read from the entries of an LDAP server.
 
 An id is the value of the server's id attribute, in hexadecimal because some of these values are not
-text. `identity.driver.outsiders` derives the id that clients see from it.
+text. `identity.driver.shadow_users` derives the id that clients see from it.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import NamedTuple, TypeVar
 
 from ldap3.utils.conv import escape_bytes, escape_filter_chars
 
+from atoll.json_types import Json
 from atoll.listing import Filter, Page
 from identity.driver.interface import (
     DirectoryError,
@@ -21,10 +22,10 @@ from identity.driver.interface import (
     group_attributes,
     user_attributes,
 )
-from identity.driver.ldap.connecting import Entries, Entry, LdapServers, MissingTreeError
+from identity.driver.ldap.connection import Entries, Entry, LdapServers, MissingTreeError
 from identity.driver.ldap.names import is_name, own_attribute, read_name
 from identity.driver.ldap.options import LdapOptions
-from identity.query import Cut, Ref, select
+from identity.driver.query import Cut, select
 
 ENTRIES_MAX = 10_000
 """The largest number of entries in a listing. Further ones can still be found by name."""
@@ -70,7 +71,6 @@ class LdapDirectory:
     """The users and groups of one domain. Its methods block.
 
     Args:
-        domain_id: of the domain.
         options: how to interpret entries.
         servers: hold the entries.
     """
@@ -305,7 +305,7 @@ def _wanted(attribute: str, filters: Iterable[Filter]) -> str:
 
 
 def _page(
-    people: Iterable[T], attributes: Callable[[T], Ref], page: Page, *, is_all: bool
+    people: Iterable[T], attributes: Callable[[T], Json], page: Page, *, is_all: bool
 ) -> list[T]:
     """Apply the remaining filters, the order and the page to entries that the server found."""
     by_id = {one.id: one for one in people}
@@ -328,7 +328,7 @@ def _text(entry: Entry, attribute: str) -> str:
     return next(iter(_texts(entry, attribute)), "")
 
 
-def _mapped(entry: Entry, names: Mapping[str, str]) -> Ref:
+def _mapped(entry: Entry, names: Mapping[str, str]) -> Json:
     found = {name: _text(entry, attribute) for attribute, name in names.items()}
     return {name: value for name, value in found.items() if value}
 

@@ -8,9 +8,9 @@ from ipaddress import ip_address
 from socket import AF_INET, AF_INET6
 from typing import Any
 
-from net.agent.judging import Flow
-from net.agent.kernel.reading import SETTINGS
-from net.wanted import ICMP, ICMP6
+from net.agent.connection_filter import Flow
+from net.agent.kernel.state import SETTINGS
+from net.protocol.networks import ICMP, ICMP6
 
 
 def cut(lets: Callable[[Flow], bool]) -> None:

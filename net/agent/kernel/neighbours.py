@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from net.naming import link_local, own_mac
+from net.protocol.host_names import link_local, own_mac
 
 if TYPE_CHECKING:
-    from net.values import Address
+    from net.protocol.values import Address
 
 ANSWER_DEADLINE_S = 0.8
 _ARP, _IP6, _ALL = b"\x08\x06", b"\x86\xdd", 3

@@ -10,10 +10,10 @@ from collections.abc import Collection, Iterator
 from itertools import accumulate
 
 from net.agent.rules.table import IP, chain, counter, digest, hook, table, without_table
-from net.balancing import Balancer, Listener, Pool
-from net.naming import leg
-from net.values import Address
-from net.wanted import UDP, Router
+from net.protocol.host_names import leg
+from net.protocol.load_balancers import Balancer, Listener, Pool
+from net.protocol.networks import UDP, Router
+from net.protocol.values import Address
 
 BALANCED = "ct mark != 0"
 COUNTERS = ("total_connections", "bytes_in", "bytes_out")

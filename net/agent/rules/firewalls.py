@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from net.agent.rules.table import IP, chain, hook, named_map, named_set, table, without_table
-from net.naming import leg
-from net.wanted import FirewallRule, Router
+from net.protocol.host_names import leg
+from net.protocol.networks import FirewallRule, Router
 
 _VERDICTS = {"allow": "return", "deny": "counter drop", "reject": "counter reject"}
 

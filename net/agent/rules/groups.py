@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from net.agent.rules.table import IP, address_sets, chain, digest
-from net.wanted import ICMP, ICMP6, Group, Port, Rule
+from net.protocol.networks import ICMP, ICMP6, Group, Port, Rule
 
 
 def chain_name(direction: str, port: Port) -> str:

@@ -20,9 +20,9 @@ from net.agent.rules.table import (
     table,
     without_table,
 )
-from net.naming import host_table
-from net.values import Interface
-from net.wanted import Segment
+from net.protocol.host_names import host_table
+from net.protocol.networks import Segment
+from net.protocol.values import Interface
 
 VXLAN_PORT = 4789
 _VNI = "@th,96,24"

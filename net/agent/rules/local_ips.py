@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from ipaddress import IPv4Interface
 
 from net.agent.rules.table import chain, hook, name_set, table, without_table
-from net.naming import tap
-from net.wanted import Network
+from net.protocol.host_names import tap
+from net.protocol.networks import Network
 
 
 def answered(network: Network) -> Iterator[IPv4Interface]:

@@ -29,8 +29,8 @@ from net.agent.rules.table import (
     table,
 )
 from net.agent.shape import Link
-from net.naming import SEGMENT, UPLINK, router_port, tagged, tap
-from net.wanted import Network, Port
+from net.protocol.host_names import SEGMENT, UPLINK, router_port, tagged, tap
+from net.protocol.networks import Network, Port
 
 METADATA = IPv4Address("169.254.169.254")
 METADATA_CONNECTIONS_MAX = 32  # of one guest at once

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from net.agent.rules.table import IP
-from net.wanted import Limit, Network, Port, Qos
+from net.protocol.networks import Limit, Network, Port, Qos
 
 _PACKET_SIZE_BYTES_MAX = 65_536  # before segmentation; a smaller bucket would never let one pass
 _BYTES_A_KBIT = 125

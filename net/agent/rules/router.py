@@ -19,9 +19,9 @@ from net.agent.rules.table import (
     named_set,
     table,
 )
-from net.naming import leg
-from net.values import Address
-from net.wanted import Forwarding, Meter, Router, Traffic
+from net.protocol.host_names import leg
+from net.protocol.networks import Forwarding, Meter, Router, Traffic
+from net.protocol.values import Address
 
 NOT_ROUTED = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "fd00:ec2::254")
 """What no router forwards; the metadata of the machine that we run on is in there."""

@@ -7,9 +7,9 @@ from ipaddress import collapse_addresses
 from typing import Any
 
 from net.agent.rules.table import IP, NEIGHBOURS, chain, named_set
-from net.naming import link_local, tap
-from net.values import Address
-from net.wanted import Network, Port
+from net.protocol.host_names import link_local, tap
+from net.protocol.networks import Network, Port
+from net.protocol.values import Address
 
 RARP = "0x8035"
 """The type of frame by which QEMU tells switches where a guest has moved to."""

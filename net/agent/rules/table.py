@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from net.values import Address, Range
+from net.protocol.values import Address, Range
 
 IP = {4: "ip", 6: "ip6"}
 """Version → what nftables calls its header."""
@@ -54,7 +54,6 @@ def named_set(name: str, kind: str, members: Iterable[str], options: str = "") -
     """Return a set, maybe an empty one.
 
     Args:
-        name: of the set.
         kind: `type …` or `typeof …`.
         members: written out.
         options: further statements, each with its semicolon.
@@ -104,7 +103,6 @@ def chain(name: str, *rules: str, hook: str = "") -> str:
     """Return a chain.
 
     Args:
-        name: of the chain.
         rules: one a line.
         hook: where packets enter it; empty where other chains send them.
     """

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from net.agent.inside import inside
-from net.agent.watching import ECHOES
-from net.balancing import Member, Monitor
+from net.agent.heartbeat import ECHOES
+from net.agent.netns import inside
+from net.protocol.load_balancers import Member, Monitor
 
 PROBES_MAX = 256
 """Under way at once; others wait for their turn."""

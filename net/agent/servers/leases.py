@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, ip_address
 from pathlib import Path
 
-from net.naming import LAN
-from net.values import Address
+from net.protocol.host_names import LAN
+from net.protocol.values import Address
 
 _COOKIE, _RELEASE = b"\x63\x82\x53\x63", bytes((53, 1, 7))
 _SERVER_OPTION, _END = bytes((54, 4)), b"\xff"

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from net.agent.rules.network import METADATA
 from net.agent.shape import Server
-from net.naming import LAN, leg
-from net.values import Address, Range
-from net.wanted import Network, Port, Router, Subnet
+from net.protocol.host_names import LAN, leg
+from net.protocol.networks import Network, Port, Router, Subnet
+from net.protocol.values import Address, Range
 
 DOMAIN = "openstacklocal"
 DNS_PORT = 5353

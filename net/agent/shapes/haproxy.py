@@ -8,7 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from net.agent.shape import Server
-from net.balancing import (
+from net.protocol.host_names import of
+from net.protocol.load_balancers import (
     CONNECTIONS_MAX,
     Balancer,
     Condition,
@@ -18,7 +19,6 @@ from net.balancing import (
     Policy,
     Pool,
 )
-from net.naming import of
 
 DRAIN_S = 3600
 """How long connections may go on under a configuration that was replaced."""

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from net import naming
 from net.agent.rules.host import host_rules
 from net.agent.rules.table import Stamp, digest
 from net.agent.shape import End, Link, Place, Shape
-from net.naming import host_stamps, host_table
-from net.wanted import Network
+from net.protocol import host_names
+from net.protocol.host_names import host_stamps, host_table
+from net.protocol.networks import Network
 
 SETTINGS: Mapping[str, str] = {"ipv4/ip_forward": "1"}
 
@@ -18,7 +18,10 @@ SETTINGS: Mapping[str, str] = {"ipv4/ip_forward": "1"}
 def host_place(cloud: str) -> Place:
     """Return where a cloud's things in the host's namespace are."""
     return Place(
-        naming.HOST, naming.run_folder(cloud) / "host", host_stamps(cloud), host_table(cloud)
+        host_names.HOST,
+        host_names.run_folder(cloud) / "host",
+        host_stamps(cloud),
+        host_table(cloud),
     )
 
 
@@ -34,12 +37,12 @@ def host_shape(
         machine: all that is there, whoever made it.
     """
     uplinks = {
-        naming.uplink(cloud, id_): Link(
+        host_names.uplink(cloud, id_): Link(
             kind="veth",
             mtu=network.mtu,
-            mac=naming.own_mac(f"uplink {id_}"),
+            mac=host_names.own_mac(f"uplink {id_}"),
             addresses=frozenset(network.uplinks),
-            far=End(naming.namespace(cloud, id_), naming.UPLINK),
+            far=End(host_names.namespace(cloud, id_), host_names.UPLINK),
         )
         for id_, network in networks.items()
         if network.uplinks

@@ -7,7 +7,6 @@ from dataclasses import replace
 from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 from types import MappingProxyType
 
-from net import naming
 from net.agent.rules.local_ips import answered, local_ip_rules
 from net.agent.rules.network import METADATA, network_rules
 from net.agent.rules.qos import guarantees
@@ -15,8 +14,9 @@ from net.agent.shape import End, Link, Shape, place
 from net.agent.shapes.dnsmasq import dhcp_servers
 from net.plugins.interface import Site
 from net.plugins.links import bridge
-from net.values import Interface
-from net.wanted import Network
+from net.protocol import host_names
+from net.protocol.networks import Network
+from net.protocol.values import Interface
 
 STATIC: Mapping[str, str] = MappingProxyType(
     {
@@ -45,21 +45,22 @@ def network_shape(site: Site, id_: str, network: Network, wiring: Mapping[str, L
 
     Args:
         site: this host.
-        id_: of the network.
         network: what is wanted.
         wiring: the interfaces that the plug-in asks for.
     """
-    links = {naming.LAN: _bridge(id_, network), **wiring}
-    cable = Link(kind="veth", mtu=network.mtu, bridge=naming.LAN)
+    links = {host_names.LAN: _bridge(id_, network), **wiring}
+    cable = Link(kind="veth", mtu=network.mtu, bridge=host_names.LAN)
     for port in network.ports:
         if port.role == "router" and port.router is not None and port.is_here:
-            far = End(naming.namespace(site.cloud, port.router), naming.leg(port.id))
-            links[naming.router_port(port.id)] = replace(cable, far=far)
+            far = End(host_names.namespace(site.cloud, port.router), host_names.leg(port.id))
+            links[host_names.router_port(port.id)] = replace(cable, far=far)
     if network.uplinks:
-        links[naming.UPLINK] = cable
+        links[host_names.UPLINK] = cable
     rates = [kbps for _, kbps in guarantees(network)]
     if rates and network.segment and (capacity := site.physical(network.segment).kbps):
-        links[naming.SEGMENT] = replace(links[naming.SEGMENT], rates_kbps=(capacity, *rates))
+        links[host_names.SEGMENT] = replace(
+            links[host_names.SEGMENT], rates_kbps=(capacity, *rates)
+        )
     return Shape(
         links=links,
         settings=SETTINGS,
@@ -87,7 +88,7 @@ def with_link_local(addresses: set[Interface], mac: str) -> frozenset[Interface]
     """Return an interface's addresses, with the link-local one if there is any of IPv6."""
     if all(address.version == 4 for address in addresses):
         return frozenset(addresses)
-    return frozenset((*addresses, IPv6Interface((naming.link_local(mac), 64))))
+    return frozenset((*addresses, IPv6Interface((host_names.link_local(mac), 64))))
 
 
 def _bridge(id_: str, network: Network) -> Link:
@@ -103,5 +104,5 @@ def _bridge(id_: str, network: Network) -> Link:
     if addresses:
         addresses.add(IPv4Interface(METADATA))
     addresses.update(answered(network))
-    mac = service[0].mac if service else naming.own_mac(id_)
+    mac = service[0].mac if service else host_names.own_mac(id_)
     return replace(bridge(network.mtu, mac), addresses=with_link_local(addresses, mac))

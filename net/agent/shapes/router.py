@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from ipaddress import ip_interface, ip_network
 from types import MappingProxyType
 
-from net import naming
 from net.agent.rules.balancers import balancing_rules
 from net.agent.rules.firewalls import firewall_rules
 from net.agent.rules.router import router_rules
@@ -14,8 +13,9 @@ from net.agent.shape import End, Link, Shape, Way, place
 from net.agent.shapes.dnsmasq import advertisers
 from net.agent.shapes.haproxy import balancer_server
 from net.agent.shapes.network import STATIC, with_link_local
-from net.values import Address, Interface
-from net.wanted import Leg, Router
+from net.protocol import host_names
+from net.protocol.networks import Leg, Router
+from net.protocol.values import Address, Interface
 
 EVERYWHERE = {4: ip_network("0.0.0.0/0"), 6: ip_network("::/0")}
 SETTINGS: Mapping[str, str] = MappingProxyType(
@@ -38,7 +38,6 @@ def router_shape(
 
     Args:
         cloud: its id.
-        id_: of the router.
         router: what is wanted.
         hosts: addresses of the cloud's hosts.
         failing: ids of members of load balancers that are down.
@@ -47,7 +46,7 @@ def router_shape(
     folder = place(cloud, id_).folder
     balancers = (balancer_server(one, folder, failing) for one in router.balancers)
     return Shape(
-        links={naming.leg(leg.id): _link(cloud, router, leg) for leg in legs},
+        links={host_names.leg(leg.id): _link(cloud, router, leg) for leg in legs},
         ways=_ways(router, legs),
         settings=SETTINGS,
         rules=router_rules(router, hosts)
@@ -69,7 +68,7 @@ def _link(cloud: str, router: Router, leg: Leg) -> Link:
         mac=leg.mac,
         addresses=with_link_local({*leg.addresses, *map(ip_interface, others)}, leg.mac),
         proxied=frozenset(router.published or () if leg is router.gateway else ()),
-        far=End(naming.namespace(cloud, leg.network), naming.router_port(leg.id)),
+        far=End(host_names.namespace(cloud, leg.network), host_names.router_port(leg.id)),
     )
 
 

@@ -18,7 +18,7 @@ from net.api.bodies import (
     Unsupported,
     blank_as_null,
 )
-from net.balancing import (
+from net.protocol.load_balancers import (
     TEXT,
     Alpn,
     Ciphers,
@@ -30,7 +30,7 @@ from net.balancing import (
     TlsVersion,
     Token,
 )
-from net.values import Amount, PortNumber
+from net.protocol.values import Amount, PortNumber
 
 Algorithm = Literal["ROUND_ROBIN", "LEAST_CONNECTIONS", "SOURCE_IP"]
 PolicyAction = Literal["REJECT", "REDIRECT_TO_POOL", "REDIRECT_TO_URL", "REDIRECT_PREFIX"]

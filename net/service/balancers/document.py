@@ -6,32 +6,33 @@ from collections.abc import Iterator
 from ipaddress import collapse_addresses, ip_address, ip_network
 from typing import Any
 
+from atoll.json_types import Json
 from net import model
-from net.balancing import Balancer, Condition, Listener, Member, Monitor, Policy, Pool
+from net.protocol.load_balancers import Balancer, Condition, Listener, Member, Monitor, Policy, Pool
+from net.protocol.networks import TCP, UDP
+from net.protocol.values import Range
 from net.service.balancers.certificates import bundles, unseal
 from net.service.balancers.flavors import capabilities_of
 from net.service.balancers.tls import tls_of
 from net.service.hosts.security import security_groups
 from net.service.ports import groups_of
-from net.service.work import Ref, Work
-from net.values import Range
-from net.wanted import TCP, UDP
+from net.service.transaction import Transaction
 
 
-def balancer_of(work: Work, row: Ref) -> Balancer:
+def balancer_of(tx: Transaction, row: Json) -> Balancer:
     """Return what should be of a load balancer."""
     address = ip_address(row["vip_address"])
     if not row["admin_state_up"]:
         return Balancer(id=row["id"], address=address)
-    listeners = work.where(model.listeners, loadbalancer_id=row["id"], admin_state_up=True)
-    pools = work.where(model.pools, loadbalancer_id=row["id"])
-    gate = _Gate(work, row["vip_port_id"], address.version)
-    flavor = capabilities_of(work, row)
+    listeners = tx.where(model.listeners, loadbalancer_id=row["id"], admin_state_up=True)
+    pools = tx.where(model.pools, loadbalancer_id=row["id"])
+    gate = _Gate(tx, row["vip_port_id"], address.version)
+    flavor = capabilities_of(tx, row)
     return Balancer(
         id=row["id"],
         address=address,
-        listeners=tuple(_listener(work, one, gate.clients(one)) for one in listeners),
-        pools=tuple(_pool(work, one) for one in pools),
+        listeners=tuple(_listener(tx, one, gate.clients(one)) for one in listeners),
+        pools=tuple(_pool(tx, one) for one in pools),
         threads=flavor.threads,
         connections_max=flavor.max_connections,
     )
@@ -40,12 +41,12 @@ def balancer_of(work: Work, row: Ref) -> Balancer:
 class _Gate:
     """The security groups of a virtual IP, which narrow what its listeners allow."""
 
-    def __init__(self, work: Work, port_id: str, version: int) -> None:
-        self._own = groups_of(work, [port_id])[port_id]
-        self._groups = {one.id: one for one in security_groups(work, self._own)}
+    def __init__(self, tx: Transaction, port_id: str, version: int) -> None:
+        self._own = groups_of(tx, [port_id])[port_id]
+        self._groups = {one.id: one for one in security_groups(tx, self._own)}
         self._all = ip_network("0.0.0.0/0" if version == 4 else "::/0")
 
-    def clients(self, listener: Ref) -> list[Range]:
+    def clients(self, listener: Json) -> list[Range]:
         """Return the ranges that may use a listener."""
         allowed: list[Any] = [*map(ip_network, listener["allowed_cidrs"])] or [self._all]
         if self._own:
@@ -58,7 +59,7 @@ class _Gate:
             ]
         return list(collapse_addresses(allowed))
 
-    def _sources(self, listener: Ref) -> Iterator[Range]:
+    def _sources(self, listener: Json) -> Iterator[Range]:
         protocol, port = UDP if listener["protocol"] == "UDP" else TCP, listener["protocol_port"]
         for rule in (rule for id_ in self._own for rule in self._groups[id_].rules):
             is_inward = (rule.direction, rule.version) == ("in", self._all.version)
@@ -69,16 +70,16 @@ class _Gate:
                 )
 
 
-def _listener(work: Work, row: Ref, clients: list[Range]) -> Listener:
-    kept = unseal(work, row)
-    policies = work.where(model.l7policies, listener_id=row["id"], admin_state_up=True)
+def _listener(tx: Transaction, row: Json, clients: list[Range]) -> Listener:
+    kept = unseal(tx, row)
+    policies = tx.where(model.l7policies, listener_id=row["id"], admin_state_up=True)
     return Listener(
         id=row["id"],
         protocol=row["protocol"],
         port=row["protocol_port"],
         pool=row["default_pool_id"],
         policies=tuple(
-            _policy(work, one) for one in sorted(policies, key=lambda one: one["position"])
+            _policy(tx, one) for one in sorted(policies, key=lambda one: one["position"])
         ),
         certificates=tuple(kept[one] for one in bundles(row)),
         tls=tls_of(row, kept),
@@ -96,13 +97,13 @@ def _listener(work: Work, row: Ref, clients: list[Range]) -> Listener:
     )
 
 
-def _hsts(row: Ref) -> str | None:
+def _hsts(row: Json) -> str | None:
     flags = {"includeSubDomains": row["hsts_include_subdomains"], "preload": row["hsts_preload"]}
     value = "; ".join((f"max-age={row['hsts_max_age']}", *filter(flags.get, flags)))
     return None if row["hsts_max_age"] is None else value
 
 
-def _policy(work: Work, row: Ref) -> Policy:
+def _policy(tx: Transaction, row: Json) -> Policy:
     return Policy(
         action=row["action"],
         conditions=tuple(
@@ -113,7 +114,7 @@ def _policy(work: Work, row: Ref) -> Policy:
                 key=one["key"],
                 is_inverted=one["invert"],
             )
-            for one in work.where(model.l7rules, l7policy_id=row["id"], admin_state_up=True)
+            for one in tx.where(model.l7rules, l7policy_id=row["id"], admin_state_up=True)
         ),
         pool=row["redirect_pool_id"],
         url=row["redirect_url"] or row["redirect_prefix"],
@@ -121,11 +122,11 @@ def _policy(work: Work, row: Ref) -> Policy:
     )
 
 
-def _pool(work: Work, row: Ref) -> Pool:
+def _pool(tx: Transaction, row: Json) -> Pool:
     """Return a pool. One that is off has no members: its requests must not go to another."""
-    members = work.where(model.members, pool_id=row["id"], admin_state_up=True)
-    monitors = work.where(model.monitors, pool_id=row["id"], admin_state_up=True)
-    kept = unseal(work, row)
+    members = tx.where(model.members, pool_id=row["id"], admin_state_up=True)
+    monitors = tx.where(model.monitors, pool_id=row["id"], admin_state_up=True)
+    kept = unseal(tx, row)
     return Pool(
         id=row["id"],
         protocol=row["protocol"],
@@ -140,7 +141,7 @@ def _pool(work: Work, row: Ref) -> Pool:
     )
 
 
-def _member(row: Ref) -> Member:
+def _member(row: Json) -> Member:
     return Member(
         id=row["id"],
         address=ip_address(row["address"]),
@@ -152,7 +153,7 @@ def _member(row: Ref) -> Member:
     )
 
 
-def _monitor(row: Ref) -> Monitor:
+def _monitor(row: Json) -> Monitor:
     return Monitor(
         kind=row["type"],
         delay_s=row["delay"],

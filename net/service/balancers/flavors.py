@@ -7,11 +7,12 @@ from typing import Literal
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from sqlalchemy import true
 
+from atoll.json_types import Json
 from net import model
-from net.balancing import CONNECTIONS_MAX, Connections, Threads
 from net.errors import BalancerConflict, BalancerInvalid, FlavorNotFound, FlavorProfileNotFound
-from net.service.kinds import Kind
-from net.service.work import Ref, Work
+from net.protocol.load_balancers import CONNECTIONS_MAX, Connections, Threads
+from net.service.resource import Kind
+from net.service.transaction import Transaction
 
 FLAVORS = Kind("flavor", model.balancer_flavors, lost=FlavorNotFound, also=lambda _work: true())
 PROFILES = Kind("flavor profile", model.flavor_profiles, lost=FlavorProfileNotFound)
@@ -32,63 +33,63 @@ class Capabilities(BaseModel):
     )
 
 
-def create_profile(work: Work, ref: Ref) -> Ref:
+def create_profile(tx: Transaction, ref: Json) -> Json:
     """Make a profile."""
     _parse(ref)
-    return PROFILES.create(work, ref)
+    return PROFILES.create(tx, ref)
 
 
-def change_profile(work: Work, row: Ref, changes: Ref) -> Ref:
+def change_profile(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a profile; of one that a flavor has, only the name."""
     new = row | changes
     if _parse(new) != _parse(row) or new["provider_name"] != row["provider_name"]:
-        _check_unused(work, row)
-    return PROFILES.change(work, row, changes)
+        _check_unused(tx, row)
+    return PROFILES.change(tx, row, changes)
 
 
-def remove_profile(work: Work, row: Ref) -> None:
+def remove_profile(tx: Transaction, row: Json) -> None:
     """Delete a profile that no flavor has."""
-    _check_unused(work, row)
-    PROFILES.remove(work, row)
+    _check_unused(tx, row)
+    PROFILES.remove(tx, row)
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Offer a profile to all projects."""
-    PROFILES.see(work, ref["flavor_profile_id"])
-    return _unique(work, FLAVORS.create(work, ref))
+    PROFILES.see(tx, ref["flavor_profile_id"])
+    return _unique(tx, FLAVORS.create(tx, ref))
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a flavor."""
-    return _unique(work, FLAVORS.change(work, row, changes))
+    return _unique(tx, FLAVORS.change(tx, row, changes))
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a flavor that no load balancer has."""
-    if work.count(model.balancers, flavor_id=row["id"]):
+    if tx.count(model.balancers, flavor_id=row["id"]):
         raise BalancerConflict(f"Flavor {row['id']} is in use and cannot be modified")
-    FLAVORS.remove(work, row)
+    FLAVORS.remove(tx, row)
 
 
-def provider_for(work: Work, ref: Ref) -> str:
+def provider_for(tx: Transaction, ref: Json) -> str:
     """Return the provider of a new load balancer, if it can have its flavor."""
     usual = "amphora"
     if ref.get("flavor_id"):
-        flavor = FLAVORS.find(work, ref["flavor_id"])
+        flavor = FLAVORS.find(tx, ref["flavor_id"])
         if not flavor or not flavor["enabled"]:
             raise BalancerInvalid(f"there is no enabled flavor {ref['flavor_id']}")
-        usual = PROFILES.get(work, flavor["flavor_profile_id"])["provider_name"]
+        usual = PROFILES.get(tx, flavor["flavor_profile_id"])["provider_name"]
     return ref.get("provider") or usual
 
 
-def capabilities_of(work: Work, balancer: Ref) -> Capabilities:
+def capabilities_of(tx: Transaction, balancer: Json) -> Capabilities:
     """Return what the flavor of a load balancer says."""
     if not balancer["flavor_id"]:
         return Capabilities()
-    return _parse(PROFILES.get(work, FLAVORS.get(work, balancer["flavor_id"])["flavor_profile_id"]))
+    return _parse(PROFILES.get(tx, FLAVORS.get(tx, balancer["flavor_id"])["flavor_profile_id"]))
 
 
-def _parse(profile: Ref) -> Capabilities:
+def _parse(profile: Json) -> Capabilities:
     try:
         return Capabilities.model_validate_json(profile["flavor_data"])
     except ValidationError as error:
@@ -97,12 +98,12 @@ def _parse(profile: Ref) -> Capabilities:
         raise BalancerInvalid(f"{where}: {first['msg']}") from None
 
 
-def _unique(work: Work, row: Ref) -> Ref:
-    if work.count(FLAVORS.table, name=row["name"]) > 1:
+def _unique(tx: Transaction, row: Json) -> Json:
+    if tx.count(FLAVORS.table, name=row["name"]) > 1:
         raise BalancerConflict(f"A flavor of the name {row['name']} already exists")
     return row
 
 
-def _check_unused(work: Work, profile: Ref) -> None:
-    if work.count(FLAVORS.table, flavor_profile_id=profile["id"]):
+def _check_unused(tx: Transaction, profile: Json) -> None:
+    if tx.count(FLAVORS.table, flavor_profile_id=profile["id"]):
         raise BalancerConflict(f"Flavor profile {profile['id']} is in use and cannot be modified")

@@ -7,11 +7,12 @@ from dataclasses import dataclass
 from functools import partial
 
 from atoll.failures import FormattedFailure
+from atoll.json_types import Json
 from atoll.quotas import check_quota
 from net import model
 from net.errors import BalancerNotFound, BalancerQuota, TooMany
-from net.service.kinds import Kind
-from net.service.work import Ref, Work
+from net.service.resource import Kind
+from net.service.transaction import Transaction
 
 QUOTAS: Mapping[str, int] = {"loadbalancer": 50} | dict.fromkeys(
     ("listener", "pool", "member", "healthmonitor", "l7policy", "l7rule"), -1
@@ -33,29 +34,29 @@ class Part(Kind):
         """Return the error for an id that nothing has."""
         return BalancerNotFound(self.name, resource_id)
 
-    def create(self, work: Work, ref: Ref) -> Ref:
+    def create(self, tx: Transaction, ref: Json) -> Json:
         """Keep something new, if the project may have it."""
-        count = partial(work.count, self.table, project_id=ref["project_id"])
-        check_quota(work.caller.quotas, self.table.name, count, lambda *_: BalancerQuota(self.name))
-        _revise(work, ref)
-        return Kind.create(self, work, ref)
+        count = partial(tx.count, self.table, project_id=ref["project_id"])
+        check_quota(tx.caller.quotas, self.table.name, count, lambda *_: BalancerQuota(self.name))
+        _revise(tx, ref)
+        return Kind.create(self, tx, ref)
 
-    def add(self, work: Work, parent: Ref, ref: Ref) -> Ref:
+    def add(self, tx: Transaction, parent: Json, ref: Json) -> Json:
         """Keep a new part below another, or below the load balancer itself."""
         within = {"loadbalancer_id": balancer_id(parent)}
-        if work.count(self.table, **within) >= self.count_max:
+        if tx.count(self.table, **within) >= self.count_max:
             raise TooMany("load balancer", self.count_max, f"of the kind {self.name}")
-        return self.create(work, {**ref, **within, "project_id": parent["project_id"]})
+        return self.create(tx, {**ref, **within, "project_id": parent["project_id"]})
 
-    def change(self, work: Work, old: Ref, new: Ref) -> Ref:
+    def change(self, tx: Transaction, old: Json, new: Json) -> Json:
         """Change attributes and return the result."""
-        _revise(work, old)
-        return Kind.change(self, work, old, new)
+        _revise(tx, old)
+        return Kind.change(self, tx, old, new)
 
-    def remove(self, work: Work, row: Ref) -> None:
+    def remove(self, tx: Transaction, row: Json) -> None:
         """Delete it."""
-        _revise(work, row)
-        self.delete(work, row["id"])
+        _revise(tx, row)
+        self.delete(tx, row["id"])
 
 
 BALANCERS = Part("Load Balancer", model.balancers)
@@ -67,13 +68,13 @@ POLICIES = Part("L7Policy", model.l7policies)
 RULES = Part("L7Rule", model.l7rules, count_max=5000)
 
 
-def balancer_id(row: Ref) -> str:
+def balancer_id(row: Json) -> str:
     """Return the id of the load balancer that something is, or is a part of."""
     return str(row.get("loadbalancer_id") or row["id"])
 
 
-def _revise(work: Work, row: Ref) -> None:
+def _revise(tx: Transaction, row: Json) -> None:
     id_, table = balancer_id(row), model.balancers
-    if work.count(table, id=id_, wanted_revision=work.next_revision()) == 0:
-        work.revise(table, table.c.id == id_, wanted_revision=work.next_revision())
-    work.touch("balancer", id_)
+    if tx.count(table, id=id_, wanted_revision=tx.next_revision()) == 0:
+        tx.revise(table, table.c.id == id_, wanted_revision=tx.next_revision())
+    tx.touch("balancer", id_)

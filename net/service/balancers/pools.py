@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from atoll.json_types import Json
 from net import model
 from net.errors import BalancerConflict, BalancerInvalid
 from net.service.balancers import tls
 from net.service.balancers.parts import BALANCERS, LISTENERS, MEMBERS, MONITORS, POOLS
 from net.service.ip import parse_address
-from net.service.kinds import drop_parts
+from net.service.resource import drop_parts
 from net.service.subnets import SUBNETS
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 READS_HTTP = ("HTTP", "TERMINATED_HTTPS")
 """Protocols of listeners that see the requests."""
@@ -35,55 +36,53 @@ _HTTP_CHECK = {
 }
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make a pool; for a listener, it becomes the default one."""
     if not ref.get("protocol") or not ref.get("lb_algorithm"):
         raise BalancerInvalid("a pool needs protocol and lb_algorithm")
     if not ref.get("listener_id") and not ref.get("loadbalancer_id"):
         raise BalancerInvalid("Must provide at least one of: loadbalancer_id, listener_id")
-    listener = LISTENERS.own(work, ref["listener_id"]) if ref.get("listener_id") else {}
-    balancer = BALANCERS.own(work, ref.get("loadbalancer_id") or listener["loadbalancer_id"])
-    row = _checked(POOLS.add(work, balancer, tls.checked(work, {**ref, "id": work.new_id()})))
+    listener = LISTENERS.own(tx, ref["listener_id"]) if ref.get("listener_id") else {}
+    balancer = BALANCERS.own(tx, ref.get("loadbalancer_id") or listener["loadbalancer_id"])
+    row = _checked(POOLS.add(tx, balancer, tls.checked(tx, {**ref, "id": tx.new_id()})))
     if listener:
         if listener["default_pool_id"]:
             raise BalancerConflict(f"Listener {listener['id']} already has a default pool")
-        check_behind(work, listener, row["id"])
-        LISTENERS.change(work, listener, {"default_pool_id": row["id"]})
+        check_behind(tx, listener, row["id"])
+        LISTENERS.change(tx, listener, {"default_pool_id": row["id"]})
     for member in ref.get("members") or ():
-        create_member(work, {**member, "pool_id": row["id"]})
+        create_member(tx, {**member, "pool_id": row["id"]})
     if ref.get("healthmonitor"):
-        create_monitor(work, {**ref["healthmonitor"], "pool_id": row["id"]})
+        create_monitor(tx, {**ref["healthmonitor"], "pool_id": row["id"]})
     return row
 
 
-def embedded(work: Work, balancer_id: str, ref: Ref) -> str:
+def embedded(tx: Transaction, balancer_id: str, ref: Json) -> str:
     """Return the id of a pool within a larger request: a new one, or one that is only named."""
     if ref.keys() == {"name"}:
-        for row in work.where(model.pools, loadbalancer_id=balancer_id, name=ref["name"] or ""):
+        for row in tx.where(model.pools, loadbalancer_id=balancer_id, name=ref["name"] or ""):
             return str(row["id"])
-    return str(create(work, {**ref, "loadbalancer_id": balancer_id})["id"])
+    return str(create(tx, {**ref, "loadbalancer_id": balancer_id})["id"])
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a pool."""
-    return _checked(POOLS.change(work, row, tls.checked(work, row | changes)))
+    return _checked(POOLS.change(tx, row, tls.checked(tx, row | changes)))
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a pool that no policy leads to, with its members and monitor."""
-    for policy in work.where(model.l7policies, redirect_pool_id=row["id"]):
+    for policy in tx.where(model.l7policies, redirect_pool_id=row["id"]):
         raise BalancerConflict(f"Pool {row['id']} is in use by L7 policy {policy['id']}")
-    work.revise(
-        model.listeners, model.listeners.c.default_pool_id == row["id"], default_pool_id=None
-    )
+    tx.revise(model.listeners, model.listeners.c.default_pool_id == row["id"], default_pool_id=None)
     for table in (model.members, model.monitors):
-        drop_parts(work, table, pool_id=row["id"])
-    POOLS.remove(work, row)
+        drop_parts(tx, table, pool_id=row["id"])
+    POOLS.remove(tx, row)
 
 
-def check_behind(work: Work, listener: Ref, pool_id: str) -> None:
+def check_behind(tx: Transaction, listener: Json, pool_id: str) -> None:
     """See that a listener can hand its connections to a pool."""
-    pool = POOLS.see(work, pool_id)
+    pool = POOLS.see(tx, pool_id)
     if pool["loadbalancer_id"] != listener["loadbalancer_id"]:
         raise BalancerInvalid(f"pool {pool_id} belongs to another load balancer")
     if pool["protocol"] not in _BEHIND[listener["protocol"]]:
@@ -93,63 +92,63 @@ def check_behind(work: Work, listener: Ref, pool_id: str) -> None:
         )
 
 
-def create_member(work: Work, ref: Ref) -> Ref:
+def create_member(tx: Transaction, ref: Json) -> Json:
     """Add a member to a pool."""
-    pool, ref = POOLS.own(work, ref["pool_id"]), _addressed(ref)
+    pool, ref = POOLS.own(tx, ref["pool_id"]), _addressed(ref)
     if ref.get("subnet_id"):
-        SUBNETS.see(work, ref["subnet_id"])
+        SUBNETS.see(tx, ref["subnet_id"])
     address, port = ref["address"], ref["protocol_port"]
     if pool["protocol"] == "UDP":
-        version = parse_address(BALANCERS.get(work, pool["loadbalancer_id"])["vip_address"]).version
+        version = parse_address(BALANCERS.get(tx, pool["loadbalancer_id"])["vip_address"]).version
         if parse_address(address).version != version:
             raise BalancerInvalid(f"a member for UDP needs an IPv{version} address, like the VIP")
-    if work.count(model.members, pool_id=pool["id"], address=address, protocol_port=port):
+    if tx.count(model.members, pool_id=pool["id"], address=address, protocol_port=port):
         raise BalancerConflict(f"Duplicate member with address {address} and protocol_port {port}")
-    return MEMBERS.add(work, pool, ref)
+    return MEMBERS.add(tx, pool, ref)
 
 
-def change_member(work: Work, row: Ref, changes: Ref) -> Ref:
+def change_member(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a member."""
-    return MEMBERS.change(work, row, _addressed(changes))
+    return MEMBERS.change(tx, row, _addressed(changes))
 
 
-def set_members(work: Work, pool_id: str, refs: Sequence[Ref], *, only_adds: bool) -> None:
+def set_members(tx: Transaction, pool_id: str, refs: Sequence[Json], *, only_adds: bool) -> None:
     """Replace the members of a pool; one with the same address and port keeps its id."""
-    POOLS.own(work, pool_id)
+    POOLS.own(tx, pool_id)
     old = {
         (one["address"], one["protocol_port"]): one
-        for one in work.where(model.members, pool_id=pool_id)
+        for one in tx.where(model.members, pool_id=pool_id)
     }
     new = {(one["address"], one["protocol_port"]): one for one in map(_addressed, refs)}
     if len(new) < len(refs):
         raise BalancerConflict("Duplicate members in the request")
     for key in () if only_adds else old.keys() - new.keys():
-        MEMBERS.remove(work, old[key])
+        MEMBERS.remove(tx, old[key])
     for key, ref in new.items():
         if key in old:
-            MEMBERS.change(work, old[key], {**_UNSAID, **ref, "project_id": old[key]["project_id"]})
+            MEMBERS.change(tx, old[key], {**_UNSAID, **ref, "project_id": old[key]["project_id"]})
         else:
-            create_member(work, {**ref, "pool_id": pool_id})
+            create_member(tx, {**ref, "pool_id": pool_id})
 
 
-def create_monitor(work: Work, ref: Ref) -> Ref:
+def create_monitor(tx: Transaction, ref: Json) -> Json:
     """Have the members of a pool checked."""
     if not ref.get("pool_id"):
         raise BalancerInvalid("a health monitor needs a pool_id")
-    pool = POOLS.own(work, ref["pool_id"])
-    if work.count(model.monitors, pool_id=pool["id"]):
+    pool = POOLS.own(tx, ref["pool_id"])
+    if tx.count(model.monitors, pool_id=pool["id"]):
         raise BalancerConflict("This pool already has a health monitor")
     if ref["type"] == "UDP-CONNECT" and pool["protocol"] != "UDP":
         raise BalancerInvalid("a health monitor of type UDP-CONNECT is for pools of UDP")
-    return MONITORS.add(work, pool, _completed(ref))
+    return MONITORS.add(tx, pool, _completed(ref))
 
 
-def change_monitor(work: Work, row: Ref, changes: Ref) -> Ref:
+def change_monitor(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a health monitor."""
-    return MONITORS.change(work, row, _completed(row | changes))
+    return MONITORS.change(tx, row, _completed(row | changes))
 
 
-def _checked(pool: Ref) -> Ref:
+def _checked(pool: Json) -> Json:
     kind, cookie = (pool["session_persistence"].get(name) for name in ("type", "cookie_name"))
     if (kind == "APP_COOKIE") != bool(cookie):
         raise BalancerInvalid("cookie_name goes with the session persistence APP_COOKIE")
@@ -161,7 +160,7 @@ def _checked(pool: Ref) -> Ref:
     return pool
 
 
-def _addressed(member: Ref) -> Ref:
+def _addressed(member: Json) -> Json:
     """Return a member whose addresses lead to servers, not into the balancer or to metadata."""
     found = {
         name: parse_address(member[name])
@@ -175,7 +174,7 @@ def _addressed(member: Ref) -> Ref:
     return member | {name: str(one) for name, one in found.items()}
 
 
-def _completed(monitor: Ref) -> Ref:
+def _completed(monitor: Json) -> Json:
     """Return a monitor with the defaults of its type."""
     if monitor["type"] not in ("HTTP", "HTTPS"):
         for name in filter(monitor.get, _HTTP_CHECK):

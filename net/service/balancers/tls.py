@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import ssl
 
-from net.balancing import Tls
+from atoll.json_types import Json
 from net.errors import BalancerInvalid
+from net.protocol.load_balancers import Tls
 from net.service.balancers import certificates
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 _SUITES = ("TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256", "TLS_AES_128_GCM_SHA256")
 _NEEDS = {
@@ -22,7 +23,7 @@ OF_LISTENERS = (
 )
 
 
-def checked(work: Work, part: Ref) -> Ref:
+def checked(tx: Transaction, part: Json) -> Json:
     """Return a listener or pool as it is kept, with the certificates that it names."""
     for name, needed in _NEEDS.items():
         if part.get(name) and part.get(needed) in (None, ""):
@@ -35,10 +36,10 @@ def checked(work: Work, part: Ref) -> Ref:
             ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ciphers(older)
         except ssl.SSLError as error:
             raise BalancerInvalid(f"'{older}' selects no cipher") from error
-    return {**part, "sealed_certificates": certificates.seal(work, part)}
+    return {**part, "sealed_certificates": certificates.seal(tx, part)}
 
 
-def tls_of(part: Ref, kept: dict[str, str]) -> Tls:
+def tls_of(part: Json, kept: dict[str, str]) -> Tls:
     """Return what a host is told of a listener or pool, given its unsealed certificates."""
     ciphers, suites = _ciphers(part)
     prefix = "client_" if part.get("client_authentication") in ("OPTIONAL", "MANDATORY") else ""
@@ -53,7 +54,7 @@ def tls_of(part: Ref, kept: dict[str, str]) -> Tls:
     )
 
 
-def _ciphers(part: Ref) -> tuple[str, str]:
+def _ciphers(part: Json) -> tuple[str, str]:
     """Return the ciphers for TLS 1.2 and for 1.3, which Octavia has in one list."""
     names = [
         name.replace("TLS13", "TLS").replace("-", "_") if name.startswith("TLS13-") else name

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
 
+from atoll.json_types import Json
 from net import model
 from net.service.balancers.parts import BALANCERS, balancer_id
 from net.service.hosts.scheduling import is_alive
-from net.service.kinds import grouped, picked, tags_of
 from net.service.ports import groups_of
-from net.service.work import Ref, Work
+from net.service.resource import grouped, picked, tags_of
+from net.service.transaction import Transaction
 
 _COUNTERS = ("active_connections", "bytes_in", "bytes_out", "request_errors", "total_connections")
 _INTERNAL = frozenset(
@@ -30,18 +31,18 @@ _INTERNAL = frozenset(
 class Tree:
     """A load balancer and its parts. Each public method returns what one of them shows."""
 
-    def __init__(self, work: Work, id_: str) -> None:
-        parts = partial(work.where, loadbalancer_id=id_)
-        self._root = BALANCERS.get(work, id_)
+    def __init__(self, tx: Transaction, id_: str) -> None:
+        parts = partial(tx.where, loadbalancer_id=id_)
+        self._root = BALANCERS.get(tx, id_)
         self._listeners, self._pools = parts(model.listeners), parts(model.pools)
         self._members = grouped(parts(model.members), "pool_id")
         self._monitors = grouped(parts(model.monitors), "pool_id")
         self._policies = grouped(parts(model.l7policies), "listener_id")
         self._rules = grouped(parts(model.l7rules), "l7policy_id")
-        self._groups = groups_of(work, [self._root["vip_port_id"]])
-        self._provisioning, self._fault = _provisioning(work, self._root)
+        self._groups = groups_of(tx, [self._root["vip_port_id"]])
+        self._provisioning, self._fault = _provisioning(tx, self._root)
 
-    def balancer(self, row: Ref) -> Ref:
+    def balancer(self, row: Json) -> Json:
         """Show the load balancer; `fault` says why it is in ERROR."""
         health = "ERROR" if self._fault else _overall(map(self.listener, self._listeners))
         unset = dict.fromkeys(("availability_zone", "vip_qos_policy_id"))
@@ -55,7 +56,7 @@ class Tree:
             "fault": self._fault or None,
         }
 
-    def listener(self, row: Ref) -> Ref:
+    def listener(self, row: Json) -> Json:
         """Show a listener."""
         return self._base(row, _overall(map(self.pool, self._behind(row)))) | {
             "loadbalancers": _ids([self._root]),
@@ -64,7 +65,7 @@ class Tree:
             "client_authentication": row["client_authentication"] or "NONE",
         }
 
-    def pool(self, row: Ref) -> Ref:
+    def pool(self, row: Json) -> Json:
         """Show a pool. Terraform takes its `listeners` for those whose default it is."""
         members, persistence = self._members[row["id"]], row["session_persistence"]
         return self._base(row, _overall(map(self.member, members))) | {
@@ -77,28 +78,28 @@ class Tree:
             "session_persistence": {"cookie_name": None, **persistence} if persistence else None,
         }
 
-    def member(self, row: Ref) -> Ref:
+    def member(self, row: Json) -> Json:
         """Show a member."""
         unheard = "OFFLINE" if self._monitors[row["pool_id"]] else "NO_MONITOR"
         return self._base(row, self._root["report"].get("members", {}).get(row["id"], unheard))
 
-    def monitor(self, row: Ref) -> Ref:
+    def monitor(self, row: Json) -> Json:
         """Show a health monitor."""
         version = row["http_version"] and float(row["http_version"])
         return self._base(row) | {"pools": [{"id": row["pool_id"]}], "http_version": version}
 
-    def policy(self, row: Ref) -> Ref:
+    def policy(self, row: Json) -> Json:
         """Show an L7 policy."""
         return self._base(row) | {"rules": _ids(self._rules[row["id"]])}
 
-    def rule(self, row: Ref) -> Ref:
+    def rule(self, row: Json) -> Json:
         """Show an L7 rule."""
         return self._base(row)
 
-    def statuses(self) -> Ref:
+    def statuses(self) -> Json:
         """Show the states of all parts, one within the other."""
 
-        def pool(row: Ref) -> Ref:
+        def pool(row: Json) -> Json:
             members = [
                 _state(self.member(one), "address", "protocol_port")
                 for one in self._members[row["id"]]
@@ -108,7 +109,7 @@ class Tree:
             )
             return _state(self.pool(row)) | {"members": members, "health_monitor": monitor}
 
-        def listener(row: Ref) -> Ref:
+        def listener(row: Json) -> Json:
             policies = [
                 _state(self.policy(one), "action", "rules") for one in self._policies[row["id"]]
             ]
@@ -121,14 +122,14 @@ class Tree:
             "listeners": list(map(listener, self._listeners))
         }
 
-    def _behind(self, listener: Ref) -> list[Ref]:
+    def _behind(self, listener: Json) -> list[Json]:
         ids = {
             listener["default_pool_id"],
             *(one["redirect_pool_id"] for one in self._policies[listener["id"]]),
         }
         return [one for one in self._pools if one["id"] in ids]
 
-    def _base(self, row: Ref, health: str = "ONLINE") -> Ref:
+    def _base(self, row: Json, health: str = "ONLINE") -> Json:
         is_on = (
             row["admin_state_up"]
             and self._root["admin_state_up"]
@@ -143,20 +144,20 @@ class Tree:
         }
 
 
-def show(view: Callable[[Tree, Ref], Ref], work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(view: Callable[[Tree, Json], Json], tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return parts of one kind, by the method of `Tree` for that kind."""
-    tree, tags = cache(partial(Tree, work)), tags_of(work, [row["id"] for row in rows])
+    tree, tags = cache(partial(Tree, tx)), tags_of(tx, [row["id"] for row in rows])
     return [view(tree(balancer_id(row)), row) | {"tags": tags[row["id"]]} for row in rows]
 
 
-def statuses(work: Work, row: Ref, _ref: Ref) -> Ref:
+def statuses(tx: Transaction, row: Json, _ref: Json) -> Json:
     """Show the states of a load balancer and of its parts."""
-    return {"statuses": {"loadbalancer": Tree(work, row["id"]).statuses()}}
+    return {"statuses": {"loadbalancer": Tree(tx, row["id"]).statuses()}}
 
 
-def statistics(work: Work, row: Ref, _ref: Ref) -> Ref:
+def statistics(tx: Transaction, row: Json, _ref: Json) -> Json:
     """Show counters of connections and bytes."""
-    root = BALANCERS.get(work, balancer_id(row))
+    root = BALANCERS.get(tx, balancer_id(row))
     counted = [
         one
         for id_, one in root["report"].get("listeners", {}).items()
@@ -165,34 +166,34 @@ def statistics(work: Work, row: Ref, _ref: Ref) -> Ref:
     return {"stats": {name: sum(one.get(name, 0) for one in counted) for name in _COUNTERS}}
 
 
-def _provisioning(work: Work, row: Ref) -> tuple[str, str]:
+def _provisioning(tx: Transaction, row: Json) -> tuple[str, str]:
     """Return how far a load balancer's last change has come, and why it gets no further."""
     pending = "PENDING_CREATE" if row["revision_number"] == 1 else "PENDING_UPDATE"
-    if row["id"] in work.touched:
+    if row["id"] in tx.touched:
         return pending, ""
-    hosts, document = work.where(model.hosts, name=row["host"]), row["router_id"] or row["id"]
-    if not hosts or not is_alive(work, hosts[0]):
+    hosts, document = tx.where(model.hosts, name=row["host"]), row["router_id"] or row["id"]
+    if not hosts or not is_alive(tx, hosts[0]):
         return "ERROR", "no host with a running network agent has it"
     problems = hosts[0]["report"].get("problems") or {}
     if document != row["id"] and document in problems:
         return "ERROR", problems[document]
-    sent = work.where(model.deliveries, id=document, host=row["host"])
+    sent = tx.where(model.deliveries, id=document, host=row["host"])
     is_done = any(one["done_revision"] >= row["wanted_revision"] for one in sent)
     if row["id"] in problems and (is_done or document == row["id"]):
         return "ERROR", problems[row["id"]]
     return "ACTIVE" if is_done else pending, ""
 
 
-def _overall(parts: Iterable[Ref]) -> str:
+def _overall(parts: Iterable[Json]) -> str:
     states = {one["operating_status"] for one in parts} - {"OFFLINE"}
     if states == {"ERROR"}:
         return "ERROR"
     return "DEGRADED" if states & {"ERROR", "DEGRADED"} else "ONLINE"
 
 
-def _ids(rows: Iterable[Ref]) -> list[Ref]:
+def _ids(rows: Iterable[Json]) -> list[Json]:
     return [picked(row, "id") for row in rows]
 
 
-def _state(shown: Ref, *more: str) -> Ref:
+def _state(shown: Json, *more: str) -> Json:
     return picked(shown, "id", "name", "provisioning_status", "operating_status", *more)

@@ -6,50 +6,51 @@ from collections.abc import Iterable
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from net import model
 from net.errors import AddressesExist, AddressesNotFound, AddressGroupInUse, TooMany
 from net.service.groups import ADDRESS_GROUPS, touch_users
 from net.service.ip import parse_range
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 ADDRESSES_MAX = 5000
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make an address group."""
-    work.check_quota("address_group", model.address_groups, ref["project_id"])
+    tx.check_quota("address_group", model.address_groups, ref["project_id"])
     return ADDRESS_GROUPS.create(
-        work, {**ref, "addresses": sorted(_ranges(ref.get("addresses") or ()))}
+        tx, {**ref, "addresses": sorted(_ranges(ref.get("addresses") or ()))}
     )
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete an address group that no rule names."""
-    if work.count(model.rules, remote_address_group_id=row["id"]):
+    if tx.count(model.rules, remote_address_group_id=row["id"]):
         raise AddressGroupInUse(row["id"])
-    ADDRESS_GROUPS.delete(work, row["id"])
+    ADDRESS_GROUPS.delete(tx, row["id"])
 
 
-def add_addresses(work: Work, row: Ref, ref: Ref) -> Ref:
+def add_addresses(tx: Transaction, row: Json, ref: Json) -> Json:
     """Add addresses to an address group."""
     if there := _ranges(ref["addresses"]) & set(row["addresses"]):
         raise AddressesExist(sorted(there), row["id"])
-    return _keep(work, row, _ranges(row["addresses"] + ref["addresses"]))
+    return _keep(tx, row, _ranges(row["addresses"] + ref["addresses"]))
 
 
-def remove_addresses(work: Work, row: Ref, ref: Ref) -> Ref:
+def remove_addresses(tx: Transaction, row: Json, ref: Json) -> Json:
     """Take addresses from an address group."""
     ended = _ranges(ref["addresses"])
     if missing := ended - set(row["addresses"]):
         raise AddressesNotFound(sorted(missing), row["id"])
-    return _keep(work, row, set(row["addresses"]) - ended)
+    return _keep(tx, row, set(row["addresses"]) - ended)
 
 
-def _keep(work: Work, row: Ref, ranges: set[str]) -> Ref:
+def _keep(tx: Transaction, row: Json, ranges: set[str]) -> Json:
     users = select(model.rules.c.security_group_id).filter_by(remote_address_group_id=row["id"])
-    touch_users(work, work.column(users))
-    changed = ADDRESS_GROUPS.change(work, row, {"addresses": sorted(ranges)})
-    return {"address_group": ADDRESS_GROUPS.show(work, [changed])[0]}
+    touch_users(tx, tx.column(users))
+    changed = ADDRESS_GROUPS.change(tx, row, {"addresses": sorted(ranges)})
+    return {"address_group": ADDRESS_GROUPS.show(tx, [changed])[0]}
 
 
 def _ranges(texts: Iterable[str]) -> set[str]:

@@ -4,28 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from atoll.json_types import Json
 from net import model
 from net.service import addresses
-from net.service.kinds import picked
 from net.service.ports import subnets_of
-from net.service.work import Ref, Work
+from net.service.resource import picked
+from net.service.transaction import Transaction
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return the IP availability of networks."""
-    return [_of_network(work, row) for row in rows]
+    return [_of_network(tx, row) for row in rows]
 
 
-def _of_network(work: Work, row: Ref) -> Ref:
+def _of_network(tx: Transaction, row: Json) -> Json:
     subnets = [
         {
             "subnet_id": subnet["id"],
             "subnet_name": subnet["name"],
             **picked(subnet, "cidr", "ip_version"),
             "total_ips": addresses.capacity(subnet),
-            "used_ips": work.count(model.fixed_ips, subnet_id=subnet["id"]),
+            "used_ips": tx.count(model.fixed_ips, subnet_id=subnet["id"]),
         }
-        for subnet in subnets_of(work, row["id"])
+        for subnet in subnets_of(tx, row["id"])
     ]
     return {
         "network_id": row["id"],

@@ -2,39 +2,40 @@
 
 from __future__ import annotations
 
+from atoll.json_types import Json
 from net import model
 from net.errors import AlreadyThere, HelperNotFound, InvalidInput, TooMany
-from net.service.kinds import Kind, picked
-from net.service.work import Ref, Work
-from net.wanted import HELPERS_MAX
+from net.protocol.networks import HELPERS_MAX
+from net.service.resource import Kind, picked
+from net.service.transaction import Transaction
 
 HELPERS = Kind("conntrack helper", model.conntrack_helpers, lost=HelperNotFound)
 
 _PROTOCOLS = {"ftp": ("tcp",), "tftp": ("udp",), "sip": ("tcp", "udp")}
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Have a helper follow the connections to a port."""
-    if work.count(HELPERS.table, router_id=ref["router_id"]) >= HELPERS_MAX:
+    if tx.count(HELPERS.table, router_id=ref["router_id"]) >= HELPERS_MAX:
         raise TooMany("router", HELPERS_MAX, "conntrack helpers")
-    return _checked(work, HELPERS.create(work, ref))
+    return _checked(tx, HELPERS.create(tx, ref))
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a helper."""
-    return _checked(work, HELPERS.change(work, row, changes))
+    return _checked(tx, HELPERS.change(tx, row, changes))
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Take a helper from its router."""
-    HELPERS.remove(work, row)
-    work.touch("router", row["router_id"])
+    HELPERS.remove(tx, row)
+    tx.touch("router", row["router_id"])
 
 
-def _checked(work: Work, row: Ref) -> Ref:
+def _checked(tx: Transaction, row: Json) -> Json:
     if row["protocol"] not in _PROTOCOLS[row["helper"]]:
         raise InvalidInput(f"the helper {row['helper']} is not for {row['protocol']}")
-    if work.count(HELPERS.table, **picked(row, "router_id", "protocol", "port")) > 1:
+    if tx.count(HELPERS.table, **picked(row, "router_id", "protocol", "port")) > 1:
         raise AlreadyThere("conntrack helper for this port")
-    work.touch("router", row["router_id"])
+    tx.touch("router", row["router_id"])
     return row

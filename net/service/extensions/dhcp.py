@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from atoll.json_types import Json
 from net.errors import InvalidInput, TooMany
-from net.service.work import Ref
 
 USUAL_DOMAIN = "openstacklocal"
 OPTIONS_MAX = 100
 
 
-def domain_of(network: Ref) -> str:
+def domain_of(network: Json) -> str:
     """Return the domain of a network's ports, without the final dot."""
     return str(network["dns_domain"]).lower().rstrip(".") or USUAL_DOMAIN
 
@@ -22,7 +22,7 @@ def label_of(text: str) -> str:
     return re.sub(r"[^a-z0-9]", "-", text.lower().partition(".")[0])[:63].strip("-")
 
 
-def checked_name(network: Ref, text: str) -> str:
+def checked_name(network: Json, text: str) -> str:
     """Return a port's `dns_name`: one label, alone or before the domain of its network."""
     label, domain = label_of(text), domain_of(network)
     if not label or text.lower() not in (label, f"{label}.{domain}", f"{label}.{domain}."):
@@ -30,14 +30,14 @@ def checked_name(network: Ref, text: str) -> str:
     return text.lower()
 
 
-def assignment(network: Ref, port: Ref, fixed_ips: Sequence[Ref]) -> list[Ref]:
+def assignment(network: Json, port: Json, fixed_ips: Sequence[Json]) -> list[Json]:
     """Return under which name DNS has each address of a port."""
     label = label_of(port["dns_name"])
     names = {"hostname": label, "fqdn": f"{label}.{domain_of(network)}."}
     return [{"ip_address": one["ip_address"], **names} for one in fixed_ips if label]
 
 
-def merged(old: Sequence[Ref], changes: Sequence[Ref]) -> list[Ref]:
+def merged(old: Sequence[Json], changes: Sequence[Json]) -> list[Json]:
     """Return a port's options after a change: others stay, and a value of null removes one."""
     options = [{"ip_version": 4, **one} for one in (*old, *changes)]
     latest = {(one["opt_name"], one["ip_version"]): one for one in options}

@@ -2,54 +2,55 @@
 
 from __future__ import annotations
 
+from atoll.json_types import Json
 from net import model
 from net.errors import BadRequest, FloatingInUse, ForwardingNotFound, TooMany
-from net.service import floating
-from net.service.floating import FLOATING_IPS
-from net.service.kinds import Kind
-from net.service.work import Ref, Work
+from net.service import floating_ips
+from net.service.floating_ips import FLOATING_IPS
+from net.service.resource import Kind
+from net.service.transaction import Transaction
 
 FORWARDINGS = Kind("port forwarding", model.forwardings, lost=ForwardingNotFound)
 FORWARDINGS_MAX = 100
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Forward ports of a floating IP."""
-    if work.count(model.forwardings, floatingip_id=ref["floatingip_id"]) >= FORWARDINGS_MAX:
+    if tx.count(model.forwardings, floatingip_id=ref["floatingip_id"]) >= FORWARDINGS_MAX:
         raise TooMany("floating IP", FORWARDINGS_MAX, "port forwardings")
-    return FORWARDINGS.create(work, _lead(work, {**ref, "id": work.new_id()}))
+    return FORWARDINGS.create(tx, _lead(tx, {**ref, "id": tx.new_id()}))
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a forwarding."""
     if changes.get("internal_port_id", row["internal_port_id"]) != row["internal_port_id"]:
         changes = {"internal_ip_address": None, **changes}
-    return FORWARDINGS.change(work, row, _lead(work, row | changes))
+    return FORWARDINGS.change(tx, row, _lead(tx, row | changes))
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """End a forwarding; with the last one, the floating IP leaves its router."""
-    FORWARDINGS.delete(work, row["id"])
-    address = FLOATING_IPS.get(work, row["floatingip_id"])
-    work.touch("router", address["router_id"])
-    is_used = work.count(model.forwardings, floatingip_id=address["id"])
-    FLOATING_IPS.change(work, address, {} if is_used else {"router_id": None})
+    FORWARDINGS.delete(tx, row["id"])
+    address = FLOATING_IPS.get(tx, row["floatingip_id"])
+    tx.touch("router", address["router_id"])
+    is_used = tx.count(model.forwardings, floatingip_id=address["id"])
+    FLOATING_IPS.change(tx, address, {} if is_used else {"router_id": None})
 
 
-def _lead(work: Work, ref: Ref) -> Ref:
+def _lead(tx: Transaction, ref: Json) -> Json:
     """Put the floating IP on the router in front of a forwarding's port; return the forwarding."""
-    address = FLOATING_IPS.get(work, ref["floatingip_id"])
+    address = FLOATING_IPS.get(tx, ref["floatingip_id"])
     if address["port_id"]:
         raise FloatingInUse(address["id"], "is associated with a port")
     ref = ref | _span(ref, "external") | _span(ref, "internal")
     outer, inner = (ref[f"{side}_last"] - ref[f"{side}_first"] for side in ("external", "internal"))
     if inner not in (0, outer):
         raise BadRequest("port_forwarding", "port ranges must be of one size, or lead to one port")
-    inside, router_id = floating.way_in(
-        work, address, ref["internal_port_id"], ref.get("internal_ip_address")
+    inside, router_id = floating_ips.way_in(
+        tx, address, ref["internal_port_id"], ref.get("internal_ip_address")
     )
     table = model.forwardings
-    for other in work.where(table, table.c.id != ref["id"], floatingip_id=address["id"]):
+    for other in tx.where(table, table.c.id != ref["id"], floatingip_id=address["id"]):
         if router_id != address["router_id"]:
             raise BadRequest("port_forwarding", "the floating IP is in use on another router")
         overlaps = (
@@ -60,12 +61,12 @@ def _lead(work: Work, ref: Ref) -> Ref:
             raise BadRequest(
                 "port_forwarding", f"A duplicate port forwarding exists: {other['id']}"
             )
-    work.touch("router", router_id, address["router_id"])
-    FLOATING_IPS.change(work, address, {"router_id": router_id})
+    tx.touch("router", router_id, address["router_id"])
+    FLOATING_IPS.change(tx, address, {"router_id": router_id})
     return {**ref, "internal_ip_address": inside}
 
 
-def _span(ref: Ref, side: str) -> Ref:
+def _span(ref: Json, side: str) -> Json:
     """Return the first and last port of one side, from a port or from a range such as "80:90"."""
     port, span = ref.get(f"{side}_port"), ref.get(f"{side}_port_range")
     if not port and not span and f"{side}_first" in ref:

@@ -7,6 +7,7 @@ from ipaddress import IPv4Address
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from net import model
 from net.errors import (
     AlreadyThere,
@@ -16,84 +17,84 @@ from net.errors import (
     LocalIpNotFound,
     TooMany,
 )
+from net.protocol.networks import LOCAL_IPS_MAX, LocalIp
 from net.service import addresses, ports
-from net.service.kinds import Kind, picked
 from net.service.networks import NETWORKS
 from net.service.owners import LOCAL, OURS
 from net.service.ports import PORTS
-from net.service.work import Ref, Work
-from net.wanted import LOCAL_IPS_MAX, LocalIp
+from net.service.resource import Kind, picked
+from net.service.transaction import Transaction
 
 LOCAL_IPS = Kind("local IP", model.local_ips, lost=LocalIpNotFound)
 ASSOCIATIONS = Kind("port association", model.local_associations, lost=AssociationNotFound)
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make a local IP of a port's address, or of a new one in a network."""
-    id_, named = work.new_id(), ref.get("local_ip_address")
+    id_, named = tx.new_id(), ref.get("local_ip_address")
     if ref.get("local_port_id"):
-        port = _guest_port(work, ref["local_port_id"])
+        port = _guest_port(tx, ref["local_port_id"])
         if ref.get("network_id") not in (None, port["network_id"]):
             raise BadRequest("local_ip", f"Port {port['id']} is in another network")
     elif ref.get("network_id"):
         wanted = {"fixed_ips": [{"ip_address": named}] if named else None, "security_groups": []}
-        port = ports.create(work, picked(ref, "project_id", "network_id") | wanted)
-        ports.store(work, port, {"device_owner": LOCAL, "device_id": id_})
+        port = ports.create(tx, picked(ref, "project_id", "network_id") | wanted)
+        ports.store(tx, port, {"device_owner": LOCAL, "device_id": id_})
     else:
         raise BadRequest("local_ip", "Either local_port_id or network_id must be specified")
-    place = {"local_port_id": port["id"], "local_ip_address": _address(work, port, named)}
-    if work.count(LOCAL_IPS.table, **place):
+    place = {"local_port_id": port["id"], "local_ip_address": _address(tx, port, named)}
+    if tx.count(LOCAL_IPS.table, **place):
         raise AlreadyThere("local IP for this address")
     given = {"id": id_, "network_id": port["network_id"], **place}
-    return LOCAL_IPS.create(work, {"ip_mode": "translate"} | ref | given)
+    return LOCAL_IPS.create(tx, {"ip_mode": "translate"} | ref | given)
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a local IP that has no associations."""
-    if work.count(ASSOCIATIONS.table, local_ip_id=row["id"]):
+    if tx.count(ASSOCIATIONS.table, local_ip_id=row["id"]):
         raise LocalIpInUse(row["id"])
-    remove_all(work, row)
+    remove_all(tx, row)
 
 
-def remove_all(work: Work, row: Ref) -> None:
+def remove_all(tx: Transaction, row: Json) -> None:
     """Delete a local IP and its associations. A port that it was given stays."""
-    for one in work.where(ASSOCIATIONS.table, local_ip_id=row["id"]):
-        dissociate(work, one)
-    LOCAL_IPS.remove(work, row)
-    for port in work.where(model.ports, id=row["local_port_id"], device_owner=LOCAL):
-        ports.discard(work, port)
+    for one in tx.where(ASSOCIATIONS.table, local_ip_id=row["id"]):
+        dissociate(tx, one)
+    LOCAL_IPS.remove(tx, row)
+    for port in tx.where(model.ports, id=row["local_port_id"], device_owner=LOCAL):
+        ports.discard(tx, port)
 
 
-def associate(work: Work, ref: Ref) -> Ref:
+def associate(tx: Transaction, ref: Json) -> Json:
     """Have a port get what its neighbours on the same host send to a local IP."""
-    port = _guest_port(work, ref["fixed_port_id"])
-    NETWORKS.own(work, port["network_id"])  # else it would take the packets of other projects
-    others = work.where(ASSOCIATIONS.table, fixed_port_id=port["id"])
+    port = _guest_port(tx, ref["fixed_port_id"])
+    NETWORKS.own(tx, port["network_id"])  # else it would take the packets of other projects
+    others = tx.where(ASSOCIATIONS.table, fixed_port_id=port["id"])
     if any(one["local_ip_id"] == ref["local_ip_id"] for one in others):
         raise AlreadyThere("local IP association for this port")
     if len(others) >= LOCAL_IPS_MAX:
         raise TooMany("port", LOCAL_IPS_MAX, "local IPs")
-    work.touch("network", port["network_id"])
-    return ASSOCIATIONS.create(work, ref | {"fixed_ip": _address(work, port, ref.get("fixed_ip"))})
+    tx.touch("network", port["network_id"])
+    return ASSOCIATIONS.create(tx, ref | {"fixed_ip": _address(tx, port, ref.get("fixed_ip"))})
 
 
-def dissociate(work: Work, row: Ref) -> None:
+def dissociate(tx: Transaction, row: Json) -> None:
     """End an association."""
-    ASSOCIATIONS.remove(work, row)
-    work.touch("network", PORTS.get(work, row["fixed_port_id"])["network_id"])
+    ASSOCIATIONS.remove(tx, row)
+    tx.touch("network", PORTS.get(tx, row["fixed_port_id"])["network_id"])
 
 
-def show_associations(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show_associations(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return associations as Neutron shows them; only administrators learn of hosts."""
     return [
         picked(row, "id", "local_ip_id", "fixed_port_id", "fixed_ip")
-        | picked(LOCAL_IPS.get(work, row["local_ip_id"]), "local_ip_address")
-        | {"host": PORTS.get(work, row["fixed_port_id"])["host"] if work.is_admin else ""}
+        | picked(LOCAL_IPS.get(tx, row["local_ip_id"]), "local_ip_address")
+        | {"host": PORTS.get(tx, row["fixed_port_id"])["host"] if tx.is_admin else ""}
         for row in rows
     ]
 
 
-def local_ips_on(work: Work, network_id: str, hosts: Collection[str]) -> tuple[LocalIp, ...]:
+def local_ips_on(tx: Transaction, network_id: str, hosts: Collection[str]) -> tuple[LocalIp, ...]:
     """Return where local IPs lead in a network, given the names of one host: the oldest wins."""
     table, port = ASSOCIATIONS.table, model.ports.c
     statement = (
@@ -113,20 +114,20 @@ def local_ips_on(work: Work, network_id: str, hosts: Collection[str]) -> tuple[L
             port=one["fixed_port_id"],
             target=IPv4Address(one["fixed_ip"] if one["ip_mode"] == "translate" else address),
         )
-        for address, one in {one["local_ip_address"]: one for one in work.rows(statement)}.items()
+        for address, one in {one["local_ip_address"]: one for one in tx.rows(statement)}.items()
     )
 
 
-def _guest_port(work: Work, port_id: str) -> Ref:
-    port = PORTS.own(work, port_id)
+def _guest_port(tx: Transaction, port_id: str) -> Json:
+    port = PORTS.own(tx, port_id)
     if port["device_owner"] in OURS:
         raise BadRequest("local_ip", f"Port {port_id} is for {port['device_owner']}")
     return port
 
 
-def _address(work: Work, port: Ref, named: str | None) -> str:
+def _address(tx: Transaction, port: Json, named: str | None) -> str:
     """Return the IPv4 address of a port that is meant: the one that is named, or the only one."""
-    held: list[str] = [one["ip_address"] for one in addresses.held(work, port["id"])]
+    held: list[str] = [one["ip_address"] for one in addresses.held(tx, port["id"])]
     found = [one for one in held if ":" not in one and named in (None, one)]
     if len(found) != 1:
         lack = "several IPv4 addresses; name one" if found else "no such IPv4 address"

@@ -7,13 +7,14 @@ from ipaddress import ip_network
 
 from sqlalchemy import select, update
 
+from atoll.json_types import Json
 from atoll.usage import Usage
 from net import model
 from net.errors import AlreadyThere, InvalidInput, LabelNotFound, LabelRuleNotFound, TooMany
+from net.protocol.networks import METERS_MAX, Meter, Traffic
 from net.service.ip import parse_range
-from net.service.kinds import Kind, picked
-from net.service.work import Ref, Work
-from net.wanted import METERS_MAX, Meter, Traffic
+from net.service.resource import Kind, picked
+from net.service.transaction import Transaction
 
 LABELS = Kind("metering label", model.metering_labels, lost=LabelNotFound)
 RULES = Kind("metering label rule", model.metering_rules, lost=LabelRuleNotFound)
@@ -21,23 +22,23 @@ RULES = Kind("metering label rule", model.metering_rules, lost=LabelRuleNotFound
 _PREFIXES = ("remote_ip_prefix", "source_ip_prefix", "destination_ip_prefix")
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make a label; it counts nothing until it has rules."""
     alike = picked(ref, "shared" if ref.get("shared") else "project_id")
-    if work.count(LABELS.table, **alike) >= METERS_MAX:
+    if tx.count(LABELS.table, **alike) >= METERS_MAX:
         raise TooMany("project", METERS_MAX, "metering labels, and as many shared ones")
-    return LABELS.create(work, ref)
+    return LABELS.create(tx, ref)
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a label and its rules."""
-    LABELS.remove(work, row)
-    _touch(work, row)
+    LABELS.remove(tx, row)
+    _touch(tx, row)
 
 
-def create_rule(work: Work, ref: Ref) -> Ref:
+def create_rule(tx: Transaction, ref: Json) -> Json:
     """Have a label count some traffic, or leave it out."""
-    label = LABELS.own(work, ref["metering_label_id"])
+    label = LABELS.own(tx, ref["metering_label_id"])
     ranges = {name: parse_range(ref[name]) for name in _PREFIXES if ref.get(name)}
     if not ranges or ("remote_ip_prefix" in ranges and len(ranges) > 1):
         raise InvalidInput(
@@ -47,25 +48,25 @@ def create_rule(work: Work, ref: Ref) -> Ref:
         raise InvalidInput("source and destination are of different IP versions")
     rule = dict.fromkeys(_PREFIXES) | {name: str(one) for name, one in ranges.items()}
     rule |= picked(ref, "direction", "metering_label_id")
-    if work.count(RULES.table, **rule):
+    if tx.count(RULES.table, **rule):
         raise AlreadyThere("rule for this traffic")
-    if work.count(RULES.table, metering_label_id=label["id"]) >= METERS_MAX:
+    if tx.count(RULES.table, metering_label_id=label["id"]) >= METERS_MAX:
         raise TooMany("metering label", METERS_MAX, "rules")
-    _touch(work, label)
-    return RULES.create(work, ref | rule | picked(label, "project_id"))
+    _touch(tx, label)
+    return RULES.create(tx, ref | rule | picked(label, "project_id"))
 
 
-def remove_rule(work: Work, row: Ref) -> None:
+def remove_rule(tx: Transaction, row: Json) -> None:
     """Take a rule from its label."""
-    RULES.remove(work, row)
-    _touch(work, LABELS.get(work, row["metering_label_id"]))
+    RULES.remove(tx, row)
+    _touch(tx, LABELS.get(tx, row["metering_label_id"]))
 
 
-def meters_of(work: Work, router: Ref) -> Iterator[Meter]:
+def meters_of(tx: Transaction, router: Json) -> Iterator[Meter]:
     """Yield what a router is to count."""
     table = LABELS.table
-    for label in work.where(table, table.c.shared | (table.c.project_id == router["project_id"])):
-        rules = work.where(RULES.table, metering_label_id=label["id"])
+    for label in tx.where(table, table.c.shared | (table.c.project_id == router["project_id"])):
+        rules = tx.where(RULES.table, metering_label_id=label["id"])
         yield Meter(
             id=label["id"],
             counted=tuple(_traffic(one) for one in rules if not one["excluded"]),
@@ -73,16 +74,16 @@ def meters_of(work: Work, router: Ref) -> Iterator[Meter]:
         )
 
 
-def hear(work: Work, host: str, metered: Mapping[str, Mapping[str, int]]) -> None:
+def hear(tx: Transaction, host: str, metered: Mapping[str, Mapping[str, int]]) -> None:
     """Keep what a host has counted: router → label → bytes since the router came there."""
-    for id_, row in work.by_id(model.routers, metered).items():
+    for id_, row in tx.by_id(model.routers, metered).items():
         if row["host"] == host and row["metered"] != metered[id_]:
-            work.execute(update(model.routers).filter_by(id=id_).values(metered=metered[id_]))
+            tx.execute(update(model.routers).filter_by(id=id_).values(metered=metered[id_]))
 
 
-def list_usage(work: Work) -> list[Usage]:
+def list_usage(tx: Transaction) -> list[Usage]:
     """Return what each label has counted at each router."""
-    names = {row["id"]: row["name"] for row in work.where(LABELS.table)}
+    names = {row["id"]: row["name"] for row in tx.where(LABELS.table)}
     return [
         Usage(
             kind="network_meter",
@@ -92,13 +93,13 @@ def list_usage(work: Work) -> list[Usage]:
             events={"bandwidth": size_bytes},
             about={"display_name": names[label]},
         )
-        for router in (work.where(model.routers) if names else ())
+        for router in (tx.where(model.routers) if names else ())
         for label, size_bytes in router["metered"].items()
         if label in names
     ]
 
 
-def _traffic(rule: Ref) -> Traffic:
+def _traffic(rule: Json) -> Traffic:
     """Return what a rule is about. As in Neutron, `remote_ip_prefix` names the guests' side."""
     inner, source, target = (rule[name] and ip_network(rule[name]) for name in _PREFIXES)
     if rule["direction"] == "ingress":
@@ -106,6 +107,6 @@ def _traffic(rule: Ref) -> Traffic:
     return Traffic(direction="out", source=inner or source, target=target)
 
 
-def _touch(work: Work, label: Ref) -> None:
+def _touch(tx: Transaction, label: Json) -> None:
     whose = {} if label["shared"] else picked(label, "project_id")
-    work.touch("router", *work.column(select(model.routers.c.id).filter_by(**whose)))
+    tx.touch("router", *tx.column(select(model.routers.c.id).filter_by(**whose)))

@@ -2,34 +2,35 @@
 
 from __future__ import annotations
 
+from atoll.json_types import Json
 from net.errors import BadRequest
 from net.service import routers
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 
-def add(work: Work, row: Ref, ref: Ref) -> Ref:
+def add(tx: Transaction, row: Json, ref: Json) -> Json:
     """Give a router more gateways."""
-    return _set(work, row, [*_present(work, row), *ref["router"]["external_gateways"]])
+    return _set(tx, row, [*_present(tx, row), *ref["router"]["external_gateways"]])
 
 
-def update(work: Work, row: Ref, ref: Ref) -> Ref:
+def update(tx: Transaction, row: Json, ref: Json) -> Json:
     """Replace the gateways of a router; the first has the default route."""
-    return _set(work, row, ref["router"]["external_gateways"])
+    return _set(tx, row, ref["router"]["external_gateways"])
 
 
-def remove(work: Work, row: Ref, ref: Ref) -> Ref:
+def remove(tx: Transaction, row: Json, ref: Json) -> Json:
     """Take some gateways from a router."""
-    kept = {one["network_id"]: one for one in _present(work, row)}
+    kept = {one["network_id"]: one for one in _present(tx, row)}
     for one in ref["router"]["external_gateways"]:
         if not kept.pop(one["network_id"], None):
             raise BadRequest("router", f"It has no gateway in network {one['network_id']}")
-    return _set(work, row, list(kept.values()))
+    return _set(tx, row, list(kept.values()))
 
 
-def _present(work: Work, row: Ref) -> list[Ref]:
-    return list(routers.show(work, [row])[0]["external_gateways"])
+def _present(tx: Transaction, row: Json) -> list[Json]:
+    return list(routers.show(tx, [row])[0]["external_gateways"])
 
 
-def _set(work: Work, row: Ref, gateways: list[Ref]) -> Ref:
-    changed = routers.change(work, row, {"external_gateways": gateways})
-    return {"router": routers.show(work, [changed])[0]}
+def _set(tx: Transaction, row: Json, gateways: list[Json]) -> Json:
+    changed = routers.change(tx, row, {"external_gateways": gateways})
+    return {"router": routers.show(tx, [changed])[0]}

@@ -4,66 +4,67 @@ from __future__ import annotations
 
 from ipaddress import ip_address
 
+from atoll.json_types import Json
 from net import model
 from net.errors import AlreadyThere, BadRequest, NdpProxyNotFound, NdpProxyUnfit, TooMany
+from net.protocol.networks import PORTS_MAX
 from net.service import addresses, routers
 from net.service.ip import parse_address
-from net.service.kinds import Kind
 from net.service.networks import NETWORKS
 from net.service.owners import INTERFACE
 from net.service.ports import PORTS, subnets_of
-from net.service.work import Ref, Work
-from net.wanted import PORTS_MAX
+from net.service.resource import Kind
+from net.service.transaction import Transaction
 
 PROXIES = Kind("NDP proxy", model.ndp_proxies, lost=NdpProxyNotFound)
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Publish an IPv6 address of a port in the external network of its router."""
-    router, port = routers.ROUTERS.own(work, ref["router_id"]), PORTS.own(work, ref["port_id"])
-    near = routers.connected(work, router["id"])
+    router, port = routers.ROUTERS.own(tx, ref["router_id"]), PORTS.own(tx, ref["port_id"])
+    near = routers.connected(tx, router["id"])
     inner = {
         one["id"]: one
         for one in near
         if one["device_owner"] == INTERFACE and one["ip_version"] == 6
     }
     named = str(parse_address(ref["ip_address"], 6)) if ref.get("ip_address") else None
-    for fixed in addresses.held(work, port["id"]):
+    for fixed in addresses.held(tx, port["id"]):
         if fixed["subnet_id"] in inner and named in (None, fixed["ip_address"]):
-            _check(work, router, inner[fixed["subnet_id"]], fixed["ip_address"])
-            work.touch("router", router["id"])
-            return PROXIES.create(work, ref | fixed)
+            _check(tx, router, inner[fixed["subnet_id"]], fixed["ip_address"])
+            tx.touch("router", router["id"])
+            return PROXIES.create(tx, ref | fixed)
     raise BadRequest("ndp_proxy", f"Port {port['id']} has no such IPv6 address behind the router")
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Stop publishing an address."""
-    PROXIES.remove(work, row)
-    work.touch("router", row["router_id"])
+    PROXIES.remove(tx, row)
+    tx.touch("router", row["router_id"])
 
 
-def _check(work: Work, router: Ref, subnet: Ref, address: str) -> None:
+def _check(tx: Transaction, router: Json, subnet: Json, address: str) -> None:
     """See that a router can publish an address, and takes nobody else's by that."""
     if not router["enable_ndp_proxy"]:
         raise NdpProxyUnfit(router["id"], "enable_ndp_proxy is off")
-    gateway = routers.first_gateway(work, router["id"])
-    ranges = subnets_of(work, gateway["network_id"]) if gateway else ()
+    gateway = routers.first_gateway(tx, router["id"])
+    ranges = subnets_of(tx, gateway["network_id"]) if gateway else ()
     outer = [one for one in ranges if one["ip_version"] == 6]
     if not outer:
         raise NdpProxyUnfit(router["id"], "it has no gateway in a network with IPv6")
     if addresses.subnet_with(outer, ip_address(address)):
         raise NdpProxyUnfit(router["id"], f"{address} belongs to the external network")
     # Only a scope keeps projects from choosing each other's prefixes.
-    scope = _scope(work, subnet)
-    is_vouched_for = scope or work.owns(NETWORKS.get(work, outer[0]["network_id"]))
-    if scope != _scope(work, outer[0]) or not is_vouched_for:
+    scope = _scope(tx, subnet)
+    is_vouched_for = scope or tx.owns(NETWORKS.get(tx, outer[0]["network_id"]))
+    if scope != _scope(tx, outer[0]) or not is_vouched_for:
         raise NdpProxyUnfit(router["id"], "subnet and external network share no address scope")
-    if work.count(PROXIES.table, ip_address=address):
+    if tx.count(PROXIES.table, ip_address=address):
         raise AlreadyThere(f"proxy for {address}")
-    if work.count(PROXIES.table, router_id=router["id"]) >= PORTS_MAX:
+    if tx.count(PROXIES.table, router_id=router["id"]) >= PORTS_MAX:
         raise TooMany("router", PORTS_MAX, "NDP proxies")
 
 
-def _scope(work: Work, subnet: Ref) -> str | None:
-    pools = work.where(model.subnet_pools, id=subnet["subnetpool_id"])
+def _scope(tx: Transaction, subnet: Json) -> str | None:
+    pools = tx.where(model.subnet_pools, id=subnet["subnetpool_id"])
     return pools[0]["address_scope_id"] if pools else None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from atoll.json_types import Json
 from net import model
 from net.errors import (
     QosDefaultExists,
@@ -13,8 +14,8 @@ from net.errors import (
     QosRuleNotSupported,
     QosRulesConflict,
 )
-from net.service.kinds import Kind, grouped, picked
-from net.service.work import Ref, Work
+from net.service.resource import Kind, grouped, picked
+from net.service.transaction import Transaction
 
 POLICIES = Kind("QoS policy", model.qos_policies, lost=QosPolicyNotFound, object_type="qos_policy")
 RULES = Kind("QoS rule", model.qos_rules, lost=QosRuleNotFound)
@@ -38,95 +39,95 @@ _USERS = (
 """What can have a policy: its table, the kind of its document, and the column that names that."""
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make a policy."""
-    _check_default(work, ref)
-    return POLICIES.create(work, ref)
+    _check_default(tx, ref)
+    return POLICIES.create(tx, ref)
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a policy."""
-    _check_default(work, row | changes)
-    return POLICIES.change(work, row, changes)
+    _check_default(tx, row | changes)
+    return POLICIES.change(tx, row, changes)
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a policy that nothing has."""
     for table, _, _ in _USERS:
-        for user in work.where(table, qos_policy_id=row["id"]):
+        for user in tx.where(table, qos_policy_id=row["id"]):
             raise QosPolicyInUse(row["id"], table.name, user["id"])
-    POLICIES.delete(work, row["id"])
+    POLICIES.delete(tx, row["id"])
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return policies as Neutron shows them, with their rules."""
-    found = work.where(RULES.table, RULES.table.c.qos_policy_id.in_([row["id"] for row in rows]))
-    rules = grouped(show_rules(work, found), "qos_policy_id")
-    return [{**shown, "rules": rules[shown["id"]]} for shown in POLICIES.show(work, rows)]
+    found = tx.where(RULES.table, RULES.table.c.qos_policy_id.in_([row["id"] for row in rows]))
+    rules = grouped(show_rules(tx, found), "qos_policy_id")
+    return [{**shown, "rules": rules[shown["id"]]} for shown in POLICIES.show(tx, rows)]
 
 
-def default_of(work: Work, project_id: str) -> str | None:
+def default_of(tx: Transaction, project_id: str) -> str | None:
     """Return the policy that a project's new networks get."""
     return next(
-        (row["id"] for row in work.where(POLICIES.table, project_id=project_id, is_default=True)),
+        (row["id"] for row in tx.where(POLICIES.table, project_id=project_id, is_default=True)),
         None,
     )
 
 
-def check_usable(work: Work, policy_id: str | None, network_id: str | None = None) -> None:
+def check_usable(tx: Transaction, policy_id: str | None, network_id: str | None = None) -> None:
     """See that the caller can apply a policy in a network, or else on a router."""
     if not policy_id:
         return
-    POLICIES.see(work, policy_id)
-    for rule in work.where(RULES.table, qos_policy_id=policy_id):
+    POLICIES.see(tx, policy_id)
+    for rule in tx.where(RULES.table, qos_policy_id=policy_id):
         is_held = rule["type"] != NEVER_HELD
         if rule["type"] == "minimum_bandwidth":  # it is a share of a physical interface
-            is_flat = work.count(model.segments, network_id=network_id, network_type="flat") > 0
+            is_flat = tx.count(model.segments, network_id=network_id, network_type="flat") > 0
             is_held = is_flat and rule["direction"] == "egress"
         if not is_held:
             raise QosRuleNotSupported(rule["type"], policy_id)
 
 
-def create_rule(work: Work, ref: Ref) -> Ref:
+def create_rule(tx: Transaction, ref: Json) -> Json:
     """Add a rule to a policy."""
-    return _apply(work, RULES.create(work, {"direction": "egress", **ref}))
+    return _apply(tx, RULES.create(tx, {"direction": "egress", **ref}))
 
 
-def change_rule(work: Work, row: Ref, changes: Ref) -> Ref:
+def change_rule(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a rule."""
-    return _apply(work, RULES.change(work, row, changes))
+    return _apply(tx, RULES.change(tx, row, changes))
 
 
-def remove_rule(work: Work, row: Ref) -> None:
+def remove_rule(tx: Transaction, row: Json) -> None:
     """Take a rule from its policy."""
-    RULES.delete(work, row["id"])
-    _apply(work, row)
+    RULES.delete(tx, row["id"])
+    _apply(tx, row)
 
 
-def show_rules(_work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show_rules(_work: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return rules as Neutron shows them."""
     return [picked(row, "id", "type", "qos_policy_id", *TYPES[row["type"]]) for row in rows]
 
 
-def _apply(work: Work, rule: Ref) -> Ref:
+def _apply(tx: Transaction, rule: Json) -> Json:
     """Have a changed rule take effect, unless it contradicts another or cannot be held."""
     id_ = rule["qos_policy_id"]
-    for other in work.where(RULES.table, qos_policy_id=id_, direction=rule["direction"]):
+    for other in tx.where(RULES.table, qos_policy_id=id_, direction=rule["direction"]):
         is_twin = other["type"] == rule["type"] and other["id"] != rule["id"]
         if is_twin or _exceeds(rule, other) or _exceeds(other, rule):
             raise QosRulesConflict(rule["type"], other["id"], id_)
-    work.revise(POLICIES.table, POLICIES.table.c.id == id_)
+    tx.revise(POLICIES.table, POLICIES.table.c.id == id_)
     for table, kind, column in _USERS:
-        for user in {row[column] for row in work.where(table, qos_policy_id=id_)}:
-            check_usable(work, id_, user if kind == "network" else None)
-            work.touch(kind, user)
+        for user in {row[column] for row in tx.where(table, qos_policy_id=id_)}:
+            check_usable(tx, id_, user if kind == "network" else None)
+            tx.touch(kind, user)
     return rule
 
 
-def _exceeds(minimum: Ref, limit: Ref) -> bool:
+def _exceeds(minimum: Json, limit: Json) -> bool:
     return any(0 < limit[f"max_{unit}"] < minimum[f"min_{unit}"] for unit in ("kbps", "kpps"))
 
 
-def _check_default(work: Work, ref: Ref) -> None:
-    if ref.get("is_default") and default_of(work, ref["project_id"]) not in (None, ref.get("id")):
+def _check_default(tx: Transaction, ref: Json) -> None:
+    if ref.get("is_default") and default_of(tx, ref["project_id"]) not in (None, ref.get("id")):
         raise QosDefaultExists(ref["project_id"])

@@ -10,10 +10,11 @@ from collections.abc import Iterator, Sequence
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from net import model
 from net.errors import InvalidInput, NoSegmentLeft, RangeInUse, RangeNotFound, RangesOverlap
-from net.service.kinds import Kind, picked
-from net.service.work import Ref, Work
+from net.service.resource import Kind, picked
+from net.service.transaction import Transaction
 
 RANGES = Kind("network segment range", model.segment_ranges, lost=RangeNotFound)
 ID_MAX = {"vlan": 4094, "vxlan": 2**24 - 1}
@@ -23,80 +24,80 @@ SIZE_MAX = 65_536
 _MEDIUM = ("network_type", "physical_network")
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Set ids aside, for all projects or for one."""
     if (ref["network_type"] == "vlan") != bool(ref.get("physical_network")):
         raise InvalidInput("a range has a physical_network if, and only if, it is of VLANs")
     owner = "" if ref.get("shared", True) else ref["project_id"]
-    return _checked(work, RANGES.create(work, {**ref, "project_id": owner}))
+    return _checked(tx, RANGES.create(tx, {**ref, "project_id": owner}))
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a range; it keeps the ids that are in use."""
-    changed = _checked(work, RANGES.change(work, row, changes))
-    if any(number not in _ids(changed) for number in _used(work, row)):
+    changed = _checked(tx, RANGES.change(tx, row, changes))
+    if any(number not in _ids(changed) for number in _used(tx, row)):
         raise RangeInUse(row["id"])
     return changed
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a range that no network has an id of."""
-    if _used(work, row):
+    if _used(tx, row):
         raise RangeInUse(row["id"])
-    RANGES.remove(work, row)
+    RANGES.remove(tx, row)
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return ranges as Neutron shows them."""
-    shown = RANGES.show(work, rows)
+    shown = RANGES.show(tx, rows)
     for one in shown:
-        used = _used(work, one)
+        used = _used(tx, one)
         one |= {"default": False, "shared": not one["project_id"]}
         one["used"] = {str(number): project for number, project in used.items()}
         one["available"] = [number for number in _ids(one) if number not in used]
     return shown
 
 
-def free_id(work: Work, medium: Ref, project_id: str) -> int:
+def free_id(tx: Transaction, medium: Json, project_id: str) -> int:
     """Return an id for a project's network."""
-    rows = work.rows(select(RANGES.table).filter_by(**medium))
+    rows = tx.rows(select(RANGES.table).filter_by(**medium))
     own, shared = (
         [_ids(row) for row in rows if row["project_id"] == one] for one in (project_id, "")
     )
     reserved = [_ids(row) for row in rows if row["project_id"] not in (project_id, "")]
     for ids in (*own, *(shared or [range(1, ID_MAX[medium["network_type"]] + 1)])):
-        for number in _rotated(work, ids):
+        for number in _rotated(tx, ids):
             is_reserved = any(number in one for one in reserved)
-            if not is_reserved and not work.count(model.segments, **medium, segmentation_id=number):
+            if not is_reserved and not tx.count(model.segments, **medium, segmentation_id=number):
                 return number
     raise NoSegmentLeft
 
 
-def _rotated(work: Work, ids: range) -> Iterator[int]:
+def _rotated(tx: Transaction, ids: range) -> Iterator[int]:
     """Yield ids from a random place: a host that lags may still use the one freed last."""
-    start = int.from_bytes(work.random.randbytes(3)) % len(ids)
+    start = int.from_bytes(tx.random.randbytes(3)) % len(ids)
     yield from ids[start:]
     yield from ids[:start]
 
 
-def _ids(row: Ref) -> range:
+def _ids(row: Json) -> range:
     return range(row["minimum"], row["maximum"] + 1)
 
 
-def _used(work: Work, row: Ref) -> dict[int, str]:
+def _used(tx: Transaction, row: Json) -> dict[int, str]:
     """Return the ids of a range that networks have, and whose these are."""
     number = model.segments.c.segmentation_id
     statement = select(number).filter_by(**picked(row, *_MEDIUM)).join(model.networks)
     within = statement.where(number.between(row["minimum"], row["maximum"]))
-    found = work.rows(within.add_columns(model.networks.c.project_id))
+    found = tx.rows(within.add_columns(model.networks.c.project_id))
     return {one["segmentation_id"]: one["project_id"] for one in found}
 
 
-def _checked(work: Work, row: Ref) -> Ref:
+def _checked(tx: Transaction, row: Json) -> Json:
     low, high, top = row["minimum"], row["maximum"], ID_MAX[row["network_type"]]
     if not 1 <= low <= high <= min(top, low + SIZE_MAX - 1):
         raise InvalidInput(f"a range has 1 to {min(top, SIZE_MAX)} ids between 1 and {top}")
-    for other in work.rows(select(RANGES.table).filter_by(**picked(row, *_MEDIUM))):
+    for other in tx.rows(select(RANGES.table).filter_by(**picked(row, *_MEDIUM))):
         is_alike = other["id"] != row["id"] and bool(other["project_id"]) == bool(row["project_id"])
         if is_alike and other["minimum"] <= high and low <= other["maximum"]:
             raise RangesOverlap(other["id"])

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from net import model
 from net.errors import (
     InvalidInput,
@@ -19,79 +20,79 @@ from net.errors import (
     SegmentTaken,
 )
 from net.service.extensions.segment_ranges import ID_MAX, free_id
-from net.service.kinds import Kind, grouped, standard
 from net.service.owners import DHCP
-from net.service.work import Ref, Work
+from net.service.resource import Kind, grouped, standard
+from net.service.transaction import Transaction
 
 SEGMENTS = Kind("segment", model.segments, lost=SegmentNotFound)
 ATTRIBUTES = ("network_type", "physical_network", "segmentation_id")
 PHYSICAL = ("flat", "vlan")
 
 
-def wanted_by(network: Ref) -> list[Ref]:
+def wanted_by(network: Json) -> list[Json]:
     """Return the segments of a new network."""
     single = {name: network[name] for name in ATTRIBUTES if network.get(name)}
     if single and network.get("segments"):
         raise InvalidInput("Segments and provider values cannot both be set")
-    wanted: list[Ref] = network.get("segments") or [single or {"network_type": "vxlan"}]
+    wanted: list[Json] = network.get("segments") or [single or {"network_type": "vxlan"}]
     if not all(one.get("network_type") for one in wanted):
         raise InvalidInput("network_type required")
     return wanted
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Add a segment to a network."""
-    if not work.count(model.networks, id=ref["network_id"]):
+    if not tx.count(model.networks, id=ref["network_id"]):
         raise NetworkNotFound(ref["network_id"])
-    others = of_network(work, ref["network_id"])
+    others = of_network(tx, ref["network_id"])
     place = {"project_id": "", "ordinal": others[-1]["ordinal"] + 1 if others else 0}
-    work.touch("network", ref["network_id"])
-    return SEGMENTS.create(work, ref | place | _checked(work, ref))
+    tx.touch("network", ref["network_id"])
+    return SEGMENTS.create(tx, ref | place | _checked(tx, ref))
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Take a segment from a network that nobody is in."""
     ports = model.ports
-    if work.exists(ports.c.network_id == row["network_id"], ports.c.device_owner != DHCP):
+    if tx.exists(ports.c.network_id == row["network_id"], ports.c.device_owner != DHCP):
         raise SegmentInUse(row["id"])
-    SEGMENTS.delete(work, row["id"])
-    work.touch("network", row["network_id"])
+    SEGMENTS.delete(tx, row["id"])
+    tx.touch("network", row["network_id"])
 
 
-def change_of_network(work: Work, network_id: str, changes: Ref) -> None:
+def change_of_network(tx: Transaction, network_id: str, changes: Json) -> None:
     """Follow changes of a network's provider attributes, if there are any."""
     said = {name: changes[name] for name in ATTRIBUTES if changes.get(name)}
     if not said:
         return
-    work.check_admin("update_network:provider")
-    found = of_network(work, network_id)
+    tx.check_admin("update_network:provider")
+    found = of_network(tx, network_id)
     if len(found) != 1:
         raise InvalidInput("only a network with one segment has provider attributes")
     if found[0] | said != found[0]:
-        SEGMENTS.change(work, found[0], _checked(work, found[0] | said))
+        SEGMENTS.change(tx, found[0], _checked(tx, found[0] | said))
 
 
-def of_network(work: Work, network_id: str) -> list[Ref]:
+def of_network(tx: Transaction, network_id: str) -> list[Json]:
     """Return the segments of a network, the preferred one first."""
-    return sorted(work.where(model.segments, network_id=network_id), key=lambda one: one["ordinal"])
+    return sorted(tx.where(model.segments, network_id=network_id), key=lambda one: one["ordinal"])
 
 
-def of_networks(work: Work, ids: Sequence[str]) -> dict[str, Ref]:
+def of_networks(tx: Transaction, ids: Sequence[str]) -> dict[str, Json]:
     """Return the provider attributes of networks."""
     table, found = model.segments, {}
-    rows = work.rows(select(table).where(table.c.network_id.in_(ids)).order_by(table.c.ordinal))
+    rows = tx.rows(select(table).where(table.c.network_id.in_(ids)).order_by(table.c.ordinal))
     for id_, own in grouped(rows, "network_id").items():
         shown = [{f"provider:{name}": one[name] for name in ATTRIBUTES} for one in own]
         found[id_] = shown[0] if len(shown) == 1 else {"segments": shown}
     return found
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return segments as Neutron shows them."""
-    return standard(work, rows, "network_id", *ATTRIBUTES)
+    return standard(tx, rows, "network_id", *ATTRIBUTES)
 
 
-def _checked(work: Work, ref: Ref) -> Ref:
+def _checked(tx: Transaction, ref: Json) -> Json:
     """Return a segment that no other network has."""
     type_, physical, number = (
         ref["network_type"],
@@ -102,16 +103,14 @@ def _checked(work: Work, ref: Ref) -> Ref:
         raise InvalidInput(
             f"physical_network {'prohibited' if physical else 'required'} for {type_} network"
         )
-    if physical and not any(
-        physical in one["physical_networks"] for one in work.where(model.hosts)
-    ):
+    if physical and not any(physical in one["physical_networks"] for one in tx.where(model.hosts)):
         raise InvalidInput(f"physical_network '{physical}' unknown for {type_} provider network")
     if number is not None and not 1 <= number <= ID_MAX.get(type_, 0):
         raise InvalidInput(f"segmentation_id {number} is out of range for {type_} provider network")
     medium = {"network_type": type_, "physical_network": physical}
     if number is None and type_ in ID_MAX:
-        (network,) = work.where(model.networks, id=ref["network_id"])
-        number = free_id(work, medium, network["project_id"])
-    elif type_ != "local" and work.count(model.segments, **medium, segmentation_id=number):
+        (network,) = tx.where(model.networks, id=ref["network_id"])
+        number = free_id(tx, medium, network["project_id"])
+    elif type_ != "local" and tx.count(model.segments, **medium, segmentation_id=number):
         raise SegmentTaken(" ".join(str(one) for one in (type_, physical, number) if one))
     return {**medium, "segmentation_id": number}

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from atoll.json_types import Json
 from net import model
 from net.errors import AlreadyThere, StatefulnessNotFound
-from net.service.kinds import Kind, picked
-from net.service.work import Ref, Work
+from net.service.resource import Kind, picked
+from net.service.transaction import Transaction
 
 DEFAULTS = Kind(
     "default statefulness",
@@ -17,22 +18,22 @@ DEFAULTS = Kind(
 )
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Set the default of a project, or without one that of the cloud."""
     whose = {"project_id": ref.get("of_project") or ""}
-    if work.count(DEFAULTS.table, **whose):
+    if tx.count(DEFAULTS.table, **whose):
         raise AlreadyThere(f"default statefulness for {whose['project_id'] or 'all projects'}")
-    return DEFAULTS.create(work, ref | whose)
+    return DEFAULTS.create(tx, ref | whose)
 
 
-def show(_work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(_work: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return defaults as Neutron shows them."""
     return [
         picked(row, "id", "stateful") | {"project_id": row["project_id"] or None} for row in rows
     ]
 
 
-def is_stateful(work: Work, project_id: str) -> bool:
+def is_stateful(tx: Transaction, project_id: str) -> bool:
     """Return the default that holds in a project."""
-    rows = (row for one in (project_id, "") for row in work.where(DEFAULTS.table, project_id=one))
+    rows = (row for one in (project_id, "") for row in tx.where(DEFAULTS.table, project_id=one))
     return next((row["stateful"] for row in rows), True)

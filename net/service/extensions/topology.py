@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from sqlalchemy import insert
 
+from atoll.json_types import Json
 from atoll.listing import ALL
 from net import model
 from net.errors import AutoAllocationFailure
@@ -11,53 +12,53 @@ from net.service import networks, routers, subnets
 from net.service.networks import NETWORKS
 from net.service.owners import INTERFACE
 from net.service.pools import POOLS
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 USUAL_RANGE = "10.65.0.0/24"
 """Where the operator has made no default subnet pool."""
 
 
-def way_out(work: Work) -> Ref:
+def way_out(tx: Transaction) -> Json:
     """Return the default external network.
 
     Raises:
         AutoAllocationFailure: there is none.
     """
-    found = NETWORKS.list(work, ALL, model.networks.c.is_external, model.networks.c.is_default)
+    found = NETWORKS.list(tx, ALL, model.networks.c.is_external, model.networks.c.is_default)
     if not found:
         raise AutoAllocationFailure("No default router:external network")
     return found[0]
 
 
-def allocate(work: Work, project_id: str) -> str:
+def allocate(tx: Transaction, project_id: str) -> str:
     """Return the id of a project's automatic network."""
-    for row in work.where(model.topologies, project_id=project_id):
+    for row in tx.where(model.topologies, project_id=project_id):
         return str(row["network_id"])
-    own, gateway = {"project_id": project_id}, {"network_id": way_out(work)["id"]}
-    network = networks.create(work, {**own, "name": "auto_allocated_network"})
+    own, gateway = {"project_id": project_id}, {"network_id": way_out(tx)["id"]}
+    network = networks.create(tx, {**own, "name": "auto_allocated_network"})
     router = routers.create(
-        work, {**own, "name": "auto_allocated_router", "external_gateway_info": gateway}
+        tx, {**own, "name": "auto_allocated_router", "external_gateway_info": gateway}
     )
-    pools = POOLS.list(work, ALL, model.subnet_pools.c.is_default)
+    pools = POOLS.list(tx, ALL, model.subnet_pools.c.is_default)
     ranges = [{"subnetpool_id": pool["id"], "ip_version": pool["ip_version"]} for pool in pools]
     for ref in ranges or [{"cidr": USUAL_RANGE, "ip_version": 4}]:
         if ref["ip_version"] == 6:
             ref |= {"ipv6_ra_mode": "slaac", "ipv6_address_mode": "slaac", "prefixlen": 64}
         name = f"auto_allocated_subnet_v{ref['ip_version']}"
-        subnet = subnets.create(work, {**own, **ref, "name": name, "network_id": network["id"]})
-        routers.add_interface(work, router, {"subnet_id": subnet["id"]})
-    work.execute(
+        subnet = subnets.create(tx, {**own, **ref, "name": name, "network_id": network["id"]})
+        routers.add_interface(tx, router, {"subnet_id": subnet["id"]})
+    tx.execute(
         insert(model.topologies), [{**own, "network_id": network["id"], "router_id": router["id"]}]
     )
     return str(network["id"])
 
 
-def remove(work: Work, project_id: str) -> None:
+def remove(tx: Transaction, project_id: str) -> None:
     """Delete a project's automatic network and router, if nothing else uses them."""
-    for row in work.where(model.topologies, project_id=project_id):
-        for router in work.where(model.routers, id=row["router_id"]):
-            for leg in routers.legs(work, router["id"], INTERFACE):
+    for row in tx.where(model.topologies, project_id=project_id):
+        for router in tx.where(model.routers, id=row["router_id"]):
+            for leg in routers.legs(tx, router["id"], INTERFACE):
                 if leg["network_id"] == row["network_id"]:
-                    routers.remove_interface(work, router, {"port_id": leg["id"]})
-            routers.remove(work, router)
-        networks.remove(work, NETWORKS.get(work, row["network_id"]))
+                    routers.remove_interface(tx, router, {"port_id": leg["id"]})
+            routers.remove(tx, router)
+        networks.remove(tx, NETWORKS.get(tx, row["network_id"]))

@@ -6,86 +6,87 @@ from collections.abc import Sequence
 
 from sqlalchemy import delete, insert, select
 
+from atoll.json_types import Json
 from net import model
 from net.errors import FirewallPolicyInUse, FirewallRuleElsewhere, FirewallRuleTwice, TooMany
+from net.protocol.networks import FIREWALL_RULES_MAX
 from net.service.firewalls.parts import POLICIES, RULES, groups_with, touch
-from net.service.work import Ref, Work
-from net.wanted import FIREWALL_RULES_MAX
+from net.service.transaction import Transaction
 
 _ENTRIES = model.firewall_entries
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make a policy."""
-    row = POLICIES.create(work, ref)
-    _set_rules(work, row, ref.get("firewall_rules") or [])
+    row = POLICIES.create(tx, ref)
+    _set_rules(tx, row, ref.get("firewall_rules") or [])
     return row
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a policy; it no longer counts as audited, unless the change says so."""
-    row = POLICIES.change(work, row, {"audited": False, **changes})
-    _set_rules(work, row, changes.get("firewall_rules", _rule_ids(work, row)) or [])
-    groups = groups_with(work, [row["id"]])
+    row = POLICIES.change(tx, row, {"audited": False, **changes})
+    _set_rules(tx, row, changes.get("firewall_rules", _rule_ids(tx, row)) or [])
+    groups = groups_with(tx, [row["id"]])
     for group in groups:
         POLICIES.check_shared(row, group)
-    touch(work, *groups)
+    touch(tx, *groups)
     return row
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a policy that no group applies; its rules stay."""
-    if groups_with(work, [row["id"]]):
+    if groups_with(tx, [row["id"]]):
         raise FirewallPolicyInUse(row["id"])
-    POLICIES.remove(work, row)
+    POLICIES.remove(tx, row)
 
 
-def insert_rule(work: Work, row: Ref, ref: Ref) -> Ref:
+def insert_rule(tx: Transaction, row: Json, ref: Json) -> Json:
     """Put a rule into a policy: before another, after another, or else first."""
-    ids, position = _rule_ids(work, row), 0
+    ids, position = _rule_ids(tx, row), 0
     if ref.get("insert_before"):
         position = _position(row, ids, ref["insert_before"])
     elif ref.get("insert_after"):
         position = _position(row, ids, ref["insert_after"]) + 1
     ids.insert(position, ref["firewall_rule_id"])
-    return show(work, [change(work, row, {"firewall_rules": ids})])[0]
+    return show(tx, [change(tx, row, {"firewall_rules": ids})])[0]
 
 
-def remove_rule(work: Work, row: Ref, ref: Ref) -> Ref:
+def remove_rule(tx: Transaction, row: Json, ref: Json) -> Json:
     """Take a rule out of a policy."""
-    ids = _rule_ids(work, row)
+    ids = _rule_ids(tx, row)
     del ids[_position(row, ids, ref["firewall_rule_id"])]
-    return show(work, [change(work, row, {"firewall_rules": ids})])[0]
+    return show(tx, [change(tx, row, {"firewall_rules": ids})])[0]
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return policies as Neutron shows them."""
-    return [one | {"firewall_rules": _rule_ids(work, one)} for one in POLICIES.show(work, rows)]
+    return [one | {"firewall_rules": _rule_ids(tx, one)} for one in POLICIES.show(tx, rows)]
 
 
-def rules_of(work: Work, policy_id: str | None) -> list[Ref]:
+def rules_of(tx: Transaction, policy_id: str | None) -> list[Json]:
     """Return the rules of a policy, in their order."""
     statement = select(RULES.table).join(_ENTRIES).filter_by(policy_id=policy_id)
-    return work.rows(statement.order_by(_ENTRIES.c.position))
+    return tx.rows(statement.order_by(_ENTRIES.c.position))
 
 
-def _rule_ids(work: Work, row: Ref) -> list[str]:
-    return [one["id"] for one in rules_of(work, row["id"])]
+def _rule_ids(tx: Transaction, row: Json) -> list[str]:
+    return [one["id"] for one in rules_of(tx, row["id"])]
 
 
-def _position(row: Ref, ids: Sequence[str], rule_id: str) -> int:
+def _position(row: Json, ids: Sequence[str], rule_id: str) -> int:
     if rule_id not in ids:
         raise FirewallRuleElsewhere(rule_id, row["id"])
     return ids.index(rule_id)
 
 
-def _set_rules(work: Work, row: Ref, ids: Sequence[str]) -> None:
+def _set_rules(tx: Transaction, row: Json, ids: Sequence[str]) -> None:
     if len(ids) > FIREWALL_RULES_MAX:
         raise TooMany("firewall policy", FIREWALL_RULES_MAX, "rules")
-    work.execute(delete(_ENTRIES).filter_by(policy_id=row["id"]))
+    tx.execute(delete(_ENTRIES).filter_by(policy_id=row["id"]))
     for position, id_ in enumerate(ids):
         if ids.index(id_) != position:
             raise FirewallRuleTwice(id_, row["id"])
-        RULES.check_shared(RULES.see(work, id_), row)
+        RULES.check_shared(RULES.see(tx, id_), row)
         entry = {"policy_id": row["id"], "position": position, "rule_id": id_}
-        work.execute(insert(_ENTRIES), [entry])
+        tx.execute(insert(_ENTRIES), [entry])

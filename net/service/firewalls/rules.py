@@ -4,60 +4,61 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from atoll.json_types import Json
 from net import model
 from net.errors import FirewallRuleInUse, InvalidInput
 from net.model.firewalls import ENDS
+from net.protocol.networks import WITH_PORTS, FirewallRule
 from net.service.firewalls.parts import POLICIES, RULES, groups_with, touch
 from net.service.firewalls.policies import insert_rule
 from net.service.groups import protocol_number
 from net.service.ip import parse_range
-from net.service.kinds import grouped
-from net.service.work import Ref, Work
-from net.wanted import WITH_PORTS, FirewallRule
+from net.service.resource import grouped
+from net.service.transaction import Transaction
 
 _ENTRIES = model.firewall_entries
 
 
-def create(work: Work, ref: Ref) -> Ref:
+def create(tx: Transaction, ref: Json) -> Json:
     """Make a rule, maybe as the first of a policy."""
-    row = RULES.create(work, {"action": "deny", **ref})
+    row = RULES.create(tx, {"action": "deny", **ref})
     parse(row)
     if policy_id := ref.get("firewall_policy_id"):
-        insert_rule(work, POLICIES.own(work, policy_id), {"firewall_rule_id": row["id"]})
+        insert_rule(tx, POLICIES.own(tx, policy_id), {"firewall_rule_id": row["id"]})
     return row
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a rule; its policies no longer count as audited."""
-    row = RULES.change(work, row, changes)
+    row = RULES.change(tx, row, changes)
     parse(row)
-    ids = [one["policy_id"] for one in work.where(_ENTRIES, rule_id=row["id"])]
-    for policy in work.by_id(POLICIES.table, ids).values():
+    ids = [one["policy_id"] for one in tx.where(_ENTRIES, rule_id=row["id"])]
+    for policy in tx.by_id(POLICIES.table, ids).values():
         RULES.check_shared(row, policy)
-        POLICIES.change(work, policy, {"audited": False})
-    touch(work, *groups_with(work, ids))
+        POLICIES.change(tx, policy, {"audited": False})
+    touch(tx, *groups_with(tx, ids))
     return row
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Delete a rule that no policy has."""
-    if work.count(_ENTRIES, rule_id=row["id"]):
+    if tx.count(_ENTRIES, rule_id=row["id"]):
         raise FirewallRuleInUse(row["id"])
-    RULES.remove(work, row)
+    RULES.remove(tx, row)
 
 
-def show(work: Work, rows: Sequence[Ref]) -> list[Ref]:
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
     """Return rules, each with those of its policies that the caller sees."""
     is_meant = _ENTRIES.c.rule_id.in_([row["id"] for row in rows])
-    statement = _ENTRIES.select().join(POLICIES.table).where(is_meant, POLICIES.seen(work))
-    entries = grouped(work.rows(statement), "rule_id")
+    statement = _ENTRIES.select().join(POLICIES.table).where(is_meant, POLICIES.seen(tx))
+    entries = grouped(tx.rows(statement), "rule_id")
     return [
         shown | {"firewall_policy_id": sorted(one["policy_id"] for one in entries[shown["id"]])}
-        for shown in RULES.show(work, rows)
+        for shown in RULES.show(tx, rows)
     ]
 
 
-def parse(row: Ref) -> FirewallRule:
+def parse(row: Json) -> FirewallRule:
     """Return a rule as hosts are told of it.
 
     Raises:

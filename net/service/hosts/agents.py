@@ -13,29 +13,28 @@ from typing import Any
 from sqlalchemy import delete, insert, select, update
 
 from atoll.agent import liveness
+from atoll.json_types import Json
 from net import model
 from net.errors import AgentNotFound, NotSchedulable
 from net.service.extensions import metering
 from net.service.hosts import delivery, scheduling
 from net.service.owners import AWAITED, INTERFACE, OURS, VIP, ZONE
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 HOSTS = model.hosts
 WATCHED_MAX = 8
 _TYPES = {"ovs": "Open vSwitch agent", "openvswitch": "Open vSwitch agent"}
 
 
-def enrol(work: Work, name: str) -> None:
+def enrol(tx: Transaction, name: str) -> None:
     """Give a host its place after all others, unless it has one."""
-    if not work.count(HOSTS, name=name):
-        ordinal = max(work.column(select(HOSTS.c.ordinal)), default=0) + 1
-        times = {"created_at": work.now(), "started_at": work.now()}
-        work.execute(
-            insert(HOSTS), [{"id": work.new_id(), "name": name, "ordinal": ordinal, **times}]
-        )
+    if not tx.count(HOSTS, name=name):
+        ordinal = max(tx.column(select(HOSTS.c.ordinal)), default=0) + 1
+        times = {"created_at": tx.now(), "started_at": tx.now()}
+        tx.execute(insert(HOSTS), [{"id": tx.new_id(), "name": name, "ordinal": ordinal, **times}])
 
 
-def greet(work: Work, name: str, about: Mapping[str, Any]) -> list[str]:
+def greet(tx: Transaction, name: str, about: Mapping[str, Any]) -> list[str]:
     """Take note that a host asks; return the addresses of the hosts that it is to watch."""
     facts = {
         "address": about.get("address") or "",
@@ -44,14 +43,14 @@ def greet(work: Work, name: str, about: Mapping[str, Any]) -> list[str]:
         "physical_networks": sorted(about.get("physical_networks") or ()),
         "is_failed": False,
     }
-    row = _heard(work, name)
+    row = _heard(tx, name)
     if row | facts != row:
-        change(work, row, facts)
-    if not row["is_used"] and _is_anything_plugged(work):
-        _store(work, row, {"is_used": True})
+        change(tx, row, facts)
+    if not row["is_used"] and _is_anything_plugged(tx):
+        _store(tx, row, {"is_used": True})
     ring = [
         one["address"]
-        for one in scheduling.all_hosts(work).values()
+        for one in scheduling.all_hosts(tx).values()
         if one["address"] and not one["is_failed"]
     ]
     if not facts["address"]:
@@ -60,88 +59,88 @@ def greet(work: Work, name: str, about: Mapping[str, Any]) -> list[str]:
     return (ring[at + 1 :] + ring[:at])[:WATCHED_MAX]
 
 
-def hear(work: Work, name: str, report: Mapping[str, Any]) -> None:
+def hear(tx: Transaction, name: str, report: Mapping[str, Any]) -> None:
     """Take note of how things stand on a host."""
     told = {key: report.get(key) or [] for key in ("problems", "unknown")}
-    host = _heard(work, name)
-    _store(work, host, {"report": told, "leases": report.get("leases") or {}})
-    if report.get("epoch") == work.epoch:
-        delivery.acknowledge(work, name, report.get("done") or {})
-    _blame_ports(work, name, set(host["report"].get("problems", ())), set(told["problems"]))
-    metering.hear(work, name, report.get("metered") or {})
-    for row in work.where(model.balancers, host=name):
+    host = _heard(tx, name)
+    _store(tx, host, {"report": told, "leases": report.get("leases") or {}})
+    if report.get("epoch") == tx.epoch:
+        delivery.acknowledge(tx, name, report.get("done") or {})
+    _blame_ports(tx, name, set(host["report"].get("problems", ())), set(told["problems"]))
+    metering.hear(tx, name, report.get("metered") or {})
+    for row in tx.where(model.balancers, host=name):
         news = (report.get("balancers") or {}).get(row["id"], {})
         if news != row["report"]:
-            work.execute(update(model.balancers).filter_by(id=row["id"]).values(report=news))
+            tx.execute(update(model.balancers).filter_by(id=row["id"]).values(report=news))
 
 
-def fail(work: Work, name: str) -> None:
+def fail(tx: Transaction, name: str) -> None:
     """Have other hosts take over from one that is off, until it is heard of again."""
-    for row in work.where(HOSTS, name=name, is_failed=False):
-        change(work, row, {"is_failed": True})
+    for row in tx.where(HOSTS, name=name, is_failed=False):
+        change(tx, row, {"is_failed": True})
 
 
-def get(work: Work, agent_id: str) -> Ref:
+def get(tx: Transaction, agent_id: str) -> Json:
     """Return the host of an agent."""
-    for row in work.where(HOSTS, id=agent_id):
+    for row in tx.where(HOSTS, id=agent_id):
         return row
     raise AgentNotFound(agent_id)
 
 
-def change(work: Work, row: Ref, changes: Ref) -> Ref:
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
     """Change a host, and place anew what that may concern."""
-    first = scheduling.first_host(work)
-    _store(work, row, changes)
-    _reconsider(work, row["name"], is_first=row["name"] in (first, scheduling.first_host(work)))
+    first = scheduling.first_host(tx)
+    _store(tx, row, changes)
+    _reconsider(tx, row["name"], is_first=row["name"] in (first, scheduling.first_host(tx)))
     return row | changes
 
 
-def remove(work: Work, row: Ref) -> None:
+def remove(tx: Transaction, row: Json) -> None:
     """Forget a host; should it come back, tombstones tell it what has moved."""
-    _reconsider(work, row["name"], is_first=row["name"] == scheduling.first_host(work))
+    _reconsider(tx, row["name"], is_first=row["name"] == scheduling.first_host(tx))
     for table in (model.routers, model.balancers):
-        work.execute(update(table).filter_by(host=row["name"]).values(host=""))
-    work.execute(delete(HOSTS).filter_by(id=row["id"]))
+        tx.execute(update(table).filter_by(host=row["name"]).values(host=""))
+    tx.execute(delete(HOSTS).filter_by(id=row["id"]))
 
 
-def hosting(work: Work, id_: str) -> list[Ref]:
+def hosting(tx: Transaction, id_: str) -> list[Json]:
     """Return the hosts that have a network or router."""
     names = select(model.deliveries.c.host).filter_by(id=id_, is_gone=False)
-    return work.where(HOSTS, HOSTS.c.name.in_(names))
+    return tx.where(HOSTS, HOSTS.c.name.in_(names))
 
 
-def add_router(work: Work, host: Ref, router: Ref) -> None:
+def add_router(tx: Transaction, host: Json, router: Json) -> None:
     """Move a router to a host."""
-    if host["name"] not in _candidates(work, router):
+    if host["name"] not in _candidates(tx, router):
         raise NotSchedulable("router", router["id"], "cannot be hosted by", host["id"])
-    _move(work, router, host["name"])
+    _move(tx, router, host["name"])
 
 
-def remove_router(work: Work, host: Ref, router: Ref) -> None:
+def remove_router(tx: Transaction, host: Json, router: Json) -> None:
     """Move a router from a host to the best of the others."""
     if router["host"] != host["name"]:
         raise NotSchedulable("router", router["id"], "is not hosted by", host["id"])
-    others = [one for one in _candidates(work, router).values() if one["id"] != host["id"]]
+    others = [one for one in _candidates(tx, router).values() if one["id"] != host["id"]]
     if not others:
         raise NotSchedulable("router", router["id"], "can only be hosted by", host["id"])
-    _move(work, router, scheduling.least_busy(work, others))
+    _move(tx, router, scheduling.least_busy(tx, others))
 
 
-def add_network(work: Work, host: Ref, network: Ref) -> None:
+def add_network(tx: Transaction, host: Json, network: Json) -> None:
     """Keep a network and its DHCP server on a host, even while it has no port there."""
-    _pin(work, network, {*network["dhcp_hosts"], host["name"]})
+    _pin(tx, network, {*network["dhcp_hosts"], host["name"]})
 
 
-def remove_network(work: Work, host: Ref, network: Ref) -> None:
+def remove_network(tx: Transaction, host: Json, network: Json) -> None:
     """Take a network from a host that does not need it."""
-    if host["name"] in scheduling.place_network(work, {**network, "dhcp_hosts": []}):
+    if host["name"] in scheduling.place_network(tx, {**network, "dhcp_hosts": []}):
         raise NotSchedulable("network", network["id"], "is needed by", host["id"])
     if host["name"] not in network["dhcp_hosts"]:
         raise NotSchedulable("network", network["id"], "is not hosted by", host["id"])
-    _pin(work, network, set(network["dhcp_hosts"]) - {host["name"]})
+    _pin(tx, network, set(network["dhcp_hosts"]) - {host["name"]})
 
 
-def show(work: Work, row: Ref) -> Ref:
+def show(tx: Transaction, row: Json) -> Json:
     """Return the agent of a host; it does what several of Neutron's do."""
     heard = datetime.fromtimestamp(row["heard_s"], UTC)
     facts = {"tunneling_ip": row["address"], "physical_networks": row["physical_networks"]}
@@ -151,7 +150,7 @@ def show(work: Work, row: Ref) -> Ref:
         "binary": "atoll-net",
         "host": row["name"],
         "topic": "N/A",
-        "alive": scheduling.is_alive(work, row),
+        "alive": scheduling.is_alive(tx, row),
         "admin_state_up": row["admin_state_up"],
         "availability_zone": row["zone"],
         "created_at": _spaced(row["created_at"]),
@@ -163,66 +162,66 @@ def show(work: Work, row: Ref) -> Ref:
     }
 
 
-def _blame_ports(work: Work, name: str, before: set[str], now: set[str]) -> None:
+def _blame_ports(tx: Transaction, name: str, before: set[str], now: set[str]) -> None:
     """Show ports in ERROR for as long as their host names them among its problems."""
     for ids, old, new in ((now, "ACTIVE", "ERROR"), (before - now, "ERROR", "ACTIVE")):
         if ids:
             named = update(model.ports).where(model.ports.c.id.in_(ids))
-            work.execute(named.filter_by(host=name, status=old).values(status=new))
+            tx.execute(named.filter_by(host=name, status=old).values(status=new))
 
 
-def _heard(work: Work, name: str) -> Ref:
+def _heard(tx: Transaction, name: str) -> Json:
     """Return a host that was just heard of, maybe for the first time."""
-    enrol(work, name)
-    (row,) = work.where(HOSTS, name=name)
-    if abs(work.now_s - row["heard_s"]) >= liveness.NET.record_s:
-        _store(work, row, {"heard_s": int(work.now_s)})
+    enrol(tx, name)
+    (row,) = tx.where(HOSTS, name=name)
+    if abs(tx.now_s - row["heard_s"]) >= liveness.NET.record_s:
+        _store(tx, row, {"heard_s": int(tx.now_s)})
     return row
 
 
-def _store(work: Work, row: Ref, changes: Ref) -> None:
+def _store(tx: Transaction, row: Json, changes: Json) -> None:
     if row | changes != row:
-        work.execute(update(HOSTS).filter_by(id=row["id"]).values(changes))
+        tx.execute(update(HOSTS).filter_by(id=row["id"]).values(changes))
 
 
-def _reconsider(work: Work, name: str, *, is_first: bool) -> None:
+def _reconsider(tx: Transaction, name: str, *, is_first: bool) -> None:
     """Touch what a host has, what it should have, and what has no working host."""
-    hosts, ports = scheduling.all_hosts(work), model.ports
+    hosts, ports = scheduling.all_hosts(tx), model.ports
     out = [key for key, one in hosts.items() if one["is_failed"] or not one["admin_state_up"]]
     for kind, table in (("router", model.routers), ("balancer", model.balancers)):
-        work.touch(kind, *work.column(select(table.c.id).where(table.c.host.in_(("", name, *out)))))
-    work.touch(
-        "network", *work.column(select(model.deliveries.c.id).filter_by(host=name, kind="network"))
+        tx.touch(kind, *tx.column(select(table.c.id).where(table.c.host.in_(("", name, *out)))))
+    tx.touch(
+        "network", *tx.column(select(model.deliveries.c.id).filter_by(host=name, kind="network"))
     )
     is_here = (ports.c.host == name) | (ports.c.inactive_host == name)
     if is_first:
         is_here |= (ports.c.host == "") & ports.c.device_owner.not_in(OURS)
-        work.touch("network", *work.column(select(model.networks.c.id).filter_by(is_external=True)))
-    work.touch("network", *work.column(select(ports.c.network_id).where(is_here).distinct()))
-    work.woken.update(hosts)  # whom they watch changes
+        tx.touch("network", *tx.column(select(model.networks.c.id).filter_by(is_external=True)))
+    tx.touch("network", *tx.column(select(ports.c.network_id).where(is_here).distinct()))
+    tx.woken.update(hosts)  # whom they watch changes
 
 
-def _is_anything_plugged(work: Work) -> bool:
+def _is_anything_plugged(tx: Transaction) -> bool:
     """Return whether there are ports besides those that a cloud begins with."""
     ports = model.ports
-    first = work.column(select(ports.c.network_id).filter_by(device_owner=AWAITED))
+    first = tx.column(select(ports.c.network_id).filter_by(device_owner=AWAITED))
     is_routed = (ports.c.device_owner == INTERFACE) & ports.c.network_id.not_in(first)
-    return work.exists(ports.c.device_owner.not_in((*(OURS - {VIP}), AWAITED)) | is_routed)
+    return tx.exists(ports.c.device_owner.not_in((*(OURS - {VIP}), AWAITED)) | is_routed)
 
 
-def _candidates(work: Work, router: Ref) -> dict[str, Ref]:
-    ports = scheduling.ports_of_router(work, router["id"])
-    return scheduling.candidates(work, ports, router["availability_zone_hints"])
+def _candidates(tx: Transaction, router: Json) -> dict[str, Json]:
+    ports = scheduling.ports_of_router(tx, router["id"])
+    return scheduling.candidates(tx, ports, router["availability_zone_hints"])
 
 
-def _move(work: Work, router: Ref, host: str) -> None:
-    work.revise(model.routers, model.routers.c.id == router["id"], host=host)
-    work.touch("router", router["id"])
+def _move(tx: Transaction, router: Json, host: str) -> None:
+    tx.revise(model.routers, model.routers.c.id == router["id"], host=host)
+    tx.touch("router", router["id"])
 
 
-def _pin(work: Work, network: Ref, hosts: set[str]) -> None:
-    work.revise(model.networks, model.networks.c.id == network["id"], dhcp_hosts=sorted(hosts))
-    work.touch("network", network["id"])
+def _pin(tx: Transaction, network: Json, hosts: set[str]) -> None:
+    tx.revise(model.networks, model.networks.c.id == network["id"], dhcp_hosts=sorted(hosts))
+    tx.touch("network", network["id"])
 
 
 def _spaced(time: str) -> str:

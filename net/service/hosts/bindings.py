@@ -2,32 +2,33 @@
 
 from __future__ import annotations
 
+from atoll.json_types import Json
 from net.service import ports
-from net.service.work import Ref, Work
+from net.service.transaction import Transaction
 
 
-def add(work: Work, port: Ref, host: str) -> Ref:
+def add(tx: Transaction, port: Json, host: str) -> Json:
     """Bind a port to one more host. The first binding is the active one."""
     if host == port["host"]:
         return port
-    return ports.change(work, port, {"inactive_host" if port["host"] else "host": host})
+    return ports.change(tx, port, {"inactive_host" if port["host"] else "host": host})
 
 
-def activate(work: Work, port: Ref, host: str) -> Ref:
+def activate(tx: Transaction, port: Json, host: str) -> Json:
     """Make a host the active one; the one before stays bound."""
     if host == port["host"]:
         return port
-    return ports.change(work, port, {"host": host, "inactive_host": port["host"]})
+    return ports.change(tx, port, {"host": host, "inactive_host": port["host"]})
 
 
-def drop(work: Work, port: Ref, host: str) -> None:
+def drop(tx: Transaction, port: Json, host: str) -> None:
     """End the binding to a host, if there is one."""
     for column in ("host", "inactive_host"):
         if port[column] == host:
-            ports.change(work, port, {column: ""})
+            ports.change(tx, port, {column: ""})
 
 
-def show(port: Ref) -> dict[str, Ref]:
+def show(port: Json) -> dict[str, Json]:
     """Return the bindings of a port as Neutron shows them, by host."""
     common = {
         "vif_type": "tap",

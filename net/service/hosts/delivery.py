@@ -13,12 +13,13 @@ from sqlalchemy import delete, func, insert, select, update
 
 from atoll.agent.revisions import Version, fill_page
 from atoll.bus import Body
+from atoll.json_types import Json
 from net import model
+from net.protocol.networks import Document, dump
 from net.service.hosts import scheduling
-from net.service.hosts.documents import thing_of
+from net.service.hosts.desired_state import thing_of
 from net.service.owners import DHCP
-from net.service.work import Ref, Work
-from net.wanted import Document, dump
+from net.service.transaction import Transaction
 
 _SENT = model.deliveries
 _PLACING = {
@@ -28,120 +29,120 @@ _PLACING = {
 }
 
 
-def commit_changes(work: Work) -> None:
+def commit_changes(tx: Transaction) -> None:
     """Give what changed for hosts a revision; the last thing in a transaction."""
-    if not work.touched:
+    if not tx.touched:
         return
-    first = work.next_revision()
+    first = tx.next_revision()
     # Each document has a revision of its own, so that an answer can end after any of them.
-    for revision, (id_, hosts) in enumerate(_place(work).items(), first):
-        work.woken.update(_deliver(work, id_, hosts, revision))
-    for id_, network_id in work.gone_ports.items():
-        if work.count(_SENT, id=network_id, is_gone=False):
-            work.execute(delete(model.gone_ports).filter_by(id=id_))  # an id may have come back
-            work.execute(
+    for revision, (id_, hosts) in enumerate(_place(tx).items(), first):
+        tx.woken.update(_deliver(tx, id_, hosts, revision))
+    for id_, network_id in tx.gone_ports.items():
+        if tx.count(_SENT, id=network_id, is_gone=False):
+            tx.execute(delete(model.gone_ports).filter_by(id=id_))  # an id may have come back
+            tx.execute(
                 insert(model.gone_ports),
                 [{"id": id_, "network_id": network_id, "revision": first}],
             )
-    if not work.execute(update(model.progress).values(revision=revision)).rowcount:
-        work.execute(insert(model.progress).values(revision=revision))
+    if not tx.execute(update(model.progress).values(revision=revision)).rowcount:
+        tx.execute(insert(model.progress).values(revision=revision))
 
 
-def tell(work: Work, cloud: str, host: str, epoch: int, revision: int) -> Ref:
+def tell(tx: Transaction, cloud: str, host: str, epoch: int, revision: int) -> Json:
     """Return the documents that changed since a host asked last, oldest first.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         cloud: its id.
         host: who asks.
         epoch: that it knows.
         revision: up to which it knows all.
     """
-    since = Version(epoch, revision).resume_after(work.epoch, start=0)
-    answer: Ref = {"epoch": work.epoch, "revision": since, "documents": [], "more": False}
-    found = work.where(model.hosts, name=host, is_used=True)
+    since = Version(epoch, revision).resume_after(tx.epoch, start=0)
+    answer: Json = {"epoch": tx.epoch, "revision": since, "documents": [], "more": False}
+    found = tx.where(model.hosts, name=host, is_used=True)
     if not found:
         return answer
-    if 0 <= epoch < work.epoch:  # restored tables do not know which routers have moved here since
-        for id_ in work.column(
+    if 0 <= epoch < tx.epoch:  # restored tables do not know which routers have moved here since
+        for id_ in tx.column(
             select(_SENT.c.id).where(
                 _SENT.c.kind != "network", _SENT.c.host != host, ~_SENT.c.is_gone
             )
         ):
             answer["documents"].append(
-                dump(Document(cloud=cloud, epoch=work.epoch, revision=0, id=id_, thing=None))
+                dump(Document(cloud=cloud, epoch=tx.epoch, revision=0, id=id_, thing=None))
             )
 
-    def render(row: Ref) -> Body:
-        thing = None if row["is_gone"] else thing_of(work, row["kind"], row["id"], found[0])
+    def render(row: Json) -> Body:
+        thing = None if row["is_gone"] else thing_of(tx, row["kind"], row["id"], found[0])
         return dump(
             Document(
-                cloud=cloud, epoch=work.epoch, revision=row["revision"], id=row["id"], thing=thing
+                cloud=cloud, epoch=tx.epoch, revision=row["revision"], id=row["id"], thing=thing
             )
         )
 
     newer = select(_SENT).where(_SENT.c.host == host, _SENT.c.revision > since)
-    changes = [(row["revision"], row) for row in work.rows(newer.order_by(_SENT.c.revision))]
-    page = fill_page(changes, render, since=since, latest=work.next_revision() - 1)
+    changes = [(row["revision"], row) for row in tx.rows(newer.order_by(_SENT.c.revision))]
+    page = fill_page(changes, render, since=since, latest=tx.next_revision() - 1)
     answer["documents"] += page.documents
     return answer | {"revision": page.revision, "more": page.has_more}
 
 
-def acknowledge(work: Work, host: str, done: Mapping[str, int]) -> None:
+def acknowledge(tx: Transaction, host: str, done: Mapping[str, int]) -> None:
     """Take note of what a host has carried out: ids of documents → revisions."""
     ports, gone = model.ports, model.gone_ports
     for id_, revision in done.items():
         is_it = (_SENT.c.id == id_) & (_SENT.c.host == host)
-        work.execute(delete(_SENT).where(is_it, _SENT.c.is_gone, _SENT.c.revision <= revision))
-        work.execute(update(_SENT).where(is_it).values(done_revision=revision))
+        tx.execute(delete(_SENT).where(is_it, _SENT.c.is_gone, _SENT.c.revision <= revision))
+        tx.execute(update(_SENT).where(is_it).values(done_revision=revision))
         everywhere = select(func.coalesce(func.min(_SENT.c.done_revision), revision)).where(
             _SENT.c.id == id_
         )
-        work.execute(
+        tx.execute(
             delete(gone).where(
                 gone.c.network_id == id_, gone.c.revision <= everywhere.scalar_subquery()
             )
         )
         is_here = (ports.c.host == host) | (ports.c.device_owner == DHCP)
         waiting = update(ports).filter_by(network_id=id_, status="DOWN", admin_state_up=True)
-        work.execute(
+        tx.execute(
             waiting.where(is_here, ports.c.wanted_revision <= revision).values(status="ACTIVE")
         )
 
 
-def is_pending(work: Work, id_: str) -> bool:
+def is_pending(tx: Transaction, id_: str) -> bool:
     """Return whether a working host has yet to carry out a change of a document."""
     working = select(model.hosts.c.name).filter_by(is_used=True, is_failed=False)
     is_behind = _SENT.c.done_revision < _SENT.c.revision
-    return bool(work.where(_SENT, is_behind, _SENT.c.host.in_(working), id=id_))
+    return bool(tx.where(_SENT, is_behind, _SENT.c.host.in_(working), id=id_))
 
 
-def _place(work: Work) -> dict[str, set[str]]:
+def _place(tx: Transaction) -> dict[str, set[str]]:
     """Return the hosts of all that was touched.
 
     Routers and load balancers touch each other, hence the two rounds; both touch networks.
     """
     placed = {}
-    rounds = ("router", "balancer") * (2 if "balancer" in work.touched.values() else 1)
+    rounds = ("router", "balancer") * (2 if "balancer" in tx.touched.values() else 1)
     for kind in (*rounds, "network"):
         table, place = _PLACING[kind]
-        for id_ in [id_ for id_, one in work.touched.items() if one == kind]:
-            found = work.where(table, id=id_)
-            placed[id_] = place(work, found[0]) if found else set()
+        for id_ in [id_ for id_, one in tx.touched.items() if one == kind]:
+            found = tx.where(table, id=id_)
+            placed[id_] = place(tx, found[0]) if found else set()
     return placed
 
 
-def _deliver(work: Work, id_: str, wanted: set[str], revision: int) -> set[str]:
+def _deliver(tx: Transaction, id_: str, wanted: set[str], revision: int) -> set[str]:
     """Have a document be on some hosts, and on no others; return who has to hear of that."""
-    old = {row["host"]: row["is_gone"] for row in work.where(_SENT, id=id_)}
+    old = {row["host"]: row["is_gone"] for row in tx.where(_SENT, id=id_)}
     woken = {host for host, is_gone in old.items() if host in wanted or not is_gone}
     stale = update(_SENT).where(_SENT.c.id == id_, _SENT.c.host.in_(woken))
-    work.execute(stale.values(revision=revision, is_gone=_SENT.c.host.not_in(wanted)))
+    tx.execute(stale.values(revision=revision, is_gone=_SENT.c.host.not_in(wanted)))
     for host in wanted - old.keys() - {""}:
-        if work.count(model.hosts, name=host):  # else it gets its documents when it joins
-            work.execute(
+        if tx.count(model.hosts, name=host):  # else it gets its documents when it joins
+            tx.execute(
                 insert(_SENT),
-                [{"id": id_, "host": host, "kind": work.touched[id_], "revision": revision}],
+                [{"id": id_, "host": host, "kind": tx.touched[id_], "revision": revision}],
             )
             woken.add(host)
     return woken

@@ -11,29 +11,30 @@ from collections.abc import Sequence
 from sqlalchemy import Table, select, update
 
 from atoll.agent import liveness
+from atoll.json_types import Json
 from net import model
 from net.errors import ZoneNotFound
 from net.service import addresses
 from net.service.balancers.flavors import capabilities_of
 from net.service.extensions import segments
-from net.service.kinds import grouped
 from net.service.owners import INTERFACE, LEGS, OURS, ZONE
-from net.service.work import Ref, Work
+from net.service.resource import grouped
+from net.service.transaction import Transaction
 
 _JOINED = (model.hosts.c.ordinal, model.hosts.c.created_at, model.hosts.c.id)
 
 
-def all_hosts(work: Work) -> dict[str, Ref]:
+def all_hosts(tx: Transaction) -> dict[str, Json]:
     """Return the hosts by name, in the order in which they joined, without their reports."""
     columns = [one for one in model.hosts.c if one.name not in ("report", "leases")]
-    return {row["name"]: row for row in work.rows(select(*columns).order_by(*_JOINED))}
+    return {row["name"]: row for row in tx.rows(select(*columns).order_by(*_JOINED))}
 
 
-def first_host(work: Work) -> str:
+def first_host(tx: Transaction) -> str:
     """Return the name of the oldest host that works; empty without any host."""
     table = model.hosts
     order = (table.c.is_failed, table.c.admin_state_up.desc(), *_JOINED)
-    return work.connection.scalar(select(table.c.name).order_by(*order).limit(1)) or ""
+    return tx.connection.scalar(select(table.c.name).order_by(*order).limit(1)) or ""
 
 
 def bindings_on(host: str, first: str) -> tuple[str, ...]:
@@ -41,45 +42,45 @@ def bindings_on(host: str, first: str) -> tuple[str, ...]:
     return (first, "") if host in (first, "") else (host,)
 
 
-def is_alive(work: Work, host: Ref) -> bool:
+def is_alive(tx: Transaction, host: Json) -> bool:
     """Return whether the agent of a host is heard of."""
-    return not host["is_failed"] and work.now_s - host["heard_s"] <= liveness.NET.down_s
+    return not host["is_failed"] and tx.now_s - host["heard_s"] <= liveness.NET.down_s
 
 
-def zones(work: Work) -> set[str]:
+def zones(tx: Transaction) -> set[str]:
     """Return the availability zones."""
-    return set(work.column(select(model.hosts.c.zone).distinct())) or {ZONE}
+    return set(tx.column(select(model.hosts.c.zone).distinct())) or {ZONE}
 
 
-def check_zones(work: Work, ref: Ref) -> None:
+def check_zones(tx: Transaction, ref: Json) -> None:
     """See that the zones exist which something new asks for."""
     for zone in ref.get("availability_zone_hints") or ():
-        if zone not in zones(work):
+        if zone not in zones(tx):
             raise ZoneNotFound(zone)
 
 
-def zones_of(work: Work, rows: Sequence[Ref]) -> dict[str, list[str]]:
+def zones_of(tx: Transaction, rows: Sequence[Json]) -> dict[str, list[str]]:
     """Return the zones in which hosts have some networks or routers."""
     sent, hosts, ids = model.deliveries, model.hosts, [row["id"] for row in rows]
     statement = select(sent.c.id, hosts.c.zone).join(hosts, hosts.c.name == sent.c.host)
-    found = grouped(
-        work.rows(statement.where(sent.c.id.in_(ids), ~sent.c.is_gone).distinct()), "id"
-    )
+    found = grouped(tx.rows(statement.where(sent.c.id.in_(ids), ~sent.c.is_gone).distinct()), "id")
     return {id_: sorted(one["zone"] for one in found[id_]) for id_ in ids}
 
 
-def segment_for(host: Ref, of_network: Sequence[Ref]) -> Ref | None:
+def segment_for(host: Json, of_network: Sequence[Json]) -> Json | None:
     """Return the first segment of a network that a host can reach."""
     reached = (None, *host["physical_networks"])
     return next((one for one in of_network if one["physical_network"] in reached), None)
 
 
-def candidates(work: Work, ports: Sequence[Ref], hints: Sequence[str] = ()) -> dict[str, Ref]:
+def candidates(
+    tx: Transaction, ports: Sequence[Json], hints: Sequence[str] = ()
+) -> dict[str, Json]:
     """Return the hosts that could have a device with some ports, in one of some zones."""
-    needed = [segments.of_network(work, port["network_id"]) for port in ports]
+    needed = [segments.of_network(tx, port["network_id"]) for port in ports]
     return {
         name: host
-        for name, host in all_hosts(work).items()
+        for name, host in all_hosts(tx).items()
         if not host["is_failed"]
         and host["admin_state_up"]
         and (not hints or host["zone"] in hints)
@@ -87,87 +88,87 @@ def candidates(work: Work, ports: Sequence[Ref], hints: Sequence[str] = ()) -> d
     }
 
 
-def least_busy(work: Work, hosts: Sequence[Ref]) -> str:
+def least_busy(tx: Transaction, hosts: Sequence[Json]) -> str:
     """Return the best of some hosts: alive, with a tunnel, and with the fewest routers."""
 
-    def burden(host: Ref) -> tuple[bool, bool, int]:
-        routers = work.count(model.routers, host=host["name"]) if host["address"] else 0
-        return not is_alive(work, host), not host["address"], routers
+    def burden(host: Json) -> tuple[bool, bool, int]:
+        routers = tx.count(model.routers, host=host["name"]) if host["address"] else 0
+        return not is_alive(tx, host), not host["address"], routers
 
     return str(min(hosts, key=burden)["name"])
 
 
-def ports_of_router(work: Work, router_id: str) -> list[Ref]:
+def ports_of_router(tx: Transaction, router_id: str) -> list[Json]:
     """Return the interfaces of a router, and its gateway."""
-    return work.where(model.ports, model.ports.c.device_owner.in_(LEGS), device_id=router_id)
+    return tx.where(model.ports, model.ports.c.device_owner.in_(LEGS), device_id=router_id)
 
 
-def place_router(work: Work, row: Ref) -> set[str]:
+def place_router(tx: Transaction, row: Json) -> set[str]:
     """Return the host of a router, to which its ports and load balancers follow it."""
-    ports, table = ports_of_router(work, row["id"]), model.balancers
+    ports, table = ports_of_router(tx, row["id"]), model.balancers
     is_pinned = row["host"] and not row["ha"]
-    host = row["host"] if is_pinned else _choose(work, row, ports, row["availability_zone_hints"])
-    _move(work, model.routers, row, ports, host)
+    host = row["host"] if is_pinned else _choose(tx, row, ports, row["availability_zone_hints"])
+    _move(tx, model.routers, row, ports, host)
     near = table.c.vip_network_id.in_(
         [one["network_id"] for one in ports if one["device_owner"] == INTERFACE]
     )
-    work.touch(
-        "balancer", *work.column(select(table.c.id).where(near | (table.c.router_id == row["id"])))
+    tx.touch(
+        "balancer", *tx.column(select(table.c.id).where(near | (table.c.router_id == row["id"])))
     )
     return {host}
 
 
-def place_balancer(work: Work, row: Ref) -> set[str]:
+def place_balancer(tx: Transaction, row: Json) -> set[str]:
     """Put a load balancer on the router of its subnet; return its own host where there is none."""
-    ports, router = work.where(model.ports, id=row["vip_port_id"]), _router_of(work, row)
-    host = router["host"] if router else _choose(work, row, ports)
+    ports, router = tx.where(model.ports, id=row["vip_port_id"]), _router_of(tx, row)
+    host = router["host"] if router else _choose(tx, row, ports)
     router_id = router["id"] if router else None
-    work.touch("router", row["router_id"], router_id)
+    tx.touch("router", row["router_id"], router_id)
     if router_id != row["router_id"]:
-        moved = {"router_id": router_id, "wanted_revision": work.next_revision()}
-        work.execute(update(model.balancers).filter_by(id=row["id"]).values(moved))
-        work.touch("network", row["vip_network_id"])
-    _move(work, model.balancers, row, ports, host)
+        moved = {"router_id": router_id, "wanted_revision": tx.next_revision()}
+        tx.execute(update(model.balancers).filter_by(id=row["id"]).values(moved))
+        tx.touch("network", row["vip_network_id"])
+    _move(tx, model.balancers, row, ports, host)
     return set() if router else {host}
 
 
-def place_network(work: Work, row: Ref) -> set[str]:
+def place_network(tx: Transaction, row: Json) -> set[str]:
     """Return the hosts that need a network."""
     ports = model.ports
     statement = select(*ports.c["host", "inactive_host", "device_owner"]).filter_by(
         network_id=row["id"]
     )
-    found = work.execute(statement.distinct()).all()
+    found = tx.execute(statement.distinct()).all()
     hosts = {*row["dhcp_hosts"], *(name for one in found for name in (one.host, one.inactive_host))}
     if row["is_external"] or any(not one.host and one.device_owner not in OURS for one in found):
-        hosts.add(first_host(work))
+        hosts.add(first_host(tx))
     for zone in row["availability_zone_hints"]:  # it is ready there before any guest comes
         hosts.update(
-            work.column(select(model.hosts.c.name).filter_by(zone=zone).order_by(*_JOINED).limit(1))
+            tx.column(select(model.hosts.c.name).filter_by(zone=zone).order_by(*_JOINED).limit(1))
         )
     return hosts
 
 
-def _choose(work: Work, row: Ref, ports: Sequence[Ref], hints: Sequence[str] = ()) -> str:
-    fit = candidates(work, ports, hints)
-    return least_busy(work, list(fit.values())) if fit and row["host"] not in fit else row["host"]
+def _choose(tx: Transaction, row: Json, ports: Sequence[Json], hints: Sequence[str] = ()) -> str:
+    fit = candidates(tx, ports, hints)
+    return least_busy(tx, list(fit.values())) if fit and row["host"] not in fit else row["host"]
 
 
-def _move(work: Work, table: Table, row: Ref, ports: Sequence[Ref], host: str) -> None:
+def _move(tx: Transaction, table: Table, row: Json, ports: Sequence[Json], host: str) -> None:
     if row["host"] != host:
-        work.execute(update(table).filter_by(id=row["id"]).values(host=host))
+        tx.execute(update(table).filter_by(id=row["id"]).values(host=host))
     for port in ports:
         if port["host"] != host:
-            bound = {"host": host, "status": "DOWN", "wanted_revision": work.next_revision()}
-            work.execute(update(model.ports).filter_by(id=port["id"]).values(bound))
-            work.touch("network", port["network_id"])
+            bound = {"host": host, "status": "DOWN", "wanted_revision": tx.next_revision()}
+            tx.execute(update(model.ports).filter_by(id=port["id"]).values(bound))
+            tx.touch("network", port["network_id"])
 
 
-def _router_of(work: Work, balancer: Ref) -> Ref | None:
+def _router_of(tx: Transaction, balancer: Json) -> Json | None:
     """Return the gateway of a load balancer's subnet, if that is a router that may carry it."""
-    (subnet,) = work.where(model.subnets, id=balancer["vip_subnet_id"])
-    router = addresses.router_at_gateway(work, subnet)
+    (subnet,) = tx.where(model.subnets, id=balancer["vip_subnet_id"])
+    router = addresses.router_at_gateway(tx, subnet)
     if not router or router["project_id"] != balancer["project_id"]:
         return None
-    is_single = capabilities_of(work, balancer).loadbalancer_topology == "SINGLE"
+    is_single = capabilities_of(tx, balancer).loadbalancer_topology == "SINGLE"
     return router if router["ha"] or is_single else None

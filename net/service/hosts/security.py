@@ -7,43 +7,44 @@ from ipaddress import ip_network
 
 from sqlalchemy import select
 
+from atoll.json_types import Json
 from net import model
+from net.protocol.networks import Group, Rule
+from net.protocol.values import Range
 from net.service.groups import protocol_number
-from net.service.kinds import grouped
-from net.service.work import Ref, Work
-from net.values import Range
-from net.wanted import Group, Rule
+from net.service.resource import grouped
+from net.service.transaction import Transaction
 
 
-def security_groups(work: Work, ids: Collection[str]) -> Iterator[Group]:
+def security_groups(tx: Transaction, ids: Collection[str]) -> Iterator[Group]:
     """Yield security groups, and the groups whose members they admit."""
-    rows = work.where(model.rules, model.rules.c.security_group_id.in_(ids))
+    rows = tx.where(model.rules, model.rules.c.security_group_id.in_(ids))
     rules, asked = grouped(rows, "security_group_id"), {row["remote_group_id"] for row in rows}
-    for id_, group in work.by_id(model.groups, {*ids, *asked}).items():
-        members = tuple(_members(work, id_)) if id_ in asked else ()
+    for id_, group in tx.by_id(model.groups, {*ids, *asked}).items():
+        members = tuple(_members(tx, id_)) if id_ in asked else ()
         yield Group(
             id=id_,
             rules=tuple(map(_rule, rules[id_])),
             members=members,
             is_stateful=group["stateful"],
         )
-    for id_, group in work.by_id(
+    for id_, group in tx.by_id(
         model.address_groups, (row["remote_address_group_id"] for row in rows)
     ).items():
         yield Group(id=id_, members=tuple(map(ip_network, group["addresses"])))
 
 
-def _members(work: Work, group_id: str) -> list[Range]:
+def _members(tx: Transaction, group_id: str) -> list[Range]:
     """Return the addresses of all ports in a group, in whatever network they are."""
     held, ports = model.fixed_ips, model.ports
     within = select(model.port_groups.c.port_id).filter_by(security_group_id=group_id)
-    texts = set(work.column(select(held.c.ip_address).where(held.c.port_id.in_(within))))
-    for pairs in work.column(select(ports.c.allowed_address_pairs).where(ports.c.id.in_(within))):
+    texts = set(tx.column(select(held.c.ip_address).where(held.c.port_id.in_(within))))
+    for pairs in tx.column(select(ports.c.allowed_address_pairs).where(ports.c.id.in_(within))):
         texts.update(one["ip_address"] for one in pairs)
     return [ip_network(text, strict=False) for text in sorted(texts)]
 
 
-def _rule(row: Ref) -> Rule:
+def _rule(row: Json) -> Rule:
     return Rule(
         direction="in" if row["direction"] == "ingress" else "out",
         protocol=protocol_number(row),

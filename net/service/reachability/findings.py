@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from net.service.work import Ref
-from net.values import Address
-from net.wanted import ICMP, ICMP6, TCP, UDP
+from atoll.json_types import Json
+from net.protocol.networks import ICMP, ICMP6, TCP, UDP
+from net.protocol.values import Address
 
 CLIENT_PORTS = (32_768, 60_999)
 """The lowest and highest port that Linux gives a client."""
@@ -59,7 +59,7 @@ class Remedy:
 
     description: str
     command: str | None = None
-    request: Ref | None = None
+    request: Json | None = None
 
 
 @dataclass(eq=False)
@@ -75,6 +75,6 @@ class Obstacle(Exception):
 
     kind: str
     type: str
-    row: Ref
+    row: Json
     predicate: str
     remedy: Remedy | None = None

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from atoll.json_types import Json
+from net.protocol.networks import FirewallRule, Router
 from net.service.firewalls.parts import GROUPS, POLICIES, POLICY_COLUMNS, RULES
 from net.service.reachability import remedies, routing
 from net.service.reachability.findings import CLIENT_PORTS, Obstacle, Packet, Remedy
-from net.service.work import Ref, Work
-from net.wanted import FirewallRule, Router
+from net.service.transaction import Transaction
 
 
-def check(work: Work, router: Router, entry_id: str, packet: Packet) -> None:
+def check(tx: Transaction, router: Router, entry_id: str, packet: Packet) -> None:
     """See that a packet, after DNAT, passes a router that it enters by some interface."""
     for one in [*_to_members(router, packet)] or [packet]:
         way = routing.route(router, one.target)
@@ -22,7 +23,7 @@ def check(work: Work, router: Router, entry_id: str, packet: Packet) -> None:
             if firewall := router.firewall_at(leg_id):
                 rule = next((it for it in firewall.rules(direction) if _matches(it, one)), None)
                 if rule is None or rule.action != "allow":
-                    raise _obstacle(work, GROUPS.get(work, firewall.id), direction, rule, one)
+                    raise _obstacle(tx, GROUPS.get(tx, firewall.id), direction, rule, one)
 
 
 def _to_members(router: Router, packet: Packet) -> Iterator[Packet]:
@@ -53,18 +54,18 @@ def _matches(rule: FirewallRule, packet: Packet) -> bool:
 
 
 def _obstacle(
-    work: Work, group: Ref, direction: str, rule: FirewallRule | None, packet: Packet
+    tx: Transaction, group: Json, direction: str, rule: FirewallRule | None, packet: Packet
 ) -> Obstacle:
-    if not work.owns(group):
+    if not tx.owns(group):
         return Obstacle("firewall", "firewall_group", group, f"stops {packet}")
     if not group["admin_state_up"]:
         remedy = remedies.enable_firewall(group)
         return Obstacle("firewall", "firewall_group", group, "is disabled", remedy)
     predicate = f"has no {direction} rule for {packet}"
     if rule:
-        name = RULES.get(work, rule.id)["name"] or rule.id
+        name = RULES.get(tx, rule.id)["name"] or rule.id
         predicate = f"stops {packet} by its {direction} rule {name}"
-    policy = POLICIES.find(work, group[POLICY_COLUMNS[direction]] or "")
+    policy = POLICIES.find(tx, group[POLICY_COLUMNS[direction]] or "")
     remedy = (
         remedies.allow_first(policy, packet)
         if policy and not policy["shared"]

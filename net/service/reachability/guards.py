@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from ipaddress import ip_network
 
+from atoll.json_types import Json
 from net import model
-from net.agent.judging import Flow, Judge
+from net.agent.connection_filter import Flow, Judge
+from net.protocol.networks import Network, Port
+from net.protocol.values import Address
 from net.service import addresses
 from net.service.balancers.listeners import transport
 from net.service.hosts.security import security_groups
@@ -14,26 +17,24 @@ from net.service.owners import VIP
 from net.service.ports import groups_of
 from net.service.reachability import remedies
 from net.service.reachability.findings import Obstacle, Packet
-from net.service.work import Ref, Work
-from net.values import Address
-from net.wanted import Network, Port
+from net.service.transaction import Transaction
 
 
-def check_up(work: Work, port: Ref) -> None:
+def check_up(tx: Transaction, port: Json) -> None:
     """See that frames pass a port at all."""
-    check_enabled("network", NETWORKS.get(work, port["network_id"]))
+    check_enabled("network", NETWORKS.get(tx, port["network_id"]))
     check_enabled("port", port)
-    if work.count(model.hosts, name=port["host"], is_failed=True):
+    if tx.count(model.hosts, name=port["host"], is_failed=True):
         raise Obstacle("host_down", "port", port, "is on a host that has failed")
 
 
-def check_enabled(type_: str, row: Ref) -> None:
+def check_enabled(type_: str, row: Json) -> None:
     """See that a port, network or router is not switched off."""
     if not row["admin_state_up"]:
         raise Obstacle(f"{type_}_down", type_, row, "is disabled", remedies.enable(type_, row))
 
 
-def has_pair(port: Ref, address: Address) -> bool:
+def has_pair(port: Json, address: Address) -> bool:
     """Return whether an address is among the allowed address pairs of a port."""
     return any(
         address in ip_network(one["ip_address"], strict=False)
@@ -41,9 +42,9 @@ def has_pair(port: Ref, address: Address) -> bool:
     )
 
 
-def check_source(work: Work, port: Ref, address: Address) -> None:
+def check_source(tx: Transaction, port: Json, address: Address) -> None:
     """See that anti-spoofing lets a port send from an address."""
-    own = [one["ip_address"] for one in addresses.held(work, port["id"])]
+    own = [one["ip_address"] for one in addresses.held(tx, port["id"])]
     if port["port_security_enabled"] and str(address) not in own and not has_pair(port, address):
         raise Obstacle(
             "address_not_allowed",
@@ -54,9 +55,9 @@ def check_source(work: Work, port: Ref, address: Address) -> None:
         )
 
 
-def check_groups(work: Work, port: Ref, direction: str, packet: Packet) -> None:
+def check_groups(tx: Transaction, port: Json, direction: str, packet: Packet) -> None:
     """See that the security groups of a port let a packet pass, as "ingress" or "egress"."""
-    groups = work.by_id(model.groups, groups_of(work, [port["id"]])[port["id"]])
+    groups = tx.by_id(model.groups, groups_of(tx, [port["id"]])[port["id"]])
     is_known = packet.is_reply and all(one["stateful"] for one in groups.values())
     is_balancers = port["device_owner"] == VIP and (direction == "egress" or packet.port is None)
     if is_known or is_balancers or not port["port_security_enabled"]:
@@ -69,13 +70,13 @@ def check_groups(work: Work, port: Ref, direction: str, packet: Packet) -> None:
         addresses=(address,),
         groups=tuple(groups),
     )
-    judge = Judge(Network(mtu=0, ports=(guest,), groups=tuple(security_groups(work, list(groups)))))
+    judge = Judge(Network(mtu=0, ports=(guest,), groups=tuple(security_groups(tx, list(groups)))))
     protocol = packet.protocol_number
     if not all(
         judge.lets(Flow(packet.source, packet.target, protocol, one, 0)) for one in packet.numbers()
     ):
         which = "stateless security group" if packet.is_reply else "security group"
-        remedy = remedies.admit(work, port, list(groups.values()), direction, packet)
+        remedy = remedies.admit(tx, port, list(groups.values()), direction, packet)
         raise Obstacle(
             "security_group",
             "port",
@@ -85,12 +86,12 @@ def check_groups(work: Work, port: Ref, direction: str, packet: Packet) -> None:
         )
 
 
-def check_listener(work: Work, port: Ref, packet: Packet) -> None:
+def check_listener(tx: Transaction, port: Json, packet: Packet) -> None:
     """See that the load balancer with a port takes a packet."""
-    (row,) = work.where(model.balancers, vip_port_id=port["id"])
+    (row,) = tx.where(model.balancers, vip_port_id=port["id"])
     if packet.port is None:
         return
-    for listener in work.where(
+    for listener in tx.where(
         model.listeners, loadbalancer_id=row["id"], protocol_port=packet.port, admin_state_up=True
     ):
         allowed = [packet.source in ip_network(one) for one in listener["allowed_cidrs"]]

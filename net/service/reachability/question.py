@@ -9,19 +9,21 @@ from ipaddress import ip_address
 from sqlalchemy import select
 
 from atoll.failures import UnavailableError
+from atoll.json_types import Json
+from atoll.sql.transaction import Caller
 from net import model
 from net.errors import InvalidInput
+from net.facade import Net
+from net.protocol.values import Address
 from net.service import addresses
 from net.service.hosts.scheduling import first_host, is_alive
 from net.service.ip import parse_address
-from net.service.net import Caller, Net
 from net.service.owners import OURS
 from net.service.ports import PORTS, subnets_of
 from net.service.reachability import remedies
 from net.service.reachability.findings import Obstacle, Packet, Remedy
 from net.service.reachability.walk import NOT_VISIBLE, OUTSIDE, Hop, Walk
-from net.service.work import Ref, Work
-from net.values import Address
+from net.service.transaction import Transaction
 
 PROBE_DEADLINE_S = 10.0
 UNHEARD = "agent_down"
@@ -34,10 +36,10 @@ class Trace:
     packet: Packet
     hops: list[Hop]
     obstacle: Obstacle | None = None
-    receiver: Ref | None = None
+    receiver: Json | None = None
 
 
-async def ask(net: Net, caller: Caller, question: Ref) -> Ref:
+async def ask(net: Net, caller: Caller, question: Json) -> Json:
     """Return the verdict as the API shows it. On cancel: nothing happens."""
     found = await net.read(caller, trace, question)
     obstacle, port = found.obstacle, found.receiver
@@ -60,10 +62,10 @@ async def ask(net: Net, caller: Caller, question: Ref) -> Ref:
     }
 
 
-def trace(work: Work, question: Ref) -> Trace:
+def trace(tx: Transaction, question: Json) -> Trace:
     """Walk the packet that a question means: to a port's own address, or else its floating IP."""
     (source, sources), (goal, targets) = (
-        _end(work, question[name]) for name in ("source", "destination")
+        _end(tx, question[name]) for name in ("source", "destination")
     )
     pairs = [(one, other) for one in sources for other in targets if one.version == other.version]
     if not pairs:
@@ -73,28 +75,28 @@ def trace(work: Work, question: Ref) -> Trace:
         raise InvalidInput("tcp and udp need a port, and icmp has none")
     if source["device_owner"] in OURS or (source is not OUTSIDE and source == goal):
         raise InvalidInput("the source must be the port of another guest, or an address outside")
-    direct = _walk(work, source, goal, packet)
+    direct = _walk(tx, source, goal, packet)
     is_lost = direct.obstacle is not None and direct.obstacle.kind == "no_route"
     if goal is OUTSIDE:  # a packet for one's own port must not count as having reached the outside
         meant = (
-            _own_port_at(work, source, packet.target)
+            _own_port_at(tx, source, packet.target)
             if is_lost or direct.receiver is OUTSIDE
             else None
         )
-        return _walk(work, source, meant, packet) if meant else direct
+        return _walk(tx, source, meant, packet) if meant else direct
     if not is_lost:
         return direct
-    if outer := _from_outside(work, goal, packet):
-        around = _walk(work, source, goal, outer)
+    if outer := _from_outside(tx, goal, packet):
+        around = _walk(tx, source, goal, outer)
         return around if source is OUTSIDE or not around.obstacle else direct
-    subnet = addresses.subnet_with(subnets_of(work, goal["network_id"]), packet.target)
+    subnet = addresses.subnet_with(subnets_of(tx, goal["network_id"]), packet.target)
     if source is OUTSIDE and subnet and packet.target.version == 4:
-        remedy = remedies.way_in(work, goal, subnet, packet.target)
+        remedy = remedies.way_in(tx, goal, subnet, packet.target)
         return replace(
             direct, obstacle=Obstacle("no_floating_ip", "port", goal, "has no floating IP", remedy)
         )
-    router = subnet and addresses.router_at_gateway(work, subnet)
-    is_unpublished = not work.count(model.ndp_proxies, ip_address=str(packet.target))
+    router = subnet and addresses.router_at_gateway(tx, subnet)
+    is_unpublished = not tx.count(model.ndp_proxies, ip_address=str(packet.target))
     if source is OUTSIDE and router and router["enable_ndp_proxy"] and is_unpublished:
         remedy = remedies.publish(router, goal, packet.target)
         return replace(
@@ -103,21 +105,21 @@ def trace(work: Work, question: Ref) -> Trace:
     return direct
 
 
-def _walk(work: Work, source: Ref, goal: Ref, packet: Packet) -> Trace:
-    walk = Walk(work)
+def _walk(tx: Transaction, source: Json, goal: Json, packet: Packet) -> Trace:
+    walk = Walk(tx)
     try:
         return Trace(packet, walk.hops, receiver=walk.connect(source, goal, packet))
     except Obstacle as obstacle:
         return Trace(packet, walk.hops, obstacle)
 
 
-def _end(work: Work, end: Ref) -> tuple[Ref, list[Address]]:
+def _end(tx: Transaction, end: Json) -> tuple[Json, list[Address]]:
     """Return the port at one end, and the addresses that may be meant."""
-    port = PORTS.own(work, end["port_id"]) if end["port_id"] else OUTSIDE
+    port = PORTS.own(tx, end["port_id"]) if end["port_id"] else OUTSIDE
     if not end["ip_address"]:
         if port is OUTSIDE:
             raise InvalidInput("source and destination each need a port_id or an ip_address")
-        return port, [ip_address(one["ip_address"]) for one in addresses.held(work, port["id"])]
+        return port, [ip_address(one["ip_address"]) for one in addresses.held(tx, port["id"])]
     address = parse_address(end["ip_address"])
     if (
         address.is_multicast
@@ -130,33 +132,33 @@ def _end(work: Work, end: Ref) -> tuple[Ref, list[Address]]:
     return port, [address]
 
 
-def _own_port_at(work: Work, source: Ref, address: Address) -> Ref | None:
+def _own_port_at(tx: Transaction, source: Json, address: Address) -> Json | None:
     """Return the port of the sender's project that has an address, if it is the only one."""
     holders = select(model.fixed_ips.c.port_id).filter_by(ip_address=str(address))
-    found = work.where(model.ports, model.ports.c.id.in_(holders), project_id=source["project_id"])
+    found = tx.where(model.ports, model.ports.c.id.in_(holders), project_id=source["project_id"])
     return found[0] if len(found) == 1 and source is not OUTSIDE else None
 
 
-def _from_outside(work: Work, port: Ref, packet: Packet) -> Packet | None:
+def _from_outside(tx: Transaction, port: Json, packet: Packet) -> Packet | None:
     """Return the packet that a floating IP or a port forwarding turns into this one."""
     if packet.target.version != 4:
         return None
-    for one in work.where(model.floating_ips, port_id=port["id"]):
+    for one in tx.where(model.floating_ips, port_id=port["id"]):
         return replace(packet, target=ip_address(one["floating_ip_address"]))
-    for one in work.where(model.forwardings, internal_port_id=port["id"], protocol=packet.protocol):
+    for one in tx.where(model.forwardings, internal_port_id=port["id"], protocol=packet.protocol):
         if one["internal_first"] <= packet.port <= one["internal_last"]:
-            (floating,) = work.where(model.floating_ips, id=one["floatingip_id"])
+            (floating,) = tx.where(model.floating_ips, id=one["floatingip_id"])
             number = one["external_first"] - one["internal_first"] + packet.port
             return replace(packet, target=ip_address(floating["floating_ip_address"]), port=number)
     return None
 
 
-async def _probe(net: Net, caller: Caller, port: Ref, version: int) -> Obstacle | None:
+async def _probe(net: Net, caller: Caller, port: Json, version: int) -> Obstacle | None:
     """Have the host of a port ask its guest by ARP or ND; return what is wrong."""
 
-    def find(work: Work) -> tuple[list[Ref], list[Ref]]:
-        hosts = work.where(model.hosts, name=port["host"] or first_host(work))
-        return [one for one in hosts if is_alive(work, one)], addresses.held(work, port["id"])
+    def find(tx: Transaction) -> tuple[list[Json], list[Json]]:
+        hosts = tx.where(model.hosts, name=port["host"] or first_host(tx))
+        return [one for one in hosts if is_alive(tx, one)], addresses.held(tx, port["id"])
 
     hosts, held = await net.read(caller, find)
     own = [one["ip_address"] for one in held if ip_address(one["ip_address"]).version == version]
@@ -191,7 +193,7 @@ async def _probe(net: Net, caller: Caller, port: Ref, version: int) -> Obstacle 
     )
 
 
-def _show(caller: Caller, place: Hop | Obstacle) -> Ref:
+def _show(caller: Caller, place: Hop | Obstacle) -> Json:
     row, noun = place.row, place.type.replace("_", " ")
     if row is OUTSIDE:
         subject = "The outside"

@@ -6,22 +6,23 @@ from collections import deque
 from collections.abc import Sequence
 from ipaddress import ip_address, ip_network
 
+from atoll.json_types import Json
 from atoll.listing import ALL
 from net import model
+from net.protocol.values import Address
 from net.service import addresses, routers
 from net.service.networks import NETWORKS
 from net.service.owners import GATEWAY, INTERFACE
 from net.service.reachability.findings import Packet, Remedy
-from net.service.work import Ref, Work
-from net.values import Address
+from net.service.transaction import Transaction
 
 
-def enable(type_: str, row: Ref) -> Remedy:
+def enable(type_: str, row: Json) -> Remedy:
     """Switch on a port, network or router."""
     return _set(f"Enable the {type_}.", type_, row, "--enable", admin_state_up=True)
 
 
-def allow_address(port: Ref, address: Address) -> Remedy:
+def allow_address(port: Json, address: Address) -> Remedy:
     """Let a port send from one more address."""
     pairs = [*port["allowed_address_pairs"], {"ip_address": str(address)}]
     return _set(
@@ -34,12 +35,12 @@ def allow_address(port: Ref, address: Address) -> Remedy:
 
 
 def admit(
-    work: Work, port: Ref, groups: Sequence[Ref], direction: str, packet: Packet
+    tx: Transaction, port: Json, groups: Sequence[Json], direction: str, packet: Packet
 ) -> Remedy | None:
     """Add a rule for this packet alone, to the group of a port that has the fewest others."""
-    own = [group for group in groups if work.owns(group)]
+    own = [group for group in groups if tx.owns(group)]
     if not own:
-        for usual in work.where(model.groups, project_id=port["project_id"], name="default"):
+        for usual in tx.where(model.groups, project_id=port["project_id"], name="default"):
             ids = [one["id"] for one in (*groups, usual)]
             return _set(
                 "Put the port into the default security group.",
@@ -49,7 +50,7 @@ def admit(
                 security_groups=ids,
             )
         return None
-    group = min(own, key=lambda one: work.count(model.port_groups, security_group_id=one["id"]))
+    group = min(own, key=lambda one: tx.count(model.port_groups, security_group_id=one["id"]))
     other, numbers = (
         ip_network(packet.source if direction == "ingress" else packet.target),
         packet.numbers(),
@@ -72,7 +73,7 @@ def admit(
     )
 
 
-def enable_firewall(group: Ref) -> Remedy:
+def enable_firewall(group: Json) -> Remedy:
     """Switch on a firewall group."""
     return Remedy(
         "Enable the firewall group.",
@@ -83,9 +84,9 @@ def enable_firewall(group: Ref) -> Remedy:
     )
 
 
-def allow_first(policy: Ref, packet: Packet) -> Remedy:
+def allow_first(policy: Json, packet: Packet) -> Remedy:
     """Put a rule for this packet alone at the top of a firewall policy."""
-    rule: Ref = {
+    rule: Json = {
         "action": "allow",
         "protocol": packet.protocol,
         "ip_version": packet.target.version,
@@ -104,7 +105,7 @@ def allow_first(policy: Ref, packet: Packet) -> Remedy:
     )
 
 
-def publish(router: Ref, port: Ref, address: Address) -> Remedy:
+def publish(router: Json, port: Json, address: Address) -> Remedy:
     """Give an address an NDP proxy."""
     body = {"router_id": router["id"], "port_id": port["id"], "ip_address": str(address)}
     return Remedy(
@@ -115,11 +116,11 @@ def publish(router: Ref, port: Ref, address: Address) -> Remedy:
     )
 
 
-def way_out(work: Work, router: Ref) -> Remedy | None:
+def way_out(tx: Transaction, router: Json) -> Remedy | None:
     """Give a router a gateway with SNAT."""
-    outer = [port["network_id"] for port in routers.gateways(work, router)]
+    outer = [port["network_id"] for port in routers.gateways(tx, router)]
     external = sorted(
-        NETWORKS.list(work, ALL, model.networks.c.is_external),
+        NETWORKS.list(tx, ALL, model.networks.c.is_external),
         key=lambda one: not one["is_default"],
     )
     for id_ in (*outer, *(one["id"] for one in external)):
@@ -134,12 +135,12 @@ def way_out(work: Work, router: Ref) -> Remedy | None:
     return None
 
 
-def way_in(work: Work, port: Ref, subnet: Ref, address: Address) -> Remedy | None:
+def way_in(tx: Transaction, port: Json, subnet: Json, address: Address) -> Remedy | None:
     """Give a port a floating IP, or first the router that this needs."""
-    router = addresses.router_at_gateway(work, subnet)
+    router = addresses.router_at_gateway(tx, subnet)
     if router is None:
-        return attach(work, subnet, None)
-    for outer in routers.gateways(work, router):
+        return attach(tx, subnet, None)
+    for outer in routers.gateways(tx, router):
         body = {
             "floating_network_id": outer["network_id"],
             "port_id": port["id"],
@@ -152,16 +153,16 @@ def way_in(work: Work, port: Ref, subnet: Ref, address: Address) -> Remedy | Non
             + outer["network_id"],
             _request("POST", "floatingips", floatingip=body),
         )
-    return way_out(work, router)
+    return way_out(tx, router)
 
 
-def attach(work: Work, subnet: Ref, goal: Ref | None) -> Remedy | None:
+def attach(tx: Transaction, subnet: Json, goal: Json | None) -> Remedy | None:
     """Give a subnet the router of the one that it is to reach, or else one that leads outside."""
-    own = work.where(model.routers, project_id=subnet["project_id"])
-    own.sort(key=lambda one: not routers.legs(work, one["id"], GATEWAY))
-    router = (goal and addresses.router_at_gateway(work, goal)) or next(iter(own), None)
+    own = tx.where(model.routers, project_id=subnet["project_id"])
+    own.sort(key=lambda one: not routers.legs(tx, one["id"], GATEWAY))
+    router = (goal and addresses.router_at_gateway(tx, goal)) or next(iter(own), None)
     if router:
-        return _add_interface(work, router, subnet)
+        return _add_interface(tx, router, subnet)
     body = {"name": "router", "project_id": subnet["project_id"]}
     return Remedy(
         "Create a router, and ask again.",
@@ -171,34 +172,34 @@ def attach(work: Work, subnet: Ref, goal: Ref | None) -> Remedy | None:
 
 
 def reroute(
-    work: Work, path: Sequence[tuple[Ref, Address | None]], goal: Ref, target: Address
+    tx: Transaction, path: Sequence[tuple[Json, Address | None]], goal: Json, target: Address
 ) -> Remedy | None:
     """Correct the last router on a packet's path that did not send it towards a subnet.
 
     Args:
-        work: the transaction.
+        tx: the transaction.
         path: the routers, each with the next hop that it chose.
         goal: the subnet.
         target: the packet's address there.
     """
-    hops = _hops_towards(work, goal)
+    hops = _hops_towards(tx, goal)
     for router, via in reversed(path):
         if router["id"] in hops and via != (hops[router["id"]] or target):
             return _set_route(router, goal, target, hops[router["id"]])
-    return _add_interface(work, path[-1][0], goal)
+    return _add_interface(tx, path[-1][0], goal)
 
 
-def _hops_towards(work: Work, goal: Ref) -> dict[str, Address | None]:
+def _hops_towards(tx: Transaction, goal: Json) -> dict[str, Address | None]:
     """Return the next hop of each router on its shortest way to a subnet; None for those in it."""
     hops: dict[str, Address | None] = {}
-    queue: deque[tuple[Ref, Address | None]] = deque([(goal, None)])
+    queue: deque[tuple[Json, Address | None]] = deque([(goal, None)])
     while queue:
         subnet, via = queue.popleft()
-        for leg in work.where(model.ports, network_id=subnet["network_id"], device_owner=INTERFACE):
+        for leg in tx.where(model.ports, network_id=subnet["network_id"], device_owner=INTERFACE):
             near = (
                 []
-                if leg["device_id"] in hops or not work.owns(leg)
-                else routers.connected(work, leg["device_id"])
+                if leg["device_id"] in hops or not tx.owns(leg)
+                else routers.connected(tx, leg["device_id"])
             )
             if any(one["id"] == subnet["id"] for one in near):
                 hops[leg["device_id"]] = via
@@ -210,7 +211,7 @@ def _hops_towards(work: Work, goal: Ref) -> dict[str, Address | None]:
     return hops
 
 
-def _set_route(router: Ref, goal: Ref, target: Address, via: Address | None) -> Remedy:
+def _set_route(router: Json, goal: Json, target: Address, via: Address | None) -> Remedy:
     length = ip_network(goal["cidr"]).prefixlen
     wrong = [
         one
@@ -233,15 +234,15 @@ def _set_route(router: Ref, goal: Ref, target: Address, via: Address | None) -> 
     )
 
 
-def _add_interface(work: Work, router: Ref, subnet: Ref) -> Remedy | None:
+def _add_interface(tx: Transaction, router: Json, subnet: Json) -> Remedy | None:
     range_ = ip_network(subnet["cidr"])
     is_free = subnet["gateway_ip"] and not addresses.holder(
-        work, subnet["id"], ip_address(subnet["gateway_ip"])
+        tx, subnet["id"], ip_address(subnet["gateway_ip"])
     )
     is_apart = not any(
-        range_.overlaps(ip_network(one["cidr"])) for one in routers.connected(work, router["id"])
+        range_.overlaps(ip_network(one["cidr"])) for one in routers.connected(tx, router["id"])
     )
-    if not (is_free and is_apart and work.owns(router) and work.owns(subnet)):
+    if not (is_free and is_apart and tx.owns(router) and tx.owns(subnet)):
         return None
     return Remedy(
         f"Add subnet {range_} to router {router['name'] or router['id']}.",
@@ -250,7 +251,7 @@ def _add_interface(work: Work, router: Ref, subnet: Ref) -> Remedy | None:
     )
 
 
-def _set(description: str, type_: str, row: Ref, flags: str, **changes: object) -> Remedy:
+def _set(description: str, type_: str, row: Json, flags: str, **changes: object) -> Remedy:
     return Remedy(
         description,
         f"openstack {type_} set {flags} {row['id']}",
@@ -258,5 +259,5 @@ def _set(description: str, type_: str, row: Ref, flags: str, **changes: object) 
     )
 
 
-def _request(method: str, path: str, **body: object) -> Ref:
+def _request(method: str, path: str, **body: object) -> Json:
     return {"method": method, "path": f"/v2.0/{path}", "body": body}

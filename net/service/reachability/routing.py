@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from net.protocol.networks import Leg, Router
+from net.protocol.values import Address, Range
 from net.service.reachability.findings import Packet
-from net.values import Address, Range
-from net.wanted import Leg, Router
 
 
 def next_hop(

@@ -9,11 +9,14 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from ipaddress import ip_address, ip_network
 
+from atoll.json_types import Json
 from atoll.listing import ALL
 from net import model
+from net.protocol.networks import LocalIp
+from net.protocol.values import Address
 from net.service import addresses, routers
 from net.service.extensions.local_ips import local_ips_on
-from net.service.hosts.documents import router_of
+from net.service.hosts.desired_state import router_of
 from net.service.hosts.scheduling import bindings_on, first_host
 from net.service.networks import NETWORKS
 from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS, LOCAL, VIP
@@ -21,11 +24,9 @@ from net.service.ports import PORTS, subnets_of
 from net.service.reachability import firewalls, guards, remedies, routing
 from net.service.reachability.findings import Obstacle, Packet
 from net.service.routers import ROUTERS
-from net.service.work import Ref, Work
-from net.values import Address
-from net.wanted import LocalIp
+from net.service.transaction import Transaction
 
-OUTSIDE: Ref = {"id": None, "name": "", "project_id": "", "device_owner": ""}
+OUTSIDE: Json = {"id": None, "name": "", "project_id": "", "device_owner": ""}
 """Stands for a port where a packet is beyond the cloud."""
 NOT_VISIBLE = "not_visible"
 
@@ -35,7 +36,7 @@ class Hop:
     """A place that a packet passes, and what happens there."""
 
     type: str
-    row: Ref
+    row: Json
     predicate: str
 
 
@@ -46,14 +47,14 @@ class Walk:
         hops: that the first packet has passed.
     """
 
-    def __init__(self, work: Work) -> None:
+    def __init__(self, tx: Transaction) -> None:
         self.hops: list[Hop] = []
-        self._work = work
+        self._work = tx
         self._goal = OUTSIDE
-        self._path: list[tuple[Ref, Address | None]] = []  # routers, with the next hop of each
+        self._path: list[tuple[Json, Address | None]] = []  # routers, with the next hop of each
         self._tracked: dict[tuple[str, Packet], Packet] = {}  # how routers translate replies
 
-    def connect(self, source: Ref, goal: Ref, packet: Packet) -> Ref:
+    def connect(self, source: Json, goal: Json, packet: Packet) -> Json:
         """Return the port at which a packet arrives.
 
         Args:
@@ -80,7 +81,7 @@ class Walk:
                 )
         return receiver
 
-    def _local_ip(self, source: Ref, packet: Packet) -> LocalIp | None:
+    def _local_ip(self, source: Json, packet: Packet) -> LocalIp | None:
         """Return the local IP that takes a packet on its sender's host."""
         if source is not OUTSIDE:
             hosts = bindings_on(source["host"], first_host(self._work))
@@ -89,17 +90,17 @@ class Walk:
                     return one
         return None
 
-    def _cut_short(self, sender: Ref, local: LocalIp, packet: Packet) -> tuple[Ref, Packet]:
-        work, led = self._work, replace(packet, target=local.target)
+    def _cut_short(self, sender: Json, local: LocalIp, packet: Packet) -> tuple[Json, Packet]:
+        tx, led = self._work, replace(packet, target=local.target)
         self._note("port", sender, packet, f"sends {packet}, which is a local IP on its host")
-        guards.check_up(work, sender)
-        guards.check_source(work, sender, packet.source)
-        guards.check_groups(work, sender, "egress", led)
-        receiver = PORTS.get(work, local.port)
+        guards.check_up(tx, sender)
+        guards.check_source(tx, sender, packet.source)
+        guards.check_groups(tx, sender, "egress", led)
+        receiver = PORTS.get(tx, local.port)
         self._receive(receiver, led)
         return receiver, led
 
-    def _travel(self, sender: Ref, goal: Ref, packet: Packet) -> tuple[Ref, Packet]:
+    def _travel(self, sender: Json, goal: Json, packet: Packet) -> tuple[Json, Packet]:
         self._goal, self._path = goal, []
         if sender is OUTSIDE:
             port = self._enter(packet)
@@ -119,7 +120,7 @@ class Walk:
         self._receive(port, packet)
         return port, packet
 
-    def _enter(self, packet: Packet) -> Ref:
+    def _enter(self, packet: Packet) -> Json:
         """Return the port at which a packet from outside arrives."""
         self._note("outside", OUTSIDE, packet, f"sends {packet}")
         for network in NETWORKS.list(self._work, ALL):
@@ -139,15 +140,13 @@ class Walk:
             )
         raise Obstacle("no_route", "outside", OUTSIDE, f"has no known route to {packet.target}")
 
-    def _send(self, port: Ref, packet: Packet) -> Ref:
+    def _send(self, port: Json, packet: Packet) -> Json:
         """Return the port that a guest hands a packet to."""
-        work, network_id = self._work, port["network_id"]
+        tx, network_id = self._work, port["network_id"]
         self._note("port", port, packet, f"sends {packet}")
-        guards.check_up(work, port)
-        guards.check_source(work, port, packet.source)
-        own = work.by_id(
-            model.subnets, (one["subnet_id"] for one in addresses.held(work, port["id"]))
-        )
+        guards.check_up(tx, port)
+        guards.check_source(tx, port, packet.source)
+        own = tx.by_id(model.subnets, (one["subnet_id"] for one in addresses.held(tx, port["id"])))
         near = [one for one in own.values() if one["ip_version"] == packet.target.version]
         subnet = self._subnet(network_id, packet.source) or next(iter(near), None)
         if subnet is None:
@@ -164,20 +163,20 @@ class Walk:
             raise Obstacle("no_route", "subnet", subnet, f"has no gateway for {packet}")
         neighbour = self._neighbour(port, network_id, via, packet)
         if neighbour["device_owner"] != DHCP:
-            guards.check_groups(work, port, "egress", packet)
+            guards.check_groups(tx, port, "egress", packet)
         return neighbour
 
-    def _forward(self, leg: Ref, packet: Packet) -> tuple[Ref | None, Packet]:
+    def _forward(self, leg: Json, packet: Packet) -> tuple[Json | None, Packet]:
         """Return whom a router hands a packet to, and as what; nobody if it is for the router."""
-        work, row = self._work, ROUTERS.get(self._work, leg["device_id"])
+        tx, row = self._work, ROUTERS.get(self._work, leg["device_id"])
         is_inbound = leg["device_owner"] == GATEWAY
         if is_inbound and self._goal is OUTSIDE:
             self._check_visible("router", row)
         guards.check_enabled("router", row)
-        guards.check_up(work, leg)
+        guards.check_up(tx, leg)
         if any(one["id"] == row["id"] for one, _ in self._path):
             raise self._lost(leg, packet, f"sends {packet} around in a loop")
-        router, tracked = router_of(work, row), self._tracked.get((row["id"], packet))
+        router, tracked = router_of(tx, row), self._tracked.get((row["id"], packet))
         sent = tracked or routing.dnat(router, packet)
         if routing.is_own(router, sent.target):
             if packet.port or packet.is_reply:
@@ -202,7 +201,7 @@ class Walk:
             raise self._lost(leg, sent, f"has no route for {sent}")
         out, via = way
         if not tracked:
-            firewalls.check(work, router, leg["id"], sent)
+            firewalls.check(tx, router, leg["id"], sent)
         is_hairpin = sent != packet and not is_inbound
         if not packet.is_reply:
             if out in router.gateways or is_hairpin:
@@ -214,18 +213,18 @@ class Walk:
             packet,
             f"forwards it to {via}" + ("" if sent == packet else f", as {sent}"),
         )
-        guards.check_up(work, PORTS.get(work, out.id))
+        guards.check_up(tx, PORTS.get(tx, out.id))
         return self._neighbour(leg, out.network, via, sent), sent
 
-    def _neighbour(self, sender: Ref, network_id: str, address: Address, packet: Packet) -> Ref:
+    def _neighbour(self, sender: Json, network_id: str, address: Address, packet: Packet) -> Json:
         """Return the port that answers for an address in a network."""
-        work, port = self._work, addresses.port_at(self._work, network_id, address)
+        tx, port = self._work, addresses.port_at(self._work, network_id, address)
         if port and port["device_owner"] == FLOATING:
-            (floating,) = work.where(model.floating_ips, id=port["device_id"])
+            (floating,) = tx.where(model.floating_ips, id=port["device_id"])
             if not floating["router_id"]:
                 self._check_visible("floatingip", floating)
                 raise Obstacle("no_floating_ip", "floatingip", floating, "leads to no port")
-            return routers.first_gateway(work, floating["router_id"])
+            return routers.first_gateway(tx, floating["router_id"])
         if port and (port["device_id"] or port["id"] == self._goal["id"]):
             return port
         subnet = self._subnet(network_id, address)
@@ -235,7 +234,7 @@ class Walk:
                 return self._goal
             sharing = (
                 one
-                for one in work.where(model.ports, network_id=network_id)
+                for one in tx.where(model.ports, network_id=network_id)
                 if guards.has_pair(one, address) and one["id"] != sender["id"]
             )
             port = next(sharing, port)
@@ -246,7 +245,7 @@ class Walk:
         ):
             return OUTSIDE
         if subnet and is_gateway and not self._path:
-            remedy = remedies.attach(work, subnet, self._goal_subnet(packet))
+            remedy = remedies.attach(tx, subnet, self._goal_subnet(packet))
             raise Obstacle(
                 "no_route", "subnet", subnet, f"has no router at its gateway {address}", remedy
             )
@@ -271,7 +270,7 @@ class Walk:
             )
         return True
 
-    def _receive(self, port: Ref, packet: Packet) -> None:
+    def _receive(self, port: Json, packet: Packet) -> None:
         if port is OUTSIDE:
             self._note("outside", port, packet, f"gets {packet}; what it does with that is unknown")
             return
@@ -289,7 +288,7 @@ class Walk:
             guards.check_listener(self._work, port, packet)
         self._note("port", port, packet, f"receives {packet}")
 
-    def _lost(self, sender: Ref, packet: Packet, predicate: str) -> Obstacle:
+    def _lost(self, sender: Json, packet: Packet, predicate: str) -> Obstacle:
         """Return the obstacle of a packet that has gone astray, at the last who had it."""
         if not self._path:
             return Obstacle(
@@ -303,25 +302,25 @@ class Walk:
             remedy = remedies.way_out(self._work, router)
         return Obstacle("no_route", "router", router, predicate, remedy)
 
-    def _goal_subnet(self, packet: Packet) -> Ref | None:
+    def _goal_subnet(self, packet: Packet) -> Json | None:
         return self._subnet(self._goal.get("network_id", ""), packet.target)
 
-    def _subnet(self, network_id: str, address: Address) -> Ref | None:
+    def _subnet(self, network_id: str, address: Address) -> Json | None:
         return addresses.subnet_with(subnets_of(self._work, network_id), address)
 
-    def _is_open(self, network: Ref) -> bool:
+    def _is_open(self, network: Json) -> bool:
         return network["is_external"] or self._is_physical(network)
 
-    def _is_physical(self, network: Ref) -> bool:
+    def _is_physical(self, network: Json) -> bool:
         return any(
             one["physical_network"]
             for one in self._work.where(model.segments, network_id=network["id"])
         )
 
-    def _check_visible(self, type_: str, row: Ref) -> None:
+    def _check_visible(self, type_: str, row: Json) -> None:
         if not self._work.owns(row):
             raise Obstacle(NOT_VISIBLE, type_, row, "decides; that project or an operator can ask")
 
-    def _note(self, type_: str, row: Ref, packet: Packet, predicate: str) -> None:
+    def _note(self, type_: str, row: Json, packet: Packet, predicate: str) -> None:
         if not packet.is_reply:
             self.hops.append(Hop(type_, row, predicate))

@@ -65,8 +65,6 @@ class Ballots:
         """Begin a round: get promises from a majority of the voters. On cancel: nothing is lost.
 
         Args:
-            key: of the name.
-            numbers: of the voters.
             is_deletion: see `storage.model.mutation.Promise`.
 
         Raises:

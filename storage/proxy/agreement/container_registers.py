@@ -165,7 +165,6 @@ class ContainerRegisters:
         On cancel: the outcome is unknown.
 
         Args:
-            name_hash: of the container.
             change: see `Change`.
             is_deletion: whether voters refuse new rows while the change is decided.
 

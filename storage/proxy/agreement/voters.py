@@ -132,7 +132,6 @@ class Voters:
         many are asked as a majority needs, unless the answers differ.
 
         Args:
-            numbers: of the devices.
             ask: sends the question to one replica.
             are_alike: tells whether answers agree; by default whether they are equal.
             everyone: whether to ask all in any case.

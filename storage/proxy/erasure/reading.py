@@ -64,10 +64,7 @@ class FragmentReader:
         world: threads.
         placement: the rings.
         voters: the devices.
-        name: of the object.
-        write_id: of the payload.
         fragments: the map in the record.
-        layout: of the payload.
 
     Attributes:
         has_failed: whether a device could not be asked, so that missing fragments may still exist
@@ -335,7 +332,6 @@ class FragmentedPayload:
     """An open payload in fragments; see `storage.proxy.engine.Payload`.
 
     Args:
-        reader: of its fragments.
         explain: returns the error to raise if fewer than k fragments can be read.
     """
 
@@ -376,9 +372,6 @@ class OpenFragmented:
     """The context of an open payload in fragments; see `storage.proxy.engine.Engine.open`.
 
     Args:
-        reader: of its fragments.
-        record: of the object.
-        name: of the object.
         voters: the devices.
     """
 

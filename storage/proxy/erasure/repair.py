@@ -36,7 +36,7 @@ from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.reading import FragmentReader, TooFewFragmentsError
 from storage.proxy.erasure.striping import announce
-from storage.proxy.payloads.side_by_side import FAILURES
+from storage.proxy.payloads.fanout import FAILURES
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError, Upload
 
@@ -160,7 +160,6 @@ class Repairs:
         Copies elsewhere are removed once the fragment is on its own device.
 
         Args:
-            prefix: of the name.
             record: names the fragments.
             also: devices that may have some, besides those of the ring and the record.
             gone: devices that handoffs may replace; by default all that do not answer.

@@ -31,7 +31,7 @@ from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.erasure.codec import THREAD_SIZE_BYTES_MIN, encode
 from storage.proxy.payloads.copies import DISCARD_DEADLINE_S, Published
-from storage.proxy.payloads.side_by_side import FAILURES, SideBySide
+from storage.proxy.payloads.fanout import FAILURES, SideBySide
 from storage.replica.interface import Replica, ReplicaFailedError, Upload
 
 _INDEX = Path("index")
@@ -179,9 +179,7 @@ async def announce(
     Args:
         device: that the file is on.
         upload: the complete file.
-        name: of the object.
         fragment: write id and number.
-        layout: of the payload.
         description: of the object. It leaves out what an amendment may change, so that a file that
             is written again is identical.
         deadline_s: for the index.

@@ -123,7 +123,6 @@ async def _list(
     Args:
         voters: the devices.
         numbers: of the devices that hold the rows.
-        owner_ids: of the collections.
         ask: has one replica do the listing.
         work: does the listing from a source of rows for each collection.
         page: how rows are fetched; the walk sets its start and direction.

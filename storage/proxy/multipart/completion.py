@@ -38,7 +38,6 @@ class CompletedPart(NamedTuple):
     """A part that a completion request names.
 
     Attributes:
-        number: of the part.
         etag: that the part must have: MD5 in hexadecimal.
         checksum: that the part must have, as base64; empty for none.
     """

@@ -34,7 +34,6 @@ class InvalidPartError(MultipartError):
     """A part that a completion names was not uploaded, or has another ETag or checksum.
 
     Attributes:
-        number: of the part.
         etag: that the completion names.
     """
 
@@ -60,9 +59,6 @@ class EntityTooSmallError(MultipartError):
     """A part that is not the last one is too small.
 
     Attributes:
-        number: of the part.
-        etag: of the part.
-        size_bytes: of the part.
         size_bytes_min: the minimum.
     """
 
@@ -89,11 +85,7 @@ class EntityTooLargeError(MultipartError):
 
 
 class SizeMismatchError(MultipartError):
-    """The object has another size than the completion announced; S3: InvalidRequest.
-
-    Attributes:
-        size_bytes: of the object.
-    """
+    """The object has another size than the completion announced; S3: InvalidRequest."""
 
     def __init__(self, size_bytes: int) -> None:
         self.size_bytes = size_bytes

@@ -96,7 +96,6 @@ class Multipart:
 
     Args:
         world: clock and random.
-        clock: of this process.
         engine: the store.
         settings: limits.
     """
@@ -132,7 +131,6 @@ class Multipart:
 
         Args:
             bucket: where the object will be.
-            key: of the object.
             attributes: of the future object.
             plan: the checksum of the future object; then every part needs a checksum of that
                 algorithm.
@@ -180,7 +178,6 @@ class Multipart:
         """Store a part, replacing an earlier one of the same number.
 
         Args:
-            bucket: of the upload.
             upload: from `find`.
             number: from 1 to `PART_NUMBER_MAX`.
             attributes: if the upload has a plan, they or the body's trailer must have the part's
@@ -220,9 +217,6 @@ class Multipart:
         """List the parts of an upload by number.
 
         Args:
-            bucket: of the upload.
-            key: of the upload.
-            upload_id: of the upload.
             after: only return greater part numbers.
             limit: maximum number of parts.
 
@@ -256,9 +250,6 @@ class Multipart:
         not name are removed.
 
         Args:
-            bucket: of the upload.
-            key: of the upload.
-            upload_id: of the upload.
             parts: at least one, ascending. If a number is repeated, its last entry counts.
             checksum: that the object must have, as base64, with or without `-` and the part count.
             size_bytes: that the object must have.

@@ -30,7 +30,6 @@ class Part(NamedTuple):
     """One attempt at uploading a part, as the listing shows it.
 
     Attributes:
-        number: of the part.
         name: of the object that holds it.
         written: timestamp of the attempt; the newest attempt at a part counts.
     """
@@ -118,9 +117,6 @@ class Parts:
         """Return the newest attempt at each part, by number.
 
         Args:
-            bucket: of the upload.
-            key: of the upload.
-            upload_id: of the upload.
             after: only return greater part numbers.
             limit: maximum number of parts; 0 for all.
         """

@@ -52,8 +52,6 @@ class Completion(NamedTuple):
     Attributes:
         write_id: of the object; identifies its version.
         is_null: whether it is the null version.
-        etag: of the object.
-        size_bytes: of the object.
         checksum: of the object, as base64; empty if the upload has no plan for one.
     """
 
@@ -241,7 +239,6 @@ class Uploads:
         Args:
             container: of uploads.
             bucket: the present one.
-            name: of the record.
         """
         record = await self._engine.object(container, name)
         if record is None or _from_record(record).bucket_id == bucket.id:

@@ -33,7 +33,6 @@ class PayloadCache:
     """The memcached servers of a store.
 
     Args:
-        threads: of the process.
         servers: each as host:port.
     """
 

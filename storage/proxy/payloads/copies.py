@@ -12,7 +12,7 @@ from storage.model.object import Location
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
-from storage.proxy.payloads.side_by_side import SideBySide
+from storage.proxy.payloads.fanout import SideBySide
 from storage.replica.interface import Upload
 
 DISCARD_DEADLINE_S = 5.0

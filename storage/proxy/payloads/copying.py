@@ -40,7 +40,6 @@ async def copy_payload(
     On cancel: nothing was copied.
 
     Args:
-        prefix: of the name.
         record: as the source has it.
         source: the device that has the payload.
         target: the device that gets it.
@@ -91,8 +90,6 @@ async def set_aside(holder: Replica, prefix: bytes, write_id: bytes, block: int 
 
     Args:
         holder: the device.
-        prefix: of the name.
-        write_id: of the payload.
         block: the first block that was found damaged.
     """
     policy, name_hash = int.from_bytes(prefix[:POLICY_SIZE_BYTES]), prefix[POLICY_SIZE_BYTES:]

@@ -231,9 +231,7 @@ class OpenPayload:
     Args:
         voters: the devices.
         numbers: of those that may have the payload.
-        record: of the object.
         policy: storage policy.
-        name_hash: of the object.
     """
 
     __slots__ = ("_payload", "_search")

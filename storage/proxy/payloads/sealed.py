@@ -34,7 +34,6 @@ class OpenSealed:
     """The context manager of a sealed object's payload.
 
     Args:
-        record: of the object.
         stored: opens the payload as it is stored.
         unseal: has the keys.
     """

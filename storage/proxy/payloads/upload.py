@@ -25,7 +25,6 @@ class Intake:
     """A payload that has arrived.
 
     Attributes:
-        size_bytes: of the payload.
         etag: MD5 in hexadecimal.
         payload_digest: BLAKE3 of a small payload; that of a large one is known once it is
             published.

@@ -59,7 +59,6 @@ class _Limited:
     """A quota that applies to a write.
 
     Attributes:
-        scope: of the quota.
         limit: as the writer read it.
         counts_objects: whether the number of objects counts too, not only the bytes.
         lease: that the write takes from.

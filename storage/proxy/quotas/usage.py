@@ -27,7 +27,6 @@ class Usage(NamedTuple):
     """A quota and its usage.
 
     Attributes:
-        limit: of the quota.
         used: what is stored and acknowledged.
     """
 

@@ -41,8 +41,6 @@ class Attempts:
     """The attempts of one write. Its writer loops while it `need_another`, and notes each failure.
 
     Args:
-        agreement: of the store.
-        target: of the write.
         is_judged: whether the write depends on the present state.
 
     Attributes:

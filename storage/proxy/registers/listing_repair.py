@@ -43,7 +43,6 @@ class ListingRepair:
 
         Args:
             container: its present record.
-            name: of the object.
             versions: creation times of the versions whose rows are in doubt, even if they do not
                 exist.
             newest: the newest timestamp of these rows.

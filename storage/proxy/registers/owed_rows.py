@@ -38,12 +38,7 @@ class OwedRows:
         self._are_many = trio.Event()
 
     def are_listed(self, numbers: Iterable[int], key: bytes) -> None:
-        """Tell devices, with some delay, that the row of a write is listed.
-
-        Args:
-            numbers: of the devices.
-            key: of their notes.
-        """
+        """Tell devices, with some delay, that the row of a write is listed."""
         for number in numbers:
             listed = self._listed.setdefault(number, [])
             if len(listed) < CLEARED_MAX:

@@ -56,7 +56,6 @@ class Reachable:
         """Return the newest record of a container on the devices that answer.
 
         Args:
-            name_hash: of the container.
             error: why no majority answered; raised if the policy requires a majority, or if no
                 living container is found.
         """

@@ -141,7 +141,6 @@ class ReadRepair:
         device that took both.
 
         Args:
-            name: of the record.
             holders: devices that have the record.
             asks: by device, what those that lack the record have to store.
             listing: the rows.
@@ -248,7 +247,6 @@ class ReadRepair:
         the writer may have published the payload on that replica before it died.
 
         Args:
-            name: of the record.
             record: as `richest` returns it.
             found: what replicas hold of its version.
             authority: see `Authority`.

@@ -145,7 +145,6 @@ class Registers:
         """Return what a writer has to know of a name with versions, as a majority holds it.
 
         Args:
-            name: of the object.
             version_id: of another version to read.
             ballot: of the round, if any.
 
@@ -213,7 +212,6 @@ class Registers:
         """Make replicas agree on the versions of a name, one by one, newest first.
 
         Args:
-            name: of the object.
             version_id: of a version that must be settled, besides the newest; None for all.
             ballot: of the round, if any.
 

@@ -30,8 +30,6 @@ class NameRows:
     Args:
         account_hash: name hash of the account.
         container_hash: name hash of the container.
-        container_id: of the container.
-        name: of the object.
         policy: storage policy.
         judged: see `PutRow`.
     """
@@ -171,7 +169,6 @@ class Rows:
             policy: storage policy.
             finished: the records; at least one.
             versions: what replicas held of each version before.
-            standing: of the name.
             since: ballot of the round, if any. An earlier round may have listed the name without
                 these records, so the new rows need this newer timestamp.
         """

@@ -81,7 +81,6 @@ class Target:
         container: as the front door found it.
         object_name: as clients have it.
         name: where its records are.
-        rows: of the name.
         container_hash: name hash of the container.
         container_voters: the devices that hold its rows.
     """
@@ -158,7 +157,6 @@ class Writes:
         undo what somebody has read.
 
         Args:
-            target: of the write.
             asks: by device.
             rows: that belong to the record.
             record: that is written.

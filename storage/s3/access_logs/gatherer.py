@@ -35,7 +35,6 @@ class Gatherer:
     Args:
         world: provides clock and random numbers.
         engine: the store's engine.
-        region: of the buckets.
         spool: stores lines for the worker's successor.
 
     Attributes:

@@ -18,7 +18,6 @@ def log_line(
     Args:
         request: a request to a bucket.
         at_s: when it arrived, in seconds since 1970.
-        status: of the response.
         sent_bytes: size of the response's body.
         duration_s: from the request's head to the end of the response.
     """

@@ -24,8 +24,8 @@ from typing import Any, NamedTuple
 
 from blake3 import blake3
 
-from atoll.edited import parse_toml
 from atoll.errors import OperatorError
+from atoll.text_files import parse_toml
 from atoll.world import FileTooLargeError, World, read_file
 from storage.model.errors import SealedError
 from storage.model.object import ObjectRecord
@@ -47,11 +47,7 @@ _DEFAULT_CONTEXT = "atoll 2026 SSE-KMS default master key"
 
 
 class KeyFileError(OperatorError):
-    """The key file cannot be used. Whoever wrote it is at fault.
-
-    Attributes:
-        path: of the file.
-    """
+    """The key file cannot be used. Whoever wrote it is at fault."""
 
     def __init__(self, path: Path, reason: str) -> None:
         self.path = path

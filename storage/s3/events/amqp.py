@@ -12,7 +12,7 @@ import amqp
 import trio
 
 from atoll.world import World
-from storage.s3.events.errand import ErrandBlockedError
+from storage.s3.events.task import ErrandBlockedError
 
 PORTS = {"amqp": 5672, "amqps": 5671}
 _PERSISTENT = 2

@@ -24,7 +24,7 @@ from storage.model.mutation import ClearEvents
 from storage.model.timestamp import ClockDriftError, milliseconds
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
-from storage.s3.events.errand import (
+from storage.s3.events.task import (
     Errand,
     ErrandFailedError,
     ErrandHopelessError,

@@ -10,9 +10,9 @@ from storage.model.event import Event
 from storage.proxy.engine import Engine
 from storage.s3.configuration import Configurations
 from storage.s3.events.configuration import NOTIFICATION, Rule, parse_notification
-from storage.s3.events.errand import Errand
 from storage.s3.events.message import event_message
 from storage.s3.events.targets import Target, make_target
+from storage.s3.events.task import Errand
 from storage.s3.settings import S3Settings
 
 

@@ -10,7 +10,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 import trio
 
 from atoll.world import Stream, World
-from storage.s3.events.errand import ErrandBlockedError
+from storage.s3.events.task import ErrandBlockedError
 
 PORT = 6379
 ANSWER_SIZE_BYTES_MAX = 65_536

@@ -10,12 +10,12 @@ from urllib.parse import unquote, urlsplit
 from atoll.http.client import HttpClient, HttpFailedError
 from atoll.world import World
 from storage.s3.events.amqp import AmqpTarget
-from storage.s3.events.errand import (
+from storage.s3.events.redis import RedisTarget
+from storage.s3.events.task import (
     ErrandDeclinedError,
     ErrandFailedError,
     without_answer,
 )
-from storage.s3.events.redis import RedisTarget
 
 _BUSY = frozenset((408, 425, 429))
 """Statuses from 400 to 499 that are temporary, and not caused by the request."""

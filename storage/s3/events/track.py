@@ -14,7 +14,7 @@ from itertools import count, islice
 from typing import TypeAlias
 
 from storage.model.event import Event
-from storage.s3.events.errand import Errand, ErrandDeclinedError, ErrandFailedError
+from storage.s3.events.task import Errand, ErrandDeclinedError, ErrandFailedError
 
 PAUSE_S_MIN = 0.5
 PAUSE_S_MAX = 60.0

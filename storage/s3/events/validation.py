@@ -15,8 +15,8 @@ from atoll.world import World, wall_ms
 from storage.model.dates import iso
 from storage.model.timestamp import at_milliseconds
 from storage.s3.errors import S3Error
-from storage.s3.events.errand import ErrandFailedError
 from storage.s3.events.targets import make_target
+from storage.s3.events.task import ErrandFailedError
 from storage.s3.request import Request
 from storage.s3.settings import S3Settings
 

@@ -21,7 +21,6 @@ def _none(element: str, bearer: Callable[[Call], object] | None = None) -> Handl
     """Return the operation that lists nothing.
 
     Args:
-        element: of the list.
         bearer: finds who might have it, and must be there.
     """
 

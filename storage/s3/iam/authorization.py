@@ -40,7 +40,6 @@ def may_assume(
     Args:
         key: the caller's key.
         account: id of the role's account.
-        role_arn: of the role.
         trust: its trust policy.
         keys: the request's condition keys.
     """

@@ -40,7 +40,6 @@ class Arn(NamedTuple):
         account: name or id; "aws" for AWS managed policies.
         kind: "user", "group", "role" or "policy".
         path: begins and ends with a slash.
-        name: of the entity.
     """
 
     account: str

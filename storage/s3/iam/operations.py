@@ -10,7 +10,7 @@ from types import MappingProxyType
 from typing import Final, NamedTuple, TypeAlias
 
 from storage.s3.iam import absent, account, groups, policies, roles, tagging, users
-from storage.s3.iam.bearing import KINDS
+from storage.s3.iam.attached_policies import KINDS
 from storage.s3.iam.call import Call, Fields, Named, show_arn
 
 Handler: TypeAlias = Callable[[Call], Fields]

@@ -122,7 +122,6 @@ def deletion_condition(
     """Return the condition for deleting an object.
 
     Args:
-        key: of the object.
         tag: entity tag, or "*" for any.
         modified: HTTP date of its last modification.
         size: in bytes, decimal.

@@ -95,7 +95,6 @@ class Deletes:
 
         Args:
             request: the request, which contains the bucket.
-            key: of the object.
             version: the version to remove for good; None to delete the object.
             condition: a condition on the object, or None.
             bypass: whether to ignore a retention in mode GOVERNANCE.

@@ -18,12 +18,7 @@ from storage.s3.services import Services
 
 
 class Found(NamedTuple):
-    """An object and its container.
-
-    Attributes:
-        container: of the object.
-        record: of the object.
-    """
+    """An object and its container."""
 
     container: ContainerRecord
     record: ObjectRecord

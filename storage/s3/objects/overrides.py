@@ -22,7 +22,6 @@ def override_headers(
     """Return the headers, changed as the parameters ask for.
 
     Args:
-        headers: of the response.
         parameters: the request's parameters.
         anonymous: whether the request is unsigned. Such a request must not contain these
             parameters.

@@ -23,7 +23,7 @@ from storage.proxy.system_containers import ensure_container
 from storage.s3.attributes.tags import tags_of
 from storage.s3.configuration import Configurations, pointer_of
 from storage.s3.configured_buckets import configured_buckets
-from storage.s3.events.errand import (
+from storage.s3.events.task import (
     ErrandBlockedError,
     ErrandFailedError,
     ErrandHopelessError,

@@ -47,7 +47,6 @@ def plan_parts(
     would refuse these parts, and a single request is not enough, it is sent in parts of equal size.
 
     Args:
-        size_bytes: of the object.
         segments: sizes of its parts; none for a plain object.
         limits: of the other store.
     """

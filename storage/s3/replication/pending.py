@@ -23,7 +23,6 @@ async def pending(
     Args:
         configurations: the buckets' configuration documents.
         bucket: the bucket's container.
-        name: of the object.
         given: the object's attributes.
     """
     if not pointer_of(bucket, REPLICATION):

@@ -27,7 +27,6 @@ def noting_sent(
 
     Args:
         system: its present system metadata.
-        arn: of the destination.
         version: its version there.
         wanted: all destinations to send it to.
     """

@@ -11,7 +11,7 @@ from atoll.http.client import Body, HttpAnswer, HttpClient, HttpFailedError, OnP
 from atoll.world import World, wall_ms
 from storage.model.dates import iso
 from storage.model.timestamp import at_milliseconds
-from storage.s3.events.errand import (
+from storage.s3.events.task import (
     ErrandDeclinedError,
     ErrandFailedError,
     ErrandRefusedError,

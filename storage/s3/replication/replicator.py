@@ -24,7 +24,7 @@ from storage.model.object import NULL_VERSION, ObjectRecord
 from storage.proxy.engine import Attributes, Engine
 from storage.s3.attributes.tags import tags_of
 from storage.s3.configuration import Configurations
-from storage.s3.events.errand import Errand, ErrandRefusedError
+from storage.s3.events.task import Errand, ErrandRefusedError
 from storage.s3.marks import REPLICA
 from storage.s3.replication.configuration import REPLICATION, parse_replication, rules_for
 from storage.s3.replication.parts import DEFAULT_LIMITS, PartLimits
@@ -131,9 +131,7 @@ class Replicator:
 
         Args:
             bucket: the bucket's container.
-            name: of the object.
             version: the version to send.
-            arn: of the destination.
             wanted: all destinations of the object.
             is_current: whether to send it only if it is still the current version.
 

@@ -15,7 +15,7 @@ from storage.s3.attributes.headers import object_headers
 from storage.s3.attributes.retention import format_date, retention_of
 from storage.s3.attributes.tags import TAGS, tags_of, to_xml
 from storage.s3.encryption.seal import Mode, seal_of
-from storage.s3.events.errand import (
+from storage.s3.events.task import (
     ErrandFailedError,
     ErrandHopelessError,
     ErrandRefusedError,

@@ -30,7 +30,6 @@ class Source:
     Args:
         engine: the store's engine.
         bucket: the bucket's container.
-        record: of the object.
         manifest: the manifest of a multipart object.
     """
 

@@ -10,7 +10,7 @@ import trio
 from atoll.http.client import HttpAnswer
 from atoll.log import get_logger
 from storage.proxy.multipart.checksums import etag_of_parts
-from storage.s3.events.errand import ErrandFailedError, ErrandRefusedError
+from storage.s3.events.task import ErrandFailedError, ErrandRefusedError
 from storage.s3.replication.parts import Span
 from storage.s3.replication.remote import RemoteBucket
 from storage.s3.replication.source import Source
@@ -36,7 +36,6 @@ async def upload(
 
     Args:
         remote: the bucket.
-        key: of the object.
         headers: its headers there.
         source: provides its bytes.
         spans: its parts.

@@ -71,10 +71,7 @@ class SeenObject(NamedTuple):
     """What a client learns about an object from its headers.
 
     Attributes:
-        path: of it.
         etag: without quotation marks.
-        size_bytes: of its payload.
-        metadata: of the user.
     """
 
     path: str
@@ -119,7 +116,6 @@ class Answer:
         """Return the object that the headers describe.
 
         Args:
-            path: of it.
             prefix: prefix of the headers with the user's metadata.
         """
         metadata = {

@@ -49,7 +49,6 @@ class S3Door(Door):
 
     Args:
         node: the node that is served.
-        world: of the process.
     """
 
     metadata_prefix = "x-amz-meta-"

@@ -35,7 +35,6 @@ class SwiftDoor(Door):
 
     Args:
         store: the store that is served.
-        world: of the process.
     """
 
     metadata_prefix = OBJECT_PREFIX

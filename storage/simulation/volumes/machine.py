@@ -18,9 +18,9 @@ from storage.rpc.connection import Reply
 from storage.simulation.volumes.objects import ModelLender, ModelObjects
 from storage.volume.cluster import NO_DEVICE, Lender, Memory, Method, Objects, Site
 from storage.volume.errors import ERRORS, UnreachableError
+from storage.volume.maintenance import Upkeep
 from storage.volume.nbd.exports import Exports
 from storage.volume.segments.layout import Layout
-from storage.volume.upkeep import Upkeep
 from storage.volume.volumes import Volumes
 from storage.volume.waiting import Signal
 

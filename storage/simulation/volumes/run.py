@@ -34,7 +34,6 @@ class VolumesReport:
     """The result of a run.
 
     Attributes:
-        seed: of the run.
         outcomes: how often each operation had each outcome.
         faults: how often each fault happened.
         violation: the promise that was broken; empty if there was none.

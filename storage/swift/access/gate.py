@@ -67,7 +67,6 @@ class Gate:
     """Admits or refuses requests.
 
     Args:
-        engine: of the store.
         settings: limits of names.
         veto: is asked about callers whom an access rule admits.
     """

@@ -46,7 +46,6 @@ class BulkDelete:
     """Handles bulk deletions.
 
     Args:
-        engine: of the store.
         writes: deletes the objects.
         gate: checks the permission for each name.
         rates: the rate limits, which apply to each name.

@@ -57,7 +57,6 @@ class BulkUpload:
     """Handles uploads of archives.
 
     Args:
-        engine: of the store.
         gate: checks the permission for each container.
         objects: of the same API.
         rates: the rate limits, which apply to each file.
@@ -174,7 +173,6 @@ class _Containers:
     """The containers for the files; missing ones are created.
 
     Args:
-        engine: of the store.
         gate: checks the permission for each container.
         rates: the rate limits, which apply to each container and file.
         settings: limits.

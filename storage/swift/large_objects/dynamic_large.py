@@ -91,7 +91,6 @@ class DynamicLargeObjects:
     """Joins the segments of dynamic large objects.
 
     Args:
-        engine: of the store.
         gate: checks that the reader may read the segments.
     """
 
@@ -104,7 +103,6 @@ class DynamicLargeObjects:
 
         Args:
             caller: the reader.
-            record: of the manifest.
 
         Raises:
             SwiftError: 401, 403 or 404 for the segments' container; 409 if there are too many

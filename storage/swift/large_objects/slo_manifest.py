@@ -62,7 +62,6 @@ def parse_pieces(body: bytes, own_place: tuple[str, str]) -> list[Piece]:
     """Parse a client's manifest.
 
     Args:
-        body: of the request.
         own_place: container and name of the object that the manifest is for.
 
     Raises:

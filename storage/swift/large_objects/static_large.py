@@ -104,7 +104,6 @@ class StaticLargeObjects:
     """Stores and returns manifests, and checks who may read the segments.
 
     Args:
-        engine: of the store.
         gate: checks the permission to read segments.
         links: resolves segments that are symbolic links.
         writes: stores the objects.
@@ -151,8 +150,6 @@ class StaticLargeObjects:
         Args:
             caller: must be allowed to read the segments.
             container: of the object; the segments are in the same account.
-            name: of the object.
-            attributes: of the object.
             pieces: the entries of the client's manifest.
             etag: the ETag that the object must have, or None.
             condition: see `storage.proxy.engine.Engine.put_object`.

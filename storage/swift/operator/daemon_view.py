@@ -92,7 +92,6 @@ def daemon_check(check: str, numbers: Numbers, now_s: float) -> dict[str, float 
 
     Args:
         check: the path below `/recon/`.
-        numbers: of this node.
         now_s: the time in seconds since 1970.
     """
     if check == "async":

@@ -13,7 +13,7 @@ from atoll.log import get_logger
 from storage.model.container import ContainerRecord
 from storage.model.listing import Query
 from storage.proxy.engine import Engine
-from storage.s3.events.errand import (
+from storage.s3.events.task import (
     ErrandBlockedError,
     ErrandFailedError,
     ErrandHopelessError,

@@ -17,7 +17,6 @@ class Note(NamedTuple):
     """Something that must still be sent.
 
     Attributes:
-        account: of the container.
         container: its name.
         object: name of the object; empty for the whole container.
         marker: the last name in the container that has been processed.
@@ -36,7 +35,6 @@ async def note(
 
     Args:
         engine: the store.
-        account: of the container.
         container: its name.
         name: of the object; empty for the whole container.
         marker: the last name in the container that has been processed.

@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote, unquote, urlsplit
 
-from atoll.edited import check_text, decode_text
 from atoll.errors import OperatorError
+from atoll.text_files import check_text, decode_text
 
 AUTH_HEADER = b"x-container-sync-auth"
 SYNC_TO = "x-container-sync-to"
@@ -50,7 +50,6 @@ class Destination(NamedTuple):
     Attributes:
         url: URL of the container.
         realm: name of the realm.
-        key: of the realm.
     """
 
     url: str

@@ -35,7 +35,6 @@ class Receiver:
     """Stores what other clusters send.
 
     Args:
-        engine: of the store.
         objects: of the same API.
         rules: the limits of metadata.
         settings: limits.

@@ -22,7 +22,7 @@ from storage.model.header_text import encode
 from storage.model.link import STATIC_LARGE, is_static
 from storage.model.object import NULL_VERSION, ObjectRecord
 from storage.proxy.engine import Engine
-from storage.s3.events.errand import (
+from storage.s3.events.task import (
     Errand,
     ErrandFailedError,
     ErrandHopelessError,
@@ -67,7 +67,6 @@ class Synchronizer:
 
     Args:
         world: network and randomness.
-        engine: of the store.
         realms: the realms that this cluster belongs to.
     """
 

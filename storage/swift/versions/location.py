@@ -76,7 +76,6 @@ def location_changes(headers: Mapping[bytes, bytes], held: Mapping[str, str]) ->
     """Return the changes that a request makes to the place of a container's older versions.
 
     Args:
-        headers: of the request.
         held: the container's stored values.
 
     Raises:
@@ -109,7 +108,6 @@ class ArchivingWrites(Writes):
     """Stores and deletes objects, and archives what is replaced if the container says so.
 
     Args:
-        engine: of the store.
         clock: physical time; retention periods begin with it, and deletions are dated by it.
         settings: limits of names.
         encryption: encrypts objects if their bucket wants it; without it nothing is encrypted.
@@ -314,7 +312,6 @@ class _Pile:
     """The archived versions of an object, as a stack with the newest on top.
 
     Args:
-        engine: of the store.
         archive: the container that holds them.
         prefix: prefix of their names.
     """

@@ -27,7 +27,6 @@ def versioning_change(headers: Mapping[bytes, bytes], held: Mapping[str, str]) -
     """Return the changes that X-Versions-Enabled makes to a container.
 
     Args:
-        headers: of the request.
         held: the container's stored values.
 
     Raises:
@@ -53,8 +52,6 @@ def version_headers(
     """Return the headers that name a version, if it was requested or there may be others.
 
     Args:
-        container: of the object.
-        record: of the version.
         asked: whether the request named the version; if not, a header says how to request it.
     """
     if not is_versioned(container):
@@ -82,7 +79,6 @@ def asked_version(request: Request, container: ContainerRecord, *, owner: bool) 
 
     Args:
         request: to answer.
-        container: of the object.
         owner: whether the caller has the owner's rights; an access rule is not enough for this.
 
     Raises:

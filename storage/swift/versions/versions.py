@@ -43,7 +43,6 @@ class Versions:
     """Handles requests about single versions, and their listing.
 
     Args:
-        engine: of the store.
         writes: stores objects.
         settings: limits.
     """

@@ -99,7 +99,6 @@ def preflight(
 
     Args:
         values: the container's metadata; empty if the container does not exist.
-        headers: of the request.
         methods: the methods that the resource supports.
     """
     allow = (b"Allow", ", ".join(methods).encode())

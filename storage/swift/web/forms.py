@@ -79,7 +79,6 @@ class Forms:
     """Handles forms.
 
     Args:
-        engine: of the store.
         objects: of the same API.
         rules: the limits of metadata.
         settings: limits.
@@ -202,7 +201,6 @@ class _Parts:
     """The parts of a form, in order.
 
     Args:
-        body: of the request.
         reader: parses the form.
     """
 
@@ -255,7 +253,6 @@ class _FileBody:
     """A file in a form, as the body of an upload.
 
     Args:
-        parts: of the form.
         form_bytes_max: the maximum size that the form allows.
         object_bytes_max: the maximum size of any object.
     """

@@ -39,7 +39,6 @@ class StaticWeb:
     """Shows containers as web sites.
 
     Args:
-        engine: of the store.
         gate: checks the reader's permissions.
         containers: of the same API.
         objects: of the same API.
@@ -186,8 +185,6 @@ class StaticWeb:
 
         Args:
             request: the request to answer.
-            record: of the container.
-            site: of the container.
             error: the error.
             told: the response if the site has no such page; by default, the error is raised.
 

@@ -82,7 +82,6 @@ class Snapshot:
         id: tells it from others that had the name.
         size_bytes: of the volume at that time.
         made_s: when, in seconds since 1970.
-        position: of the log.
         root: of its map; None until that is stored. The log has it as long.
     """
 
@@ -123,16 +122,13 @@ class Register:
         family: the id of the volumes that it may share blocks with.
         size_bytes: as guests see it.
         made_s: when, in seconds since 1970.
-        phase: of its life.
         revision: grows with each change.
         claimed_bytes: a size that it is about to get; it counts for the quota already.
-        limits: of its clients.
         attachments: that have not ended.
         generation: grows whenever the owner may have changed; it fences all earlier ones.
         owner: the node that may open it; empty if any may.
         writer: the node that opened it and did not close it. It may serve under a lease, and have
             answered writes that only its own memory has.
-        boot: of that node's machine.
         watermark: the name of the writer's `Watermark`; empty if an earlier release wrote.
         root: of the map, at `position`.
         position: how many entries of the log the root covers.
@@ -264,7 +260,6 @@ class Register:
         """Store a root whose pages are synced.
 
         Args:
-            root: of the map.
             made_at: the position at which it was frozen; snapshots that were made there get it.
             position: up to which nothing changed it.
         """
@@ -315,8 +310,6 @@ class Base:
     """The raw image that a family began with; see `storage.volume.segments.base`.
 
     Attributes:
-        size_bytes: of the image.
-        etag: of the image.
         origin: where it lies, until it is given back.
     """
 

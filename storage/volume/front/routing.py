@@ -53,7 +53,6 @@ class Route:
         Args:
             method: its name.
             arguments: behind the volume and the ticket.
-            data: of the call.
             doomed: tokens of attachments that need not be spared if the owner is silent.
             patience_s: for all of it.
 

@@ -41,7 +41,6 @@ class _State:
     """The map at a position of the log, whose pages are to be stored.
 
     Attributes:
-        position: of the log.
         map: as it is there.
         is_known: set once the register has the snapshot that it is for, if any. Without that,
             nothing would keep the snapshot's blocks.

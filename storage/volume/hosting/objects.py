@@ -25,7 +25,7 @@ from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.timestamp import ClockDriftError
 from storage.node.node import Node
 from storage.proxy.engine import Attributes, Condition, Engine
-from storage.proxy.payloads.side_by_side import FAILURES
+from storage.proxy.payloads.fanout import FAILURES
 from storage.proxy.system_containers import ensure_container
 from storage.services.account import StoredAccount
 from storage.volume import loans
@@ -94,7 +94,6 @@ class StoreObjects:
 
     Args:
         node: has the store.
-        name: of the container.
         policy: that it is made with.
     """
 

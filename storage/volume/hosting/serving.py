@@ -25,9 +25,9 @@ from storage.volume.hosting.node_cluster import NodeCluster
 from storage.volume.hosting.rehearsals import rehearse_backups
 from storage.volume.hosting.scratch import drop_scratch
 from storage.volume.hosting.tcp import listen
+from storage.volume.maintenance import Upkeep
 from storage.volume.nbd.exports import Exports
 from storage.volume.segments.layout import Layout
-from storage.volume.upkeep import Upkeep
 from storage.volume.volumes import Volumes
 
 VOLUME_SLOT: Final = 4092

@@ -10,8 +10,8 @@ import trio
 from atoll.failures import Failure, NotFoundError
 from atoll.object_store import Account
 from atoll.world import World
+from storage.ledger.copy_count import OpenStock
 from storage.ledger.opened import Opened
-from storage.ledger.stock import OpenStock
 from storage.model.path import PathHasher
 from storage.model.reserved import SYSTEM_ACCOUNT, VOLUMES
 from storage.model.timestamp import HybridClock, process_id

@@ -88,7 +88,6 @@ class ClosedHead(NamedTuple):
     """The first block of a closed segment.
 
     Attributes:
-        serial: of the segment.
         has: for each block that it had, whether it is still there.
     """
 

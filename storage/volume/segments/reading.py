@@ -77,8 +77,6 @@ class _Source:
         far: the ways to read a number of blocks from a slot on.
         offset: of slot 0 in `file`.
         slots: the slot of each block, 0 if it is gone; None if each is in its own.
-        file: of this node.
-        number: of the segment.
         users: the cache, and threads that read.
         missed: parts that scattered reads have waited for.
         is_read_ahead: whether all of it was read for them, with a success not known yet.

@@ -23,21 +23,21 @@ from atoll.web import (
     Call,
     CatalogEntry,
     Duty,
-    Json,
     Limits,
     Listing,
     Microversion,
     Microversions,
     Problem,
     Resource,
+    ResponseBody,
     Route,
     Service,
     ServiceContext,
 )
-from library import service
-from library.bodies import BookChanges, NewBook, NewShelf, Shelve, TakeDown
-from library.model import SCHEMA
-from library.service import BOOKS, SHELVES
+from tests.chassis.library import service
+from tests.chassis.library.bodies import BookChanges, NewBook, NewShelf, Shelve, TakeDown
+from tests.chassis.library.model import SCHEMA
+from tests.chassis.library.service import BOOKS, SHELVES
 
 PERMISSIONS = {
     "library:look": "public",
@@ -65,17 +65,17 @@ class Library:
         self.read, self.write = self.database.read, self.database.write
 
 
-async def look(_library: Library, call: Call[None]) -> Json:
+async def look(_library: Library, call: Call[None]) -> ResponseBody:
     """Say which version is spoken."""
     return {"version": str(call.version), "self": call.url("/v1")}
 
 
-async def look_closely(_library: Library, call: Call[None]) -> Json:
+async def look_closely(_library: Library, call: Call[None]) -> ResponseBody:
     """Say more, from 1.5 on."""
     return {"version": str(call.version), "closely": True}
 
 
-async def list_shelves(library: Library, call: Call[None]) -> Json:
+async def list_shelves(library: Library, call: Call[None]) -> ResponseBody:
     """List the shelves of the caller's project."""
     rows = await library.read(service.find_shelves, call.own_project(), call.page)
     return {"shelves": rows.entries, "next": call.next_url(rows.next_marker)}
@@ -88,19 +88,19 @@ def find_shelf(connection: Connection, call: Call[Any]) -> Ref:
     return shelf
 
 
-async def get_shelf(library: Library, call: Call[None]) -> Json:
+async def get_shelf(library: Library, call: Call[None]) -> ResponseBody:
     """Show a shelf."""
     return {"shelf": await library.read(find_shelf, call)}
 
 
-async def create_shelf(library: Library, call: Call[NewShelf]) -> Json:
+async def create_shelf(library: Library, call: Call[NewShelf]) -> ResponseBody:
     """Put up a shelf."""
     shelf = call.body.shelf
     ref = {"id": f"{call.own_project()}-{shelf.name}", **shelf.model_dump()}
     return {"shelf": await library.write(SHELVES.create, ref)}
 
 
-async def delete_shelf(library: Library, call: Call[None]) -> Json:
+async def delete_shelf(library: Library, call: Call[None]) -> ResponseBody:
     """Take down a shelf."""
 
     def remove(connection: Connection) -> None:
@@ -110,12 +110,12 @@ async def delete_shelf(library: Library, call: Call[None]) -> Json:
     return None
 
 
-async def shelve_book(library: Library, call: Call[Shelve]) -> Json:
+async def shelve_book(library: Library, call: Call[Shelve]) -> ResponseBody:
     """Put a book on a shelf."""
     return {"book": await library.write(_move, call, call.body.shelve.shelf_id)}
 
 
-async def take_down_book(library: Library, call: Call[TakeDown]) -> Json:
+async def take_down_book(library: Library, call: Call[TakeDown]) -> ResponseBody:
     """Take a book from its shelf."""
     return {"book": await library.write(_move, call, None)}
 
@@ -126,7 +126,7 @@ def _move(connection: Connection, call: Call[Any], shelf_id: str | None) -> Ref:
     return BOOKS.update(connection, book["id"], {"shelf_id": shelf_id})
 
 
-async def misjudge(_library: Library, _call: Call[None]) -> Json:
+async def misjudge(_library: Library, _call: Call[None]) -> ResponseBody:
     """Forget to judge whose thing it is."""
     return {"secret": "of another project"}
 

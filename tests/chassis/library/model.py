@@ -20,4 +20,4 @@ books = Table(
     Column("title", String(255), nullable=False),
     Column("project_id", String(32), nullable=False, server_default=""),
 )
-SCHEMA = Schema("library", METADATA, "library.migrations")
+SCHEMA = Schema("library", METADATA, "tests.chassis.library.migrations")

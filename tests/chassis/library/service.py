@@ -5,7 +5,7 @@ from sqlalchemy import Connection, delete, select
 from atoll.sql import Ref, TableResource
 from atoll.sql.paging import Rows, read_page
 from atoll.web import Page
-from library.model import books, shelves
+from tests.chassis.library.model import books, shelves
 
 SHELVES = TableResource("shelf", shelves)
 BOOKS = TableResource("book", books)

@@ -1,15 +1,10 @@
 """One cloud with identity for all tests of OpenStack's own clients."""
 
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[2] / "cloud"))  # for running_cloud
-
-from running_cloud import RunningCloud
-
+from tests.cloud.running_cloud import RunningCloud
 from tests.tiers import needs
 
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 import requests
-from running_cloud import RunningCloud, wait_for
 
+from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

@@ -11,7 +11,8 @@ import pytest
 import requests
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from running_cloud import RunningCloud, wait_for
+
+from tests.cloud.running_cloud import RunningCloud, wait_for
 
 pytestmark = pytest.mark.slow
 

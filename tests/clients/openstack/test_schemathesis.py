@@ -4,8 +4,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from running_cloud import RunningCloud
-from test_openstack_clients import token_for
+
+from tests.clients.openstack.test_openstack_clients import token_for
+from tests.cloud.running_cloud import RunningCloud
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 
@@ -20,7 +21,7 @@ def test_no_request_surprises_identity(cloud: RunningCloud, tmp_path: Path) -> N
     token = token_for(cloud, {"system": {"all": True}}).headers["X-Subject-Token"]
     done = subprocess.run(
         [
-            *(PROGRAM, "run", ROOT / "docs" / "api" / "identity.json"),
+            *(PROGRAM, "run", ROOT / "docs/reference/api" / "identity.json"),
             *("--url", known["OS_AUTH_URL"].removesuffix("/v3")),
             *("--header", f"X-Auth-Token: {token}"),
             *("--exclude-operation-id", "revoke_token"),  # or the rest would be 401

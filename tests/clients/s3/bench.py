@@ -7,8 +7,8 @@ import random
 import subprocess
 from pathlib import Path
 
-from clients import CLIENTS, ROOT
-from running_cloud import RunningCloud
+from tests.clients.clients import CLIENTS, ROOT
+from tests.cloud.running_cloud import RunningCloud
 
 ENVIRONMENTS = ROOT / ".venv-clients"
 PROGRAMS = Path(__file__).with_name("programs")

@@ -8,9 +8,10 @@ from typing import Any
 
 import boto3
 import pytest
-from bench import Bench
 from botocore.config import Config
-from running_cloud import RunningCloud
+
+from tests.clients.s3.bench import Bench
+from tests.cloud.running_cloud import RunningCloud
 
 _numbers = count(1)
 

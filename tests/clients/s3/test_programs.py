@@ -3,7 +3,8 @@
 import ast
 
 import pytest
-from bench import PROGRAMS, Bench
+
+from tests.clients.s3.bench import PROGRAMS, Bench
 
 pytestmark = pytest.mark.slow
 RUNS = {

@@ -3,7 +3,8 @@
 import json
 
 import pytest
-from bench import Bench, contents, make_tree, random_bytes
+
+from tests.clients.s3.bench import Bench, contents, make_tree, random_bytes
 
 pytestmark = pytest.mark.slow
 

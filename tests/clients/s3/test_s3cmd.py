@@ -7,7 +7,8 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from bench import MIB, Bench, contents, make_tree, random_bytes
+
+from tests.clients.s3.bench import MIB, Bench, contents, make_tree, random_bytes
 
 pytestmark = pytest.mark.slow
 Command = Callable[..., str]

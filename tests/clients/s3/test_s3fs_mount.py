@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from bench import MIB, Bench, contents, make_tree, random_bytes
-from running_cloud import wait_for
+
+from tests.clients.s3.bench import MIB, Bench, contents, make_tree, random_bytes
+from tests.cloud.running_cloud import wait_for
 
 pytestmark = pytest.mark.slow
 

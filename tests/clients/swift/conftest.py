@@ -1,15 +1,10 @@
 """Fixtures of the tests with the clients that people have: one cloud for all of them."""
 
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[2] / "cloud"))  # where running_cloud lies
-
-from running_cloud import RunningCloud
-
+from tests.cloud.running_cloud import RunningCloud
 from tests.tiers import needs
 
 

@@ -20,10 +20,11 @@ from urllib.parse import quote
 from uuid import uuid4
 
 import pytest
-from running_cloud import RunningCloud
 from swiftclient.client import Connection
 from swiftclient.exceptions import ClientException
 from swiftclient.utils import generate_temp_url
+
+from tests.cloud.running_cloud import RunningCloud
 
 pytestmark = pytest.mark.slow
 

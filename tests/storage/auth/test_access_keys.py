@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import AsyncIterator
-from pathlib import Path
 
 import pytest
-
-sys.path.append(str(Path(__file__).parents[1]))  # where memory_store lies
-
-from memory_store import MemoryStore, memory_store
 
 from storage.auth.access_keys import AccessKeys
 from storage.auth.users_file import User, parse_users
 from storage.model.reserved import ACCESS_KEYS, SYSTEM_ACCOUNT
+from tests.storage.memory_store import MemoryStore, memory_store
 
 SECRET = bytes(range(32))
 USERS = {

@@ -8,8 +8,6 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from memory_store import BytesBody, MemoryStore, build_ring, memory_store
-
 from storage.model.container import ContainerRecord
 from storage.model.listing import Query
 from storage.model.reserved import parts_of, uploads_of
@@ -20,6 +18,7 @@ from storage.proxy.multipart.completion import CompletedPart
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.multipart.uploads import Completion, Upload
 from storage.proxy.store import Store
+from tests.storage.memory_store import BytesBody, MemoryStore, build_ring, memory_store
 
 ACCOUNT, BUCKET = "AUTH_a", "b"
 OBJECT = Attributes("text/plain", {"color": "red"}, {"content-encoding": "identity"})

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 import pytest
-from memory_store import BytesBody
-from multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
 
 from storage.device.transaction import PARTS_GRACE_S
 from storage.model.errors import LockedError, UnavailableError
@@ -14,6 +12,8 @@ from storage.model.object import NULL_VERSION
 from storage.proxy.engine import Versioning
 from storage.proxy.multipart.uploads import Completion, Upload
 from storage.reaper.due import settle_due
+from tests.storage.composites.multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
+from tests.storage.memory_store import BytesBody
 
 ENABLED, SUSPENDED = Versioning.ENABLED, Versioning.SUSPENDED
 

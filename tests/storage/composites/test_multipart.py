@@ -9,8 +9,6 @@ from typing import Any
 
 import pytest
 import trio
-from memory_store import BytesBody
-from multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
 
 from native.crc import crc32, crc32c, crc64nvme
 from storage.model.errors import BodyIncompleteError, EtagMismatchError, PreconditionFailedError
@@ -34,6 +32,8 @@ from storage.proxy.multipart.errors import (
     PartChecksumMissingError,
     SizeMismatchError,
 )
+from tests.storage.composites.multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
+from tests.storage.memory_store import BytesBody
 
 
 def md5(data: bytes) -> str:

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 import pytest
-from memory_store import BytesBody
-from multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
 
 from storage.device.transaction import PARTS_GRACE_S
 from storage.model.listing import Query
@@ -15,6 +13,8 @@ from storage.proxy.multipart.completion import CompletedPart
 from storage.proxy.multipart.uploads import Upload
 from storage.reaper.due import settle_due
 from storage.reaper.parts import PartSweeper
+from tests.storage.composites.multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
+from tests.storage.memory_store import BytesBody
 
 AGE_S = 7200
 PARTS = (b"a" * 3000, b"b" * 10)

@@ -13,7 +13,6 @@ from typing import TypeVar
 
 import pytest
 import trio
-from memory_store import BytesBody
 
 from atoll.world.simulated import simulated_world
 from storage.device.transaction import PARTS_GRACE_S
@@ -33,6 +32,7 @@ from storage.simulation.inspection import inspect_indexes
 from storage.simulation.machine import Machine
 from storage.simulation.process import OperationCutError, Process, ProcessDiedError
 from storage.simulation.seeded import run_seeded
+from tests.storage.memory_store import BytesBody
 
 T = TypeVar("T")
 PLAIN = Attributes("", {}, {})

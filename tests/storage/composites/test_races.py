@@ -7,8 +7,6 @@ from typing import Any
 
 import pytest
 import trio
-from memory_store import BytesBody
-from multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
 from trio.testing import MockClock
 
 from storage.model.errors import OutcomeUnknownError, PreconditionFailedError, UnavailableError
@@ -17,6 +15,8 @@ from storage.proxy.multipart.completion import CompletedPart
 from storage.proxy.multipart.errors import InvalidPartError, NoSuchUploadError
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.multipart.uploads import Completion, Upload, UploadQuery
+from tests.storage.composites.multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
+from tests.storage.memory_store import BytesBody
 
 Act = Callable[[], Awaitable[object]]
 PARTS = (b"a" * 3000, b"b" * 10)

@@ -11,14 +11,14 @@ import pytest
 import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from memory_store import BytesBody
-from multipart_env import PART, Env, multipart_env
 
 from storage.model.errors import PayloadLostError
 from storage.model.object import ObjectRecord
 from storage.proxy.manifest import Manifest, Segment
 from storage.proxy.payloads.reading import FilePayload
 from storage.proxy.segments import NESTING_MAX, CompositePayload
+from tests.storage.composites.multipart_env import PART, Env, multipart_env
+from tests.storage.memory_store import BytesBody
 
 
 @pytest.fixture(params=[(1, 1), (3, 3), (4, 2)], ids=["1 of 1", "3 of 3", "2 of 4"])

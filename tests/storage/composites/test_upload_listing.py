@@ -6,9 +6,9 @@ import random
 from collections.abc import AsyncIterator
 
 import pytest
-from multipart_env import ACCOUNT, BUCKET, Env, multipart_env
 
 from storage.proxy.multipart.uploads import UploadPage, UploadQuery
+from tests.storage.composites.multipart_env import ACCOUNT, BUCKET, Env, multipart_env
 
 
 @pytest.fixture

@@ -6,14 +6,14 @@ import json
 from collections.abc import AsyncIterator
 
 import pytest
-from memory_store import BytesBody
-from multipart_env import ACCOUNT, BUCKET, Env, multipart_env
 
 from storage.model.errors import UnavailableError
 from storage.model.reserved import uploads_of
 from storage.proxy.engine import Attributes
 from storage.proxy.multipart.checksums import ChecksumAlgorithm, ChecksumPlan, ChecksumType
 from storage.proxy.multipart.uploads import Completion, Upload, Uploads, UploadState
+from tests.storage.composites.multipart_env import ACCOUNT, BUCKET, Env, multipart_env
+from tests.storage.memory_store import BytesBody
 
 UPLOAD_ID = "0195aaaabbbb000100000101" + "ab" * 16
 STORED = {

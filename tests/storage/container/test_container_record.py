@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_samples import ACCOUNT_HASH, CONTAINER_HASH, at
 
 from storage.device.memory_index import MemoryIndex
 from storage.model.account import AccountRecord, encode_account, merge_accounts, read_account
@@ -23,6 +22,7 @@ from storage.model.metadata import merge, stamp, thaw, visible
 from storage.model.path import collection_id
 from storage.model.seal import DamagedError, pack, unpack
 from storage.model.timestamp import ZERO, Timestamp
+from tests.storage.storage_samples import ACCOUNT_HASH, CONTAINER_HASH, at
 
 PROPERTY = settings(max_examples=200, deadline=None, derandomize=True)
 TIMES = st.integers(1, 6).map(at)

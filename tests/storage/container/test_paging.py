@@ -6,7 +6,6 @@ from collections.abc import Mapping
 
 from hypothesis import given
 from hypothesis import strategies as st
-from test_listing import source_of
 
 from storage.model.listing import Entry, Query, Source, list_rows, merged
 from storage.model.paging import (
@@ -19,6 +18,7 @@ from storage.model.paging import (
 )
 from storage.model.row import Counters, Row
 from storage.model.timestamp import Timestamp
+from tests.storage.container.test_listing import source_of
 
 NAMES = st.text("a/b\0", min_size=1, max_size=6)
 ROWS = st.builds(

@@ -14,9 +14,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from lmdb_pages import Part, Region, regions
-from storage_samples import CONTAINER_ID, Samples
-
 from atoll.invariant import invariant
 from atoll.world.simulated import MemoryDisk
 from storage.device.lmdb_index import LmdbIndex
@@ -43,6 +40,8 @@ from storage.model.seal import DamagedError, unpack_body
 from storage.model.sums import read_sum
 from storage.model.versions import decode_entry, newest, read_standing
 from storage.writer.writer import Writer
+from tests.storage.device.lmdb_pages import Part, Region, regions
+from tests.storage.storage_samples import CONTAINER_ID, Samples
 
 MAP_SIZE_BYTES = 8 * 1024 * 1024
 OBJECTS = 40

@@ -16,9 +16,10 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-import flipped_device
 import pytest
-from lmdb_pages import Part, regions
+
+from tests.storage.device import flipped_device
+from tests.storage.device.lmdb_pages import Part, regions
 
 PROVEN = (Part.LEAF_KEY, Part.LEAF_VALUE, Part.OVERFLOW_VALUE, Part.BRANCH_KEY)
 UNPROVEN = (Part.PAGE_HEADER, Part.NODE_HEADER, Part.NODE_OFFSETS)

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import trio
-from memory_store import BytesBody, memory_store
 from trio.testing import MockClock
 
 from storage.device.lmdb_index import LmdbIndex
@@ -13,6 +12,7 @@ from storage.model.object import Where
 from storage.node.node import INDEX_LOOK_INTERVAL_S, spare_indexes
 from storage.proxy.engine import Attributes
 from storage.proxy.settings import EngineSettings
+from tests.storage.memory_store import BytesBody, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 KIB = 1024

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_samples import EPOCH_MS, Samples, at
 
 from atoll.world import DiskError, World
 from atoll.world.simulated import EPOCH_NS, MemoryDisk, SimulatedClock, simulated_world
@@ -22,6 +21,7 @@ from storage.model.seal import unpack
 from storage.model.versions import decode_entry
 from storage.writer.leftovers import Leftovers
 from storage.writer.writer import Writer
+from tests.storage.storage_samples import EPOCH_MS, Samples, at
 
 AGE_S_MIN = 7200
 ROOT = Path("/device")

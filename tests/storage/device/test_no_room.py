@@ -4,7 +4,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from storage_samples import Samples
 
 from atoll.world.simulated import MemoryDisk
 from storage.device.lmdb_index import KEPT_PART, LmdbIndex
@@ -18,6 +17,7 @@ from storage.model.index import (
 )
 from storage.model.mutation import Status
 from storage.writer.writer import SHORT_WRITE_ROOM_BYTES, Writer
+from tests.storage.storage_samples import Samples
 
 MAP_SIZE_BYTES = 4 * 1024 * 1024
 VALUE = bytes(3000)

@@ -10,12 +10,12 @@ import xxhash
 from blake3 import blake3
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from storage_samples import at
 
 from atoll.world import Disk, DiskError, real_world
 from atoll.world.simulated import MemoryDisk
 from storage.device.payload import PayloadDamagedError, PayloadFolder, read_description
 from storage.model.blocks import BLOCK_SIZE_BYTES
+from tests.storage.storage_samples import at
 
 WRITE_ID = at(1)
 DESCRIPTION = {"place": "00" * 18, "name": "né"}

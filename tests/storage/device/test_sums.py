@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from storage_samples import Samples, spoil
-from test_writer import Bench
-
 from storage.model.mutation import MarkDamaged, PutObject
 from storage.model.object import DAMAGES
 from storage.model.seal import pack
 from storage.model.sums import TABLE, Sum, encode_sum, read_sum, ring_key
 from storage.writer.recount import count_sums, upgrade_sums
+from tests.storage.device.test_writer import Bench
+from tests.storage.storage_samples import Samples, spoil
 
 
 def test_old_sums_are_counted_again() -> None:

@@ -10,16 +10,6 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_samples import (
-    ACCOUNT_HASH,
-    ACCOUNT_ID,
-    CONTAINER_HASH,
-    CONTAINER_ID,
-    EPOCH_MS,
-    Samples,
-    at,
-    spoil,
-)
 
 from atoll.world import DiskError, DiskFullError
 from atoll.world.simulated import MemoryDisk
@@ -68,6 +58,16 @@ from storage.model.timestamp import ZERO
 from storage.model.versions import decode_entry, find_version
 from storage.writer.recount import count_sums, find_damages
 from storage.writer.writer import RESERVE_FILE, Writer
+from tests.storage.storage_samples import (
+    ACCOUNT_HASH,
+    ACCOUNT_ID,
+    CONTAINER_HASH,
+    CONTAINER_ID,
+    EPOCH_MS,
+    Samples,
+    at,
+    spoil,
+)
 
 ROOT = Path("/device")
 RESERVE_BYTES = 4096

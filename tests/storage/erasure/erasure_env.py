@@ -8,13 +8,12 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from memory_store import BytesBody, MemoryStore, memory_store
-
 from storage.model.container import ContainerRecord
 from storage.model.fragments import Fragment, file_name, read_fragments
 from storage.model.object import ObjectRecord, object_prefix
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.settings import EngineSettings
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 INLINE = 1024

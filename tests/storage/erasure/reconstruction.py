@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from erasure_env import Coded
-
 from storage.proxy.erasure.repair import RESENDS_MAX, Repairs
 from storage.reconstructor.reconstructor import ReconstructionReport, Reconstructor
+from tests.storage.erasure.erasure_env import Coded
 
 AGE_S = 7200.0
 DEADLINE_S = 5.0

@@ -6,16 +6,16 @@ import hashlib
 
 import pytest
 import trio
-from erasure_env import INLINE, PLAIN, Coded, coded, some_bytes
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from memory_store import BytesBody
 
 from storage.model.errors import ObjectMissingError, PayloadLostError, UnavailableError
 from storage.model.fragments import SEGMENT_SIZE_BYTES, FragmentMap, Layout, map_of
 from storage.model.object import FRAGMENTS, Where
 from storage.proxy.engine import Versioning
 from storage.replica import reads
+from tests.storage.erasure.erasure_env import INLINE, PLAIN, Coded, coded, some_bytes
+from tests.storage.memory_store import BytesBody
 
 MIB = SEGMENT_SIZE_BYTES
 

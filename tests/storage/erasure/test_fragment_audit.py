@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from erasure_env import coded, some_bytes
-from reconstruction import Keeper
 
 from storage.auditor.auditor import Auditor, AuditReport
 from storage.device.folder import DeviceFolder
 from storage.duties.duty import free_duty
+from tests.storage.erasure.erasure_env import coded, some_bytes
+from tests.storage.erasure.reconstruction import Keeper
 
 MIB = 1024 * 1024
 

@@ -6,12 +6,12 @@ import subprocess
 from contextlib import asynccontextmanager, closing
 
 import pytest
-from erasure_env import coded, some_bytes
 from pymemcache import Client
 
 from atoll.world import real_world
 from benchmarks.load import free_port, wait_until_it_accepts
 from storage.proxy.payloads import cache
+from tests.storage.erasure.erasure_env import coded, some_bytes
 
 DATA = some_bytes(200_000)
 

@@ -5,9 +5,6 @@ from __future__ import annotations
 import itertools
 
 import pytest
-from erasure_env import PLAIN, Coded, coded, some_bytes
-from memory_store import BytesBody
-from reconstruction import AGE_S, AWAY_S, RESENT_S_MAX, Keeper
 
 from atoll.world.simulated import SimulatedClock
 from storage.device.payload import PayloadDamagedError
@@ -17,6 +14,9 @@ from storage.model.mutation import MarkFragmentDamaged, Status
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Versioning
 from storage.replica import reads
+from tests.storage.erasure.erasure_env import PLAIN, Coded, coded, some_bytes
+from tests.storage.erasure.reconstruction import AGE_S, AWAY_S, RESENT_S_MAX, Keeper
+from tests.storage.memory_store import BytesBody
 
 MIB = 1024 * 1024
 

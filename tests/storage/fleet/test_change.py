@@ -5,7 +5,6 @@ from collections.abc import Callable
 from itertools import combinations
 
 import pytest
-from fleet_samples import POWER, add, address, begin, first_rings
 
 from ring.builder import Builder
 from storage.model.sums import RANGES
@@ -13,6 +12,7 @@ from storage.node.change import NodeFacts, next_step
 from storage.placement.rings import Rings, open_rings
 from storage.placement.rings_file import Stage
 from storage.proxy.agreement.quorum import majority
+from tests.storage.fleet.fleet_samples import POWER, add, address, begin, first_rings
 
 DEVICES = 8
 STEPS_MAX = 400

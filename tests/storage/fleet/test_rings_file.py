@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 from blake3 import blake3
-from fleet_samples import CLUSTER_ID, add, begin, first_rings
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -14,6 +13,7 @@ from atoll.world.simulated import MemoryDisk
 from ring.builder import Builder
 from storage.placement.rings import check_successor, read_rings, write_rings
 from storage.placement.rings_file import FILE_NAME, RingsFile, Stage, read_epoch
+from tests.storage.fleet.fleet_samples import CLUSTER_ID, add, begin, first_rings
 
 RINGS = Path("/rings")
 SMALL = RingsFile(

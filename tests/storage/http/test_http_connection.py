@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 import trio
-from http_harness import GET, connected, echo, ignore_body
 
 from atoll.http import (
     ApplicationError,
@@ -18,6 +17,7 @@ from atoll.http import (
     Scope,
     Send,
 )
+from tests.storage.http.http_harness import GET, connected, echo, ignore_body
 
 PUT = b"PUT /b HTTP/1.1\r\nHost: x\r\n"
 START: Message = {"type": "http.response.start", "status": 200, "headers": []}

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 import trio
-from http_harness import GET, Client, connected, echo, ignore_body
 from trio.testing import MockClock
 
 from atoll.http import Limits, Receive, Scope, Send
 from atoll.http.deadlines import SWEEP_INTERVAL_S, Patience
+from tests.storage.http.http_harness import GET, Client, connected, echo, ignore_body
 
 PUT = b"PUT /b HTTP/1.1\r\nHost: x\r\n"
 LIMITS = Limits(

@@ -1,4 +1,4 @@
-"""docs/http.md names every file and status that there is."""
+"""docs/design/http.md names every file and status that there is."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 import atoll.http
 
 FOLDER = Path(atoll.http.__file__).parent
-PAGE = (Path(__file__).parents[3] / "docs" / "http.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/design/http.md").read_text()
 
 
 def test_every_file_named_exists() -> None:

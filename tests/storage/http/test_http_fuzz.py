@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 import trio
-from http_harness import GET, ResponseReader, connected, echo, ignore_body
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from trio.testing import MockClock
 
 from atoll.http import App, Limits
+from tests.storage.http.http_harness import GET, ResponseReader, connected, echo, ignore_body
 
 PUT = b"PUT /b HTTP/1.1\r\nHost: x\r\n"
 FRAGMENTS = [

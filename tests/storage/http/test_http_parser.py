@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from http_harness import GET, parse
 from httptools import HttpParserError, HttpRequestParser
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -14,6 +13,7 @@ from atoll.http import Limits
 from atoll.http.errors import ProtocolError
 from atoll.http.head import Request
 from atoll.http.parser import RequestParser
+from tests.storage.http.http_harness import GET, parse
 
 PROPERTY = settings(max_examples=200, deadline=None, derandomize=True)
 PUT = b"PUT /b HTTP/1.1\r\nHost: x\r\n"

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from http_harness import FixedClock, Response, ResponseReader
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from atoll.http.errors import ApplicationError, ProtocolError
 from atoll.http.response import DateLine, ResponseFramer, of_fault
+from tests.storage.http.http_harness import FixedClock, Response, ResponseReader
 
 PROPERTY = settings(max_examples=200, deadline=None, derandomize=True)
 DATE = b"Sun, 06 Nov 1994 08:49:37 GMT"

@@ -16,7 +16,6 @@ from typing import Any
 import pytest
 import trio
 import trustme
-from http_harness import GET, Response, ResponseReader, echo, ignore_body
 
 from atoll.http import (
     App,
@@ -31,6 +30,7 @@ from atoll.http import (
 from atoll.http.client import HttpClient, HttpFailedError
 from atoll.http.transport import SocketTransport
 from atoll.world import real_world
+from tests.storage.http.http_harness import GET, Response, ResponseReader, echo, ignore_body
 
 PUT = b"PUT /b HTTP/1.1\r\nHost: x\r\n"
 MIB = 1024 * 1024

@@ -7,8 +7,6 @@ from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
-from memory_store import MemoryStore, memory_store
-from test_ledger import LARGE, made, put
 
 from atoll.world import DiskError, UnreadableError
 from storage.auditor.auditor import Auditor, AuditReport
@@ -17,6 +15,8 @@ from storage.device.memory_index import MemorySnapshot
 from storage.device.payload import PayloadReader
 from storage.duties.duty import free_duty
 from storage.model.index import IndexCorruptedError, IndexFailedError
+from tests.storage.keeper.test_ledger import LARGE, made, put
+from tests.storage.memory_store import MemoryStore, memory_store
 
 
 def failing(error: type[DiskError]) -> Callable[..., PayloadReader]:

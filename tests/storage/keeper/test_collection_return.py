@@ -2,14 +2,7 @@
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
-
 import pytest
-
-sys.path.append(str(Path(__file__).parents[1]))  # where memory_store lies
-
-from memory_store import BytesBody, MemoryStore, build_ring, memory_store
 
 import storage.container.server
 from storage.duties.duty import free_duty
@@ -24,6 +17,7 @@ from storage.proxy.engine import Attributes, Versioning
 from storage.replica import reads
 from storage.replicator.collection_return import CollectionReturn
 from storage.writer.recount import count_sums
+from tests.storage.memory_store import BytesBody, MemoryStore, build_ring, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 NAMES = [f"o{number}" for number in range(8)]

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import pytest
-from memory_store import MemoryStore, memory_store
-from storage_samples import spoil
-from test_ledger import LARGE, SMALL, agreed, ledger_of, made, put
 
 from storage.duties.duty import free_duty
 from storage.model.mutation import MarkDamaged
 from storage.model.object import ObjectRecord
 from storage.replica import reads
 from storage.replicator.damage_repair import DamageRepair, RepairReport
+from tests.storage.keeper.test_ledger import LARGE, SMALL, agreed, ledger_of, made, put
+from tests.storage.memory_store import MemoryStore, memory_store
+from tests.storage.storage_samples import spoil
 
 
 def repair_of(env: MemoryStore, number: int) -> DamageRepair:

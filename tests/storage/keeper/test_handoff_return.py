@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from memory_store import MemoryStore, memory_store
-from test_damage_repair import repair_of
-from test_ledger import SMALL, made, put
 
 from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
 from storage.replica import reads
 from storage.replicator.handoff_return import HandoffReturn
+from tests.storage.keeper.test_damage_repair import repair_of
+from tests.storage.keeper.test_ledger import SMALL, made, put
+from tests.storage.memory_store import MemoryStore, memory_store
 
 
 def rot(env: MemoryStore, number: int, write_id: bytes) -> None:

@@ -3,24 +3,18 @@
 from __future__ import annotations
 
 import random
-import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1]))  # where memory_store lies
-
-from memory_store import BytesBody, MemoryStore, memory_store
-from storage_samples import spoil
-
 from storage.auditor.auditor import Auditor
 from storage.device.folder import DeviceFolder
 from storage.duties.duty import free_duty
+from storage.ledger.copy_count import Stock
 from storage.ledger.fsck import Findings, Fsck, OpenDevice
 from storage.ledger.ledger import Ledger
-from storage.ledger.stock import Stock
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.fragments import file_name
@@ -31,6 +25,8 @@ from storage.model.sums import RANGES
 from storage.model.timestamp import Timestamp
 from storage.proxy.engine import Attributes, Versioning
 from storage.replica import reads
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
+from tests.storage.storage_samples import spoil
 
 PLAIN = Attributes("text/plain", {}, {})
 SMALL, LARGE = b"few bytes", bytes(range(256)) * 300

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from memory_store import MemoryStore, memory_store
-from test_ledger import LARGE, SMALL, agreed, ledger_of, made, put
 
 from storage.auditor.presence import Presence
 from storage.duties.duty import free_duty
+from tests.storage.keeper.test_ledger import LARGE, SMALL, agreed, ledger_of, made, put
+from tests.storage.memory_store import MemoryStore, memory_store
 
 
 def presence_of(env: MemoryStore, number: int) -> Presence:

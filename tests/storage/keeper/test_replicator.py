@@ -2,16 +2,8 @@
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
-
 import pytest
 import trio.testing
-
-sys.path.append(str(Path(__file__).parents[1]))  # where memory_store lies
-
-from memory_store import BytesBody, MemoryStore, memory_store
-from storage_samples import Samples
 
 from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
@@ -35,6 +27,8 @@ from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.replicator import ReplicationReport, Replicator
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
+from tests.storage.storage_samples import Samples
 
 SETTLE_S = 30.0
 LARGE = bytes(range(256)) * 1200  # in a file

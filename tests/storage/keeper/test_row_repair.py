@@ -2,15 +2,8 @@
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
-
 import pytest
 import trio.testing
-
-sys.path.append(str(Path(__file__).parents[1]))  # where memory_store lies
-
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from storage.duties.duty import free_duty
 from storage.model.container import ContainerRecord
@@ -22,6 +15,7 @@ from storage.model.version_rows import VersionQuery, object_row, version_row_nam
 from storage.proxy.engine import Attributes, Versioning
 from storage.replica import reads
 from storage.replicator.replicator import ReplicationReport, Replicator
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 HOUR_S = 3600
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_samples import Samples, at
 
 from storage.device.memory_index import MemoryIndex
 from storage.model.object import (
@@ -24,6 +23,7 @@ from storage.model.object import (
 )
 from storage.model.seal import DamagedError, pack, unpack
 from storage.model.versions import newest, object_key
+from tests.storage.storage_samples import Samples, at
 
 PREFIX = object_prefix(3, bytes(range(16)))
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from storage_samples import EPOCH_MS, Samples, at
 
 from atoll.world.simulated import MemoryDisk, SimulatedClock
 from storage.device.memory_index import MemoryIndex
@@ -26,6 +25,7 @@ from storage.model.mutation import (
 from storage.model.object import Location, State, object_prefix
 from storage.model.timestamp import Timestamp, at_milliseconds
 from storage.writer.writer import Writer
+from tests.storage.storage_samples import EPOCH_MS, Samples, at
 
 KEY = object_prefix(0, Samples.name_hash("o"))
 FRAGMENT = Fragment(1, 0, bytes(16), at(1100), 3, 2, 2, 262144, 999, bytes(16), bytes(32))

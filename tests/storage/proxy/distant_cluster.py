@@ -14,7 +14,6 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 import trio
-from memory_store import MemoryStore, memory_store
 
 from atoll.world import Random
 from atoll.world.simulated import SimulatedClock
@@ -28,6 +27,7 @@ from storage.proxy.store import Store
 from storage.replica.interface import ReplicaFailedError
 from storage.simulation.seeded import run_seeded
 from storage.writer.client import CommitUnknownError
+from tests.storage.memory_store import MemoryStore, memory_store
 
 SETTINGS = EngineSettings(inline_size_bytes_max=1024, write_deadline_s=1.0)
 

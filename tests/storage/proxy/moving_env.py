@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 import trio
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from storage.auditor.range_audit import read_range
 from storage.device.comparison import range_of
@@ -25,6 +24,7 @@ from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes, Condition, Versioning
 from storage.proxy.settings import EngineSettings
 from storage.proxy.store import Store
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {"color": "red"}, {"content-encoding": "identity"})
 POLICIES = ("three=3,default", "coded=ec:4+2", "two=2", "one=1")

@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager
 from typing import Any, cast
 
 import trio
-from memory_store import BytesBody, MemoryStore, build_ring, memory_store
 
 from storage.model.container import ContainerRecord
 from storage.model.mutation import Mutation, Outcome
@@ -22,6 +21,7 @@ from storage.proxy.store import Store
 from storage.replica.interface import Replica
 from storage.replica.local import LocalReplica
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError, DiskClient
+from tests.storage.memory_store import BytesBody, MemoryStore, build_ring, memory_store
 
 ACCOUNT = "AUTH_q"
 DEADLINE_S = 60.0

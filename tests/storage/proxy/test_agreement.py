@@ -8,8 +8,6 @@ from contextlib import suppress
 
 import pytest
 import trio
-from distant_cluster import DistantCluster, race, run
-from memory_store import BytesBody
 
 from atoll.world.simulated import SimulatedClock
 from storage.model.container import ContainerRecord
@@ -25,6 +23,8 @@ from storage.model.object import ObjectRecord
 from storage.model.version_rows import VersionQuery, version_row_name, versions_id
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.store import Store
+from tests.storage.memory_store import BytesBody
+from tests.storage.proxy.distant_cluster import DistantCluster, race, run
 
 pytestmark = pytest.mark.slow
 PLAIN = Attributes("text/plain", {}, {})

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from storage.model.errors import UnavailableError
 from storage.model.listing import Query
@@ -15,6 +14,7 @@ from storage.model.policies import Reads, parse_policy
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes
 from storage.proxy.registers.reachable import for_reader
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 BIG = bytes(range(256)) * 500

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 import trio
-from memory_store import BytesBody, memory_store
 
 from storage.model.mutation import Mutation, Outcome, PutObject
 from storage.proxy.engine import Attributes
+from tests.storage.memory_store import BytesBody, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 OLD = bytes(range(256)) * 1200

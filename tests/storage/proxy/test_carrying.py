@@ -7,8 +7,6 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from memory_store import BytesBody
-from moving_env import PLAIN, Moving, moving
 
 from storage.model.container import ContainerRecord, Move, Stage
 from storage.model.errors import ObjectMissingError
@@ -17,6 +15,8 @@ from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.replica import reads
 from storage.simulation.seeded import run_seeded
+from tests.storage.memory_store import BytesBody
+from tests.storage.proxy.moving_env import PLAIN, Moving, moving
 
 PROPERTY = settings(max_examples=25, deadline=None, derandomize=True)
 STEPS = st.lists(

@@ -2,14 +2,7 @@
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
-
 import pytest
-
-sys.path.append(str(Path(__file__).parents[1]))  # where memory_store lies
-
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from atoll.world import Clock
 from atoll.world.simulated import SimulatedClock
@@ -22,6 +15,7 @@ from storage.proxy.engine import Attributes
 from storage.proxy.settings import EngineSettings
 from storage.proxy.store import Store
 from storage.replica import reads
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 HOUR_NS = 3600 * 10**9
 

@@ -3,7 +3,6 @@
 from typing import cast
 
 import pytest
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from atoll.world.simulated import SimulatedClock
 from storage.model.container import ContainerRecord
@@ -13,6 +12,7 @@ from storage.model.lock import COMPLIANCE, MODE, UNTIL
 from storage.model.timestamp import HybridClock, milliseconds
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Versioning
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 DAY_MS = 86_400_000

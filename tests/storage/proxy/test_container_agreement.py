@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 import trio
-from distant_cluster import DistantCluster, race, run
-from memory_store import BytesBody
 
 from storage.model.container import VERSIONING, ContainerRecord
 from storage.model.errors import (
@@ -20,6 +18,8 @@ from storage.model.mutation import Promise
 from storage.model.object import NULL_VERSION
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.store import Store
+from tests.storage.memory_store import BytesBody
+from tests.storage.proxy.distant_cluster import DistantCluster, race, run
 
 pytestmark = pytest.mark.slow
 PLAIN = Attributes("text/plain", {}, {})

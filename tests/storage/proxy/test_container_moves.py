@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from memory_store import BytesBody
-from moving_env import ACCOUNT, BIG, CONTAINER, PLAIN, moving
 
 from storage.fleet.move_orders import Order, find_order, give_order
 from storage.model.container import Stage
@@ -21,6 +19,8 @@ from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.multipart.completion import CompletedPart
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
+from tests.storage.memory_store import BytesBody
+from tests.storage.proxy.moving_env import ACCOUNT, BIG, CONTAINER, PLAIN, moving
 
 KEPT = (
     "write_id",

@@ -3,12 +3,12 @@
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from storage.model.container import ContainerRecord
 from storage.model.errors import UnavailableError
 from storage.model.listing import Query
 from storage.proxy.engine import Attributes
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 Question = Callable[[MemoryStore, ContainerRecord], Awaitable[object]]

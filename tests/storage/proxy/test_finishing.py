@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 import pytest
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from storage.model.container import ContainerRecord
 from storage.model.errors import UnavailableError
@@ -17,6 +16,7 @@ from storage.model.timestamp import ZERO
 from storage.proxy.engine import Attributes
 from storage.replica import reads
 from storage.writer.client import CommitUnknownError
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 OLD = bytes(range(256)) * 1200  # in a file, as the new one

@@ -8,8 +8,6 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 import pytest
-from memory_store import BytesBody
-from moving_env import ACCOUNT, CONTAINER, PLAIN, Moving, moving
 
 from atoll.world.simulated import SimulatedClock
 from storage.model.container import ContainerRecord, Move, Stage
@@ -21,6 +19,8 @@ from storage.proxy.engine import Versioning
 from storage.proxy.settings import EngineSettings
 from storage.proxy.store import Store
 from storage.replica import reads
+from tests.storage.memory_store import BytesBody
+from tests.storage.proxy.moving_env import ACCOUNT, CONTAINER, PLAIN, Moving, moving
 
 
 class Caught(NamedTuple):

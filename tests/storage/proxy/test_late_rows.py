@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import trio
 import trio.testing
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from storage.model.container import ContainerRecord
 from storage.model.mutation import PutRow
@@ -12,6 +11,7 @@ from storage.proxy.engine import Attributes
 from storage.proxy.registers.late_rows import WAITING_ROWS_MAX, LateRows
 from storage.proxy.registers.rows import NameRows
 from storage.replica import reads
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 NAMES = [f"o{number}" for number in range(24)]

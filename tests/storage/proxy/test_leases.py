@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 import trio
-from distant_cluster import DistantCluster, run
-from memory_store import BytesBody
 
 from storage.model.container import ContainerRecord
 from storage.model.errors import UnavailableError
 from storage.proxy.agreement.leases import LEASE_S, LEASES_MAX, Leases
 from storage.proxy.engine import Attributes
 from storage.simulation.seeded import run_seeded
+from tests.storage.memory_store import BytesBody
+from tests.storage.proxy.distant_cluster import DistantCluster, run
 
 PLAIN = Attributes("text/plain", {}, {})
 

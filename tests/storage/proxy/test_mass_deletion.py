@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from memory_store import BytesBody, memory_store
 
 from storage.model.errors import LockedError, ObjectMissingError, StoreError
 from storage.model.listing import Query
 from storage.model.lock import HOLD
 from storage.proxy.engine import Attributes, Deletion
 from storage.proxy.objects.mass_deletion import SENT_TOGETHER
+from tests.storage.memory_store import BytesBody, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 HELD = Attributes("text/plain", {}, {HOLD: "ON"})

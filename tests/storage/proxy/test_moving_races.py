@@ -6,9 +6,6 @@ from collections import Counter
 
 import pytest
 import trio
-from distant_cluster import DistantCluster, run
-from memory_store import BytesBody
-from moving_env import POLICIES, spend_nothing
 
 from storage.fleet.container_mover import ContainerMover, Tell
 from storage.fleet.move_orders import Order, find_order, give_order
@@ -18,6 +15,9 @@ from storage.model.listing import Query
 from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes
 from storage.proxy.store import Store
+from tests.storage.memory_store import BytesBody
+from tests.storage.proxy.distant_cluster import DistantCluster, run
+from tests.storage.proxy.moving_env import POLICIES, spend_nothing
 
 PLAIN = Attributes("text/plain", {}, {})
 NAMES, WRITERS, KILLS = 4, 3, 3

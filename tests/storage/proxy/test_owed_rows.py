@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 import trio
 import trio.testing
-from memory_store import BytesBody, MemoryStore, memory_store
 
 from atoll.world.simulated import SimulatedClock
 from storage.model.due import ROW_PATIENCE_S, DueKind, read_due
@@ -14,6 +13,7 @@ from storage.proxy.engine import Attributes
 from storage.proxy.registers.owed_rows import CLEAR_INTERVAL_S
 from storage.proxy.registers.writes import Writes
 from storage.reaper.due import settle_due
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 NAMES = [f"o{number}" for number in range(16)]

@@ -7,16 +7,6 @@ import trio
 import trio.testing
 from hypothesis import given
 from hypothesis import strategies as st
-from memory_store import BytesBody
-from quota_cluster import (
-    ACCOUNT,
-    DEADLINE_S,
-    PLAIN,
-    Process,
-    QuotaCluster,
-    put,
-    quota_cluster,
-)
 
 from storage.model.errors import (
     ContainerMissingError,
@@ -28,6 +18,16 @@ from storage.model.errors import (
 )
 from storage.model.listing import Query
 from storage.model.quotas import NOTHING, UNLIMITED, Amount, Scope, container_limit, grant
+from tests.storage.memory_store import BytesBody
+from tests.storage.proxy.quota_cluster import (
+    ACCOUNT,
+    DEADLINE_S,
+    PLAIN,
+    Process,
+    QuotaCluster,
+    put,
+    quota_cluster,
+)
 
 Autojump = trio.testing.MockClock
 OF_C = Scope(ACCOUNT, "c")

@@ -1,13 +1,7 @@
 """Containers are reported to their accounts once they rest, or when somebody reads."""
 
-import sys
-from pathlib import Path
-
-sys.path.append(str(Path(__file__).parents[1]))  # where memory_store lies
-
-from memory_store import BytesBody, MemoryStore, memory_store
-
 from storage.proxy.engine import Attributes
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 
 async def put(env: MemoryStore, name: str) -> None:

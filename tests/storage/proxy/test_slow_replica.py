@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 import trio
-from memory_store import BytesBody, MemoryStore, memory_store
 from trio.testing import MockClock
 
 from storage.model.container import ContainerRecord
 from storage.proxy.engine import Attributes
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
 DATA = random.Random(1).randbytes(700_000)

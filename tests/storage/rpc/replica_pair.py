@@ -8,9 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import trio
-from memory_store import MemoryDevice, memory_store
-from rpc_pair import SETTINGS, Pair, identity
-from storage_samples import Samples
 
 from atoll.world import World, real_world
 from storage.model.mutation import ACCEPTED, Mutation
@@ -22,6 +19,9 @@ from storage.rpc.remote_payload import ReadAhead
 from storage.rpc.server import RpcServer
 from storage.rpc.service import Export, ReplicaService
 from storage.rpc.settings import RpcSettings
+from tests.storage.memory_store import MemoryDevice, memory_store
+from tests.storage.rpc.rpc_pair import SETTINGS, Pair, identity
+from tests.storage.storage_samples import Samples
 
 DEVICE_ID = "d0" * 16
 DEADLINE_S = 5.0

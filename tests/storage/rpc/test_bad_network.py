@@ -8,9 +8,6 @@ from typing import Any
 import pytest
 import trio
 import trio.testing
-from replica_pair import replica_pair
-from rpc_pair import SETTINGS, pair
-from storage_samples import Samples
 
 from atoll.world import Stream
 from atoll.world.simulated import MemoryNetwork, simulated_world
@@ -20,6 +17,9 @@ from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.rpc.errors import RpcError
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
+from tests.storage.rpc.replica_pair import replica_pair
+from tests.storage.rpc.rpc_pair import SETTINGS, pair
+from tests.storage.storage_samples import Samples
 
 DEADLINE_S = 2.0
 CALLS = 300

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 import trio
 import trio.testing
-from rpc_pair import ADDRESS, SETTINGS, handlers, identity, pair, short
 
 from atoll.world import Stream, World
 from atoll.world.simulated import simulated_world
@@ -26,6 +25,7 @@ from storage.rpc.errors import (
 from storage.rpc.message import CALL, PING, RESULT
 from storage.rpc.peer import Peer
 from storage.rpc.session import Session
+from tests.storage.rpc.rpc_pair import ADDRESS, SETTINGS, handlers, identity, pair, short
 
 Clock = trio.testing.MockClock
 Data = bytes | memoryview

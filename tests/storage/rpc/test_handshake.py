@@ -9,7 +9,6 @@ import trio
 import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from rpc_pair import ADDRESS, HELLO, KEY, RINGS, SETTINGS, identity, pair, short
 
 from atoll.world import World
 from atoll.world.simulated import simulated_world
@@ -22,6 +21,7 @@ from storage.rpc.hello import Hello, handshake_key, pack_hello, prove, unpack_he
 from storage.rpc.message import CALL
 from storage.rpc.message import HELLO as HELLO_KIND
 from storage.rpc.wire import Wire
+from tests.storage.rpc.rpc_pair import ADDRESS, HELLO, KEY, RINGS, SETTINGS, identity, pair, short
 
 Clock = trio.testing.MockClock
 Lines = list[dict[str, Any]]

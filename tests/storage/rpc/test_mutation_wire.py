@@ -9,7 +9,6 @@ import msgpack
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_samples import ACCOUNT_HASH, CONTAINER_HASH, CONTAINER_ID, Samples, at
 
 from storage.model import mutation
 from storage.model.account import AccountRecord
@@ -28,6 +27,7 @@ from storage.model.mutation import (
 )
 from storage.model.object import Location, ObjectRecord
 from storage.model.row import Row
+from tests.storage.storage_samples import ACCOUNT_HASH, CONTAINER_HASH, CONTAINER_ID, Samples, at
 
 PROPERTY = settings(max_examples=200, deadline=None, derandomize=True)
 TEXT = st.text(max_size=8)

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 import trio
 import trustme
-from rpc_pair import identity, pair, short
 
 from atoll.node_tls import client_tls, server_tls
 from atoll.world import real_world
@@ -17,6 +16,7 @@ from atoll.world.simulated import simulated_world
 from storage.rpc.errors import NotSentError
 from storage.rpc.handshake import ANOTHER_KEY
 from storage.rpc.hello import handshake_key
+from tests.storage.rpc.rpc_pair import identity, pair, short
 
 Files = tuple[Path, Path, Path]
 

@@ -8,9 +8,6 @@ from typing import Any
 import pytest
 import trio
 import trio.testing
-from replica_pair import DEADLINE_S, DEVICE_ID, Seen, replica_pair, sockets
-from rpc_pair import identity, short
-from storage_samples import Samples, at
 
 from atoll.world import DiskError
 from atoll.world.simulated import MemoryDisk
@@ -28,6 +25,9 @@ from storage.rpc.remote_payload import AHEAD_SIZE_BYTES_MAX, PIECE_SIZE_BYTES, R
 from storage.rpc.remote_upload import WINDOW_PIECES
 from storage.rpc.service import Export, ReplicaService
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
+from tests.storage.rpc.replica_pair import DEADLINE_S, DEVICE_ID, Seen, replica_pair, sockets
+from tests.storage.rpc.rpc_pair import identity, short
+from tests.storage.storage_samples import Samples, at
 
 Clock = trio.testing.MockClock
 PREFIX = object_prefix(0, Samples.name_hash("o"))

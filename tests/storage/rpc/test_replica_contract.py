@@ -10,8 +10,6 @@ import pytest
 import trio
 import trio.testing
 from blake3 import blake3
-from replica_pair import DEADLINE_S, Seen, replica_pair, sockets
-from storage_samples import ACCOUNT_HASH, ACCOUNT_ID, CONTAINER_HASH, CONTAINER_ID, Samples, at
 
 from atoll.world import DiskError, DiskFullError
 from atoll.world.simulated import MemoryDisk
@@ -31,6 +29,15 @@ from storage.object.stretch import Agreed
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.writer.client import DeviceUnavailableError
+from tests.storage.rpc.replica_pair import DEADLINE_S, Seen, replica_pair, sockets
+from tests.storage.storage_samples import (
+    ACCOUNT_HASH,
+    ACCOUNT_ID,
+    CONTAINER_HASH,
+    CONTAINER_ID,
+    Samples,
+    at,
+)
 
 KINDS = ["local", "remote", "remote, over a socket"]
 ALL_RANGES = b"\xff" * RANGES_SIZE_BYTES

@@ -6,9 +6,9 @@ import json
 from typing import Any
 
 import pytest
-from s3_harness import S3, ApiError, Client
 
 from storage.s3.access.owner import canonical_id
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 BUCKET = "photos"
 TESTER_ID, OTHER_ID = canonical_id("AUTH_test"), canonical_id("AUTH_other")

@@ -1,16 +1,10 @@
 """Fixtures of the S3 API's tests."""
 
-import sys
 from collections.abc import AsyncIterator
-from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1]))  # where memory_store lies
-sys.path.append(str(Path(__file__).parent))  # where s3_harness lies
-sys.path.append(str(Path(__file__).parents[1] / "http"))  # where http_harness lies
-
-from s3_harness import S3, Client, s3_api
+from tests.storage.s3.s3_harness import S3, Client, s3_api
 
 
 @pytest.fixture

@@ -19,13 +19,11 @@ from unittest.mock import patch
 from urllib.parse import quote, unquote, urlencode
 
 import trio
-import typed_answers
 from botocore import auth, parsers, serialize
 from botocore.awsrequest import AWSRequest, HeadersDict
 from botocore.credentials import Credentials
 from botocore.loaders import Loader
 from botocore.model import ServiceModel
-from memory_store import MemoryStore, memory_store
 from trio.testing import wait_all_tasks_blocked
 
 from storage.auth.keys import AccessKey
@@ -40,6 +38,8 @@ from storage.s3.iam.principals import Principals
 from storage.s3.iam.store import DirectoryStore
 from storage.s3.settings import S3Settings
 from storage.s3.xml import Element, parse
+from tests.storage.memory_store import MemoryStore, memory_store
+from tests.storage.s3 import typed_answers
 
 md5 = partial(any_md5, usedforsecurity=False)
 

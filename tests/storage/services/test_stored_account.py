@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 import trio
-from memory_store import memory_store
 
 from atoll.config import Config
 from atoll.failures import InvalidError, NotFoundError, TooLargeError, UnavailableError
@@ -16,6 +15,7 @@ from storage.proxy.engine import Engine
 from storage.proxy.settings import EngineSettings
 from storage.services.account import StoredAccount
 from storage.services.opening import open_store
+from tests.storage.memory_store import memory_store
 
 SIZE_BYTES_MAX = 4 * 2**20
 IMAGE = bytes(range(256)) * 4096 * 3  # several blocks, in a file

@@ -1,14 +1,10 @@
 """Fixtures of the Swift API's tests."""
 
-import sys
 from collections.abc import AsyncIterator
-from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1]))  # where memory_store lies
-
-from swift_harness import Client, Swift, swift_api
+from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 
 @pytest.fixture

@@ -10,7 +10,6 @@ from typing import Any
 from urllib.parse import quote
 
 import trio
-from memory_store import MemoryStore, memory_store
 from trio.testing import wait_all_tasks_blocked
 
 from storage.auth.static_users import StaticUsers
@@ -21,6 +20,7 @@ from storage.ratelimit.settings import RateLimitSettings
 from storage.swift.app import SwiftApp
 from storage.swift.settings import SwiftSettings
 from storage.swift.sync.realms import Realms
+from tests.storage.memory_store import MemoryStore, memory_store
 
 SECRET = bytes(range(32))
 USERS = {

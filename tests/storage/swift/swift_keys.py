@@ -6,7 +6,7 @@ import hashlib
 import hmac
 from urllib.parse import quote
 
-from swift_harness import Swift
+from tests.storage.swift.swift_harness import Swift
 
 KEY = "mykey"
 OTHER_KEY = "my other key"

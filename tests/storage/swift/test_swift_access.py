@@ -3,13 +3,13 @@
 import json
 
 import pytest
-from swift_harness import Client, Swift, swift_api
 
 from storage.auth.static_users import TOKEN_LIFETIME_S
 from storage.swift.access.authorization import Permission
 from storage.swift.app import Route
 from storage.swift.settings import SwiftSettings
 from storage.swift.target import Level
+from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 USER = {"x-auth-user": "test:tester", "x-auth-key": "testing"}
 

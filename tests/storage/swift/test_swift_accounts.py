@@ -3,13 +3,13 @@
 import re
 
 import pytest
-from swift_harness import Client, Swift, swift_api
 
 from storage.s3.objects.multi_delete import KEYS_MAX as DELETES_MAX
 from storage.s3.objects.parts import PARTS_MAX
 from storage.s3.objects.ranges import PART_NUMBER_MAX
 from storage.s3.parameters import KEYS_MAX
 from storage.swift.settings import SwiftSettings
+from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 
 async def test_account_that_nobody_wrote_to_looks_empty(tester: Client) -> None:

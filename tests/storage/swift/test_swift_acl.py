@@ -5,7 +5,6 @@ import json
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from swift_oracle import acl as oracle
 
 from storage.auth.authenticator import Identity
 from storage.swift.access.acl import (
@@ -22,6 +21,7 @@ from storage.swift.access.authorization import (
     standing_by_role,
 )
 from storage.swift.target import Level, Target
+from tests.storage.swift.swift_oracle import acl as oracle
 
 HOSTS = ("www.example.com", "thief.example.com", "example.com", "other.org", "*", "")
 ITEM = st.one_of(

@@ -10,12 +10,12 @@ import dns.message
 import dns.rrset
 import pytest
 import trio
-from swift_harness import swift_api
 
 from atoll.world.simulated import simulated_world
 from storage.swift.hosts.cname import ABSENCE_S, Alias, CnameLookup, name_servers
 from storage.swift.hosts.domains import STORAGE_HOST
 from storage.swift.settings import SwiftSettings
+from tests.storage.swift.swift_harness import swift_api
 
 SETTINGS = SwiftSettings(storage_domains=("example.com",), cname_lookup_depth=2)
 TARGET = "c.auth-test.example.com"

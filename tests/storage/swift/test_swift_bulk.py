@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 import trio
-from swift_harness import Client, Swift, swift_api
 
 from storage.swift import slow_answer
 from storage.swift.settings import SwiftSettings
+from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 
 def archive(*files: tuple[str, bytes], **pax: str) -> bytes:

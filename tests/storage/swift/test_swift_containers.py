@@ -3,7 +3,8 @@
 from urllib.parse import quote
 
 import pytest
-from swift_harness import Client, Swift, swift_api
+
+from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 
 async def test_life_of_a_container(tester: Client) -> None:

@@ -3,9 +3,9 @@
 import hashlib
 
 import pytest
-from swift_harness import Client, Swift, swift_api
 
 from storage.swift.settings import SwiftSettings
+from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 DATA = bytes(range(256)) * 40
 SMALL = b"hello world"

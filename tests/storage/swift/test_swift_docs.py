@@ -1,16 +1,15 @@
-"""docs/swift.md is true: its table agrees with `/info` and with the tests there are."""
+"""docs/reference/swift.md is true: its table agrees with `/info` and with the tests there are."""
 
 import re
 from pathlib import Path
 from typing import NamedTuple
 
-from swift_harness import Swift, swift_api
-
 from storage.ratelimit.settings import RateLimitSettings
 from storage.swift.settings import SwiftSettings
+from tests.storage.swift.swift_harness import Swift, swift_api
 
 HERE = Path(__file__).parent
-PAGE = (HERE.parents[2] / "docs" / "swift.md").read_text(encoding="utf-8")
+PAGE = (HERE.parents[2] / "docs/reference/swift.md").read_text(encoding="utf-8")
 ALL_SET = SwiftSettings(
     storage_domains=("example.com",),
     cname_lookup_depth=1,

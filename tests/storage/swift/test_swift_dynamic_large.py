@@ -3,7 +3,8 @@
 import hashlib
 
 import pytest
-from swift_harness import Client, Swift
+
+from tests.storage.swift.swift_harness import Client, Swift
 
 SEGMENTS = {"big/1": b"a" * 2000, "big/2": b"b", "big/3": b"", "big/4": b"c" * 10}
 WHOLE = b"".join(SEGMENTS.values())

@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from swift_harness import Answer, Client, Swift
 
 from storage.model.errors import (
     ContainerMissingError,
@@ -21,6 +20,7 @@ from storage.model.errors import (
 from storage.proxy.store import Store
 from storage.swift.app import SwiftApp
 from storage.swift.settings import SwiftSettings
+from tests.storage.swift.swift_harness import Answer, Client, Swift
 
 DATA = bytes(range(256)) * 2048
 

@@ -3,8 +3,9 @@
 from collections.abc import Iterable
 
 import pytest
-from swift_harness import Answer, Client, Swift
-from swift_keys import KEY, OTHER_KEY, now_s, sign_form
+
+from tests.storage.swift.swift_harness import Answer, Client, Swift
+from tests.storage.swift.swift_keys import KEY, OTHER_KEY, now_s, sign_form
 
 BOUNDARY = "----WebKitFormBoundary7MA4"
 PATH = "/v1/AUTH_test/c/up/"

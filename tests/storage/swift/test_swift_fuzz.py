@@ -6,7 +6,8 @@ import pytest
 import trio
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
-from swift_harness import Client, swift_api
+
+from tests.storage.swift.swift_harness import Client, swift_api
 
 BYTES = st.binary(max_size=12).map(lambda raw: raw.translate(None, b"\r\n\0").strip())
 TOKEN = st.sampled_from(

@@ -6,7 +6,6 @@ import xml.etree.ElementTree as ElementTree
 import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
-from swift_oracle import Timestamp, listing_formats, swob
 
 from storage.model.listing import Entry, Query
 from storage.model.policies import first_policies
@@ -23,6 +22,7 @@ from storage.swift.listing import (
     write_objects,
 )
 from storage.swift.response import SwiftError
+from tests.storage.swift.swift_oracle import Timestamp, listing_formats, swob
 
 ACCOUNT = "AUTH_test"
 OFFERED = ["text/plain", "application/json", "application/xml", "text/xml"]

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from swift_harness import Answer, Client, Swift
 
 from storage.model.lock import HOLD, MODE, UNTIL
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Attributes
 from storage.reaper.due import settle_due
+from tests.storage.swift.swift_harness import Answer, Client, Swift
 
 DAY_S = 86_400
 

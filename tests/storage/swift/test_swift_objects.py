@@ -4,7 +4,8 @@ import hashlib
 from email.parser import BytesParser
 
 import pytest
-from swift_harness import Client, Swift
+
+from tests.storage.swift.swift_harness import Client, Swift
 
 DATA = bytes(range(256)) * 40  # more than is kept in the index
 SMALL = b"hello world"

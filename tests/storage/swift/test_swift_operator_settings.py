@@ -3,11 +3,11 @@
 from typing import Any
 
 import pytest
-from swift_harness import Swift, swift_api
 
 from storage.swift.hosts.domains import Domains
 from storage.swift.response import SwiftError
 from storage.swift.settings import SwiftSettings
+from tests.storage.swift.swift_harness import Swift, swift_api
 
 DOMAINS = Domains(SwiftSettings(storage_domains=("example.com", ".foo.bar")))
 

@@ -3,8 +3,6 @@
 from pathlib import Path
 
 import pytest
-from memory_store import build_ring
-from swift_harness import Answer, Client, Swift
 
 from atoll.metrics import Metric
 from atoll.world import real_world
@@ -17,6 +15,8 @@ from storage.placement.rings_file import RingsFile
 from storage.swift.operator.local_view import LocalView
 from storage.swift.operator.view import Endpoint, OperatorView
 from storage.swift.settings import SwiftSettings
+from tests.storage.memory_store import build_ring
+from tests.storage.swift.swift_harness import Answer, Client, Swift
 
 
 class SmallView:

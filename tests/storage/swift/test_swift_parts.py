@@ -3,7 +3,6 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from swift_oracle import Timestamp, constraints, split_path, swob
 
 from storage.model.errors import (
     BodyIncompleteError,
@@ -31,6 +30,7 @@ from storage.swift.metadata import OBJECT_PREFIX, MetadataRules, object_header_n
 from storage.swift.response import PAGES, STATUS_OF_STORE_ERROR, SwiftError, of_store_error
 from storage.swift.settings import SwiftSettings
 from storage.swift.target import Level, parse_account_name, parse_object_path, parse_target
+from tests.storage.swift.swift_oracle import Timestamp, constraints, split_path, swob
 
 RULES = MetadataRules(SwiftSettings())
 

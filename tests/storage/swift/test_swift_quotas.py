@@ -1,7 +1,8 @@
 """Quotas: who sets them, how they are shown, and what a client is told who would pass one."""
 
 import pytest
-from swift_harness import Client, Swift
+
+from tests.storage.swift.swift_harness import Client, Swift
 
 OLD = "x_account_meta_quota_bytes"
 

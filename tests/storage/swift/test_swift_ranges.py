@@ -3,9 +3,9 @@
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
-from swift_oracle import swob
 
 from storage.swift.ranges import Multipart, content_range, select
+from tests.storage.swift.swift_oracle import swob
 
 SPEC = st.one_of(
     st.tuples(st.integers(0, 30), st.integers(0, 30)).map("{0[0]}-{0[1]}".format),

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 
 import pytest
 import trio
-from swift_harness import Swift, swift_api
 
 from storage.ratelimit.settings import RateLimitSettings
+from tests.storage.swift.swift_harness import Swift, swift_api
 
 POINTS: Mapping[str, float] = {"1": 2.0}
 BY_OBJECTS = RateLimitSettings(enabled=True, container_per_s=dict(POINTS), wait_s_max=60)

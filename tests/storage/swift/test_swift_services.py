@@ -1,12 +1,12 @@
 """Accounts that need a user's token and a service's."""
 
 import pytest
-from swift_harness import Client, Swift, swift_api
 
 from storage.auth.authenticator import Identity
 from storage.auth.users_file import User
 from storage.swift.access.services import Services
 from storage.swift.settings import SwiftSettings
+from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 IMAGES = User("images:agent", "imaging", "AUTH_images", frozenset(), frozenset(["service"]))
 SETTINGS = SwiftSettings(service_prefix="SERVICE")

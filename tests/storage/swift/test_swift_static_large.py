@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 import pytest
-from swift_harness import Answer, Client, Swift
+
+from tests.storage.swift.swift_harness import Answer, Client, Swift
 
 SEGMENTS = {"a": b"a" * 1000, "b": b"b" * 500, "c": b"c"}
 WHOLE = b"".join(SEGMENTS.values())

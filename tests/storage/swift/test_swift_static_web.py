@@ -1,10 +1,10 @@
 """Containers as web sites; the oracle is Swift's own middleware, read line by line."""
 
 import pytest
-from swift_harness import Client, Swift
-from swift_keys import KEY, now_s, sign_url
 
 from storage.swift.web.listing import human_readable
+from tests.storage.swift.swift_harness import Client, Swift
+from tests.storage.swift.swift_keys import KEY, now_s, sign_url
 
 ROOT = "/v1/AUTH_test/site"
 OBJECTS = {

@@ -4,8 +4,9 @@ import hashlib
 import json
 
 import pytest
-from swift_harness import Answer, Client, Swift
-from swift_keys import KEY, now_s, sign_url
+
+from tests.storage.swift.swift_harness import Answer, Client, Swift
+from tests.storage.swift.swift_keys import KEY, now_s, sign_url
 
 BODY = b"what a link leads to"
 EMPTY_MD5 = hashlib.md5(b"", usedforsecurity=False).hexdigest()

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 import trio
-from swift_harness import Client, Swift, swift_api
-from swift_oracle import ContainerSyncRealms
 
 from atoll.world import Stream
 from storage.s3.events.delivery import Delivery
 from storage.swift.sync.existing import send_existing
 from storage.swift.sync.realms import Realms, RealmsFileError, sign
 from storage.swift.sync.sending import Synchronizer
+from tests.storage.swift.swift_harness import Client, Swift, swift_api
+from tests.storage.swift.swift_oracle import ContainerSyncRealms
 
 REALMS = """
 [realm1]

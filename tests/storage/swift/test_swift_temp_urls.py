@@ -6,8 +6,9 @@ from base64 import b64encode, urlsafe_b64encode
 from urllib.parse import quote
 
 import pytest
-from swift_harness import Client, Swift
-from swift_keys import KEY, OTHER_KEY, now_s, sign_url
+
+from tests.storage.swift.swift_harness import Client, Swift
+from tests.storage.swift.swift_keys import KEY, OTHER_KEY, now_s, sign_url
 
 BODY = b"0123456789"
 

@@ -1,12 +1,12 @@
 """Writes through this door into a container that the other door keeps versions of."""
 
 import pytest
-from swift_harness import Client, Swift
 
 from storage.model.lock import MODE, UNTIL
 from storage.model.row import MODIFIED
 from storage.model.version_rows import VersionQuery, version_row
 from storage.reaper.due import settle_due
+from tests.storage.swift.swift_harness import Client, Swift
 
 
 async def marks(swift: Swift, **values: str) -> None:

@@ -6,9 +6,9 @@ from urllib.parse import quote
 
 import pytest
 import trio
-from swift_harness import Client, Swift
 
 from storage.swift.versions.location import FLAGS, VERSIONS
+from tests.storage.swift.swift_harness import Client, Swift
 
 MARKER = "application/x-deleted;swift_versions_deleted=1"
 STACK, HISTORY = "x_versions_location", "x_history_location"

@@ -4,11 +4,11 @@ import io
 import tarfile
 
 import pytest
-from swift_harness import Client, Swift
 
 from storage.auth.authenticator import Identity
 from storage.model.container import ContainerRecord
 from storage.swift.response import SwiftError
+from tests.storage.swift.swift_harness import Client, Swift
 
 
 class SecretsVeto:

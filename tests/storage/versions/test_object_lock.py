@@ -7,9 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from memory_store import BytesBody, memory_store
 from trio.testing import MockClock
-from version_model import Compared
 
 from storage.model.errors import LockedError
 from storage.model.lock import COMPLIANCE, GOVERNANCE, HOLD, MODE, UNTIL, forbids, protects
@@ -18,6 +16,8 @@ from storage.model.object import LINEAGE, NULL_VERSION, ObjectRecord, buried, to
 from storage.proxy.engine import Attributes, Versioning
 from storage.reaper.due import settle_due
 from storage.replica import reads
+from tests.storage.memory_store import BytesBody, memory_store
+from tests.storage.versions.version_model import Compared
 
 YEAR_S = 365 * 86400
 KINDS = ("governance", "compliance", "hold")

@@ -6,9 +6,7 @@ from dataclasses import dataclass, field
 from typing import cast
 
 import pytest
-from memory_store import MemoryDevice, memory_store
 from trio.testing import MockClock
-from version_model import Compared
 
 from storage.auditor.auditor import Auditor, AuditReport
 from storage.device.folder import DeviceFolder
@@ -19,6 +17,8 @@ from storage.model.seal import pack
 from storage.model.version_rows import versions_id
 from storage.model.versions import SUMMARY, directory_key, encode_summary
 from storage.proxy.engine import Versioning
+from tests.storage.memory_store import MemoryDevice, memory_store
+from tests.storage.versions.version_model import Compared
 
 
 @dataclass

@@ -6,14 +6,14 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 
 import pytest
-from memory_store import memory_store
-from version_model import Compared
 
 from storage.device.memory_index import MemorySnapshot
 from storage.model.mutation import Authority, Mutation, PutObject
 from storage.model.object import ObjectRecord, buried
 from storage.model.timestamp import Timestamp
 from storage.proxy.engine import Versioning
+from tests.storage.memory_store import memory_store
+from tests.storage.versions.version_model import Compared
 
 LOOKS = ("get", "seek", "seek_before", "scan", "scan_back")
 

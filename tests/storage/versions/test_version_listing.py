@@ -7,7 +7,6 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_samples import CONTAINER_ID, at
 
 from storage.model.listing import Source
 from storage.model.object import NULL_VERSION, RECORD_VERSION, ObjectRecord, State
@@ -22,6 +21,7 @@ from storage.model.version_rows import (
     version_row_name,
     versions_id,
 )
+from tests.storage.storage_samples import CONTAINER_ID, at
 
 PARTS = st.sampled_from(("a", "b", "/", "é", "ab/", "\uffff"))
 NAMES = st.lists(PARTS, min_size=1, max_size=4).map("".join)

@@ -6,11 +6,11 @@ import pytest
 import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from memory_store import memory_store
 from trio.testing import MockClock
-from version_model import Compared
 
 from storage.proxy.engine import Versioning
+from tests.storage.memory_store import memory_store
+from tests.storage.versions.version_model import Compared
 
 NAMES = ("a", "a/b", "n" * 600)
 SHAPES = [(1, 1), (3, 3), (4, 2)]

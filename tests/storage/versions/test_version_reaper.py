@@ -1,11 +1,10 @@
 """What a deleted account leaves: all versions go, but not those that a lock holds."""
 
-from memory_store import memory_store
-from version_model import Compared
-
 from storage.model.lock import HOLD
 from storage.proxy.engine import Attributes, Versioning
 from storage.reaper.reaper import reap
+from tests.storage.memory_store import memory_store
+from tests.storage.versions.version_model import Compared
 
 HELD = Attributes("text/plain", {}, {HOLD: "ON"})
 FREE = Attributes("text/plain", {}, {HOLD: "OFF"})

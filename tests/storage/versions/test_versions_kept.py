@@ -8,8 +8,6 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_samples import CONTAINER_ID, Samples, at
-from version_model import check_device
 
 from atoll.world.simulated import MemoryDisk
 from storage.device.memory_index import MemoryIndex
@@ -35,6 +33,8 @@ from storage.model.versions import (
     read_standing,
 )
 from storage.writer.writer import Writer
+from tests.storage.storage_samples import CONTAINER_ID, Samples, at
+from tests.storage.versions.version_model import check_device
 
 HASH = Samples.name_hash("o")
 PREFIX = object_prefix(0, HASH)

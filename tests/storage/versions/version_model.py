@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from itertools import groupby
 
-from memory_store import BytesBody, MemoryStore
-
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, VersionMissingError
 from storage.model.index import Snapshot, walk
@@ -26,6 +24,7 @@ from storage.model.sums import read_sum
 from storage.model.version_rows import VersionQuery, versions_id
 from storage.model.versions import decode_entry, find_fault
 from storage.proxy.engine import Attributes, Versioning
+from tests.storage.memory_store import BytesBody, MemoryStore
 
 
 @dataclass

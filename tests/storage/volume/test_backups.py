@@ -8,9 +8,7 @@ from dataclasses import replace
 
 import pytest
 import trio
-from memory_store import memory_store
 from trio.testing import MockClock
-from volume_rig import SIZE_BYTES, A, B, C, Node, nodes
 
 import storage.volume.backups
 from atoll.errors import OperatorError
@@ -26,6 +24,8 @@ from storage.volume.hosting.scratch import drop_scratch
 from storage.volume.nbd.client import ExportClient, ExportError, open_export
 from storage.volume.nbd.server import serve
 from storage.volume.volumes import LEAF_BYTES
+from tests.storage.memory_store import memory_store
+from tests.storage.volume.volume_rig import SIZE_BYTES, A, B, C, Node, nodes
 
 CHUNK_BYTES = 8 * 4096
 

@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
-from volume_rig import block, nodes
 
 from atoll.world import real_world
 from atoll.world.real import SocketStream
@@ -21,6 +20,7 @@ from storage.volume.nbd.wire import REQUEST, REQUEST_MAGIC, Command, Flag, simpl
 from storage.volume.segments import disk_work, line, replication
 from storage.volume.segments.files import SegmentFiles
 from storage.volume.segments.layout import Layout
+from tests.storage.volume.volume_rig import block, nodes
 
 pytestmark = pytest.mark.slow
 WORLD = real_world()

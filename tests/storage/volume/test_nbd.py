@@ -8,12 +8,12 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
-from volume_rig import SIZE_BYTES, A, Node, block, nodes
 
 from atoll.world import Stream
 from native.volume import BLOCK_BYTES
 from storage.volume.nbd.server import serve
 from storage.volume.nbd.wire import Answer, Command, Errno, Flag, Option
+from tests.storage.volume.volume_rig import SIZE_BYTES, A, Node, block, nodes
 
 OPTION_MAGIC = 0x49484156454F5054
 WHOLE = struct.pack(">I", 0)

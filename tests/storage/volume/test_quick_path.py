@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 import trio
-from volume_rig import A, Node, block, nodes
 
 from atoll.world import real_world
 from native.volume import BLOCK_BYTES
@@ -22,6 +21,7 @@ from storage.volume.nbd.quick import QuickPath
 from storage.volume.nbd.server import serve
 from storage.volume.segments import disk_work
 from storage.volume.segments.layout import Layout
+from tests.storage.volume.volume_rig import A, Node, block, nodes
 
 LAYOUT = Layout(blocks=64, log_segments=8)
 SIZE_BYTES = 300 * BLOCK_BYTES

@@ -9,9 +9,7 @@ from itertools import permutations
 import numpy as np
 import pytest
 import trio
-from memory_store import memory_store
 from trio.testing import MockClock
-from volume_rig import SIZE_BYTES, B, C, Node, block, nodes
 
 from native.volume import BLOCK_BYTES, Place
 from storage.proxy.engine import Engine
@@ -20,6 +18,8 @@ from storage.volume import loans
 from storage.volume.errors import DamagedError, MissingError, VolumeError
 from storage.volume.model import Origin, Usage
 from storage.volume.segments.base import ROOT, leaf_place, upper_page
+from tests.storage.memory_store import memory_store
+from tests.storage.volume.volume_rig import SIZE_BYTES, B, C, Node, block, nodes
 
 MIB = 2**20
 ORIGIN = Origin("image", "data", "raw")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import numpy as np
 import pytest
 from trio.testing import MockClock
-from volume_rig import A, nodes
 
 from atoll.world.simulated import simulated_world
 from storage.simulation.volumes.machine import ModelMemory
@@ -14,6 +13,7 @@ from storage.volume.cluster import Site
 from storage.volume.errors import DamagedError
 from storage.volume.front.watermark import Watermark, read_watermark
 from storage.volume.segments.layout import ClosedHead, FileName
+from tests.storage.volume.volume_rig import A, nodes
 
 REGISTER = (
     b'ATOLLVOL\x01{"key":"default/a","id":"1","family":"2","size_bytes":4096,"made_s":3,'

@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 import trio
 from trio.testing import MockClock
-from volume_rig import A, Node, block, nodes
 
 from native.volume import BLOCK_BYTES
 from storage.simulation.volumes.machine import LAYOUT
 from storage.volume.errors import DamagedError, EndedError
 from storage.volume.hosting.memory import TmpfsMemory
+from tests.storage.volume.volume_rig import A, Node, block, nodes
 
 
 async def remount(node: Node, *, cuts_power: bool = False) -> None:

@@ -10,7 +10,6 @@ from itertools import count
 import pytest
 import trio
 from trio.testing import MockClock
-from volume_rig import SIZE_BYTES, A, B, Node, block, nodes
 
 from native.volume import BLOCK_BYTES
 from storage.simulation.volumes.machine import LAYOUT
@@ -24,9 +23,10 @@ from storage.volume.errors import (
     UnreachableError,
 )
 from storage.volume.front.recovery import Recovery
+from storage.volume.maintenance import ABANDONED_S, AUDIT_S
 from storage.volume.model import Mode, Usage
 from storage.volume.segments.audit import Audit
-from storage.volume.upkeep import ABANDONED_S, AUDIT_S
+from tests.storage.volume.volume_rig import SIZE_BYTES, A, B, Node, block, nodes
 
 
 async def test_a_paused_host_that_wakes_up_writes_nothing(autojump_clock: MockClock) -> None:

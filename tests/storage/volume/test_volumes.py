@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 import trio
 from trio.testing import MockClock
-from volume_rig import BLOCKS, SIZE_BYTES, A, B, C, block, nodes
 
 from atoll.world import DiskError
 from native.volume import BLOCK_BYTES
@@ -32,6 +31,7 @@ from storage.volume.segments import ordering
 from storage.volume.segments.copies import capacity_bytes
 from storage.volume.segments.reading import Reader
 from storage.volume.volumes import SIZE_BYTES_MAX
+from tests.storage.volume.volume_rig import BLOCKS, SIZE_BYTES, A, B, C, block, nodes
 
 
 async def test_snapshots_clones_and_reverts_are_what_they_were(autojump_clock: MockClock) -> None:

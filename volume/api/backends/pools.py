@@ -4,22 +4,23 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 
+from atoll.json_types import Json
 from atoll.times import format_time_ms
-from atoll.web import Call, Json
+from atoll.web import Call, ResponseBody
 from volume import model
 from volume.api.backends.services import BINARY
 from volume.api.calls import flag, operation, transaction
-from volume.scheduler import BACKEND_NAME, mismatch, pool_name
 from volume.service import backends, types
-from volume.service.work import Ref, Work
+from volume.service.scheduler import BACKEND_NAME, mismatch, pool_name
+from volume.service.transaction import Transaction
 
 _HELD = ("volume_count", "total_volume_gb", "snapshot_count", "total_snapshot_gb")
 
 
 @transaction
-def list_zones(work: Work, _call: Call[None]) -> Json:
+def list_zones(tx: Transaction, _call: Call[None]) -> ResponseBody:
     """List availability zones."""
-    known = backends.known(work).values()
+    known = backends.known(tx).values()
     living = {one.zone for one in known if one.is_up and one.is_enabled}
     zones = sorted({one.zone for one in known})
     shown = [{"zoneName": zone, "zoneState": {"available": zone in living}} for zone in zones]
@@ -27,18 +28,20 @@ def list_zones(work: Work, _call: Call[None]) -> Json:
 
 
 @transaction
-def list_pools(work: Work, call: Call[None]) -> Json:
+def list_pools(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List pools by name, capability or `volume_type`; with `detail=true` their room, too."""
-    specs: Ref = {key: value for key, value in call.request.query_params.items() if key != "detail"}
+    specs: Json = {
+        key: value for key, value in call.request.query_params.items() if key != "detail"
+    }
     name = specs.pop("name", None)
     if kind := specs.pop("volume_type", None):
-        specs |= types.named(work, kind)["extra_specs"]
+        specs |= types.named(tx, kind)["extra_specs"]
     shown = {}
-    for one in sorted(backends.measured(work), key=lambda one: one.is_up):
+    for one in sorted(backends.measured(tx), key=lambda one: one.is_up):
         if name in (None, pool_name(one.name)) and not mismatch(one, specs):
-            detail: Ref = {
+            detail: Json = {
                 "capabilities": one.capabilities
-                | {"timestamp": format_time_ms(one.heard_ms, Work.TIME_FORMAT)}
+                | {"timestamp": format_time_ms(one.heard_ms, Transaction.TIME_FORMAT)}
             }
             shown[one.pool] = {"name": pool_name(one.name)} | (
                 detail if flag(call, "detail") else {}
@@ -47,9 +50,9 @@ def list_pools(work: Work, call: Call[None]) -> Json:
 
 
 @transaction
-def get_capabilities(work: Work, call: Call[None]) -> Json:
+def get_capabilities(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show what extra specs can ask of a back end."""
-    backend = backends.get(work, call.path["host"])
+    backend = backends.get(tx, call.path["host"])
     has, same = backend.capabilities, (BACKEND_NAME, "vendor_name", "driver_version")
     return {
         **{name: has[name] for name in (*same, "storage_protocol")},
@@ -66,7 +69,7 @@ def get_capabilities(work: Work, call: Call[None]) -> Json:
 
 
 @transaction
-def list_hosts(work: Work, call: Call[None]) -> Json:
+def list_hosts(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the back ends as hosts."""
     shown = [
         {
@@ -75,21 +78,21 @@ def list_hosts(work: Work, call: Call[None]) -> Json:
             "zone": one.zone,
             "service-status": "available" if one.is_up else "unavailable",
             "service-state": "enabled" if one.is_enabled else "disabled",
-            "last-update": format_time_ms(one.heard_ms, Work.TIME_FORMAT),
+            "last-update": format_time_ms(one.heard_ms, Transaction.TIME_FORMAT),
         }
-        for one in backends.known(work).values()
+        for one in backends.known(tx).values()
         if call.request.query_params.get("zone", one.zone) == one.zone
     ]
     return {"hosts": shown}
 
 
 @transaction
-def get_host(work: Work, call: Call[None]) -> Json:
+def get_host(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show how much a back end holds, in all and for each project."""
-    name = backends.get(work, call.path["host"]).name
+    name = backends.get(tx, call.path["host"]).name
     held: defaultdict[str, Counter[str]] = defaultdict(Counter, {"(total)": Counter()})
     for kind, table in (("volume", model.volumes), ("snapshot", model.snapshots)):
-        for row in work.where(table, host=name):
+        for row in tx.where(table, host=name):
             for owner in ("(total)", row["project_id"]):
                 held[owner].update({f"{kind}_count": 1, f"total_{kind}_gb": row["size_gib"]})
     shown = [

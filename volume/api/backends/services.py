@@ -10,18 +10,19 @@ from pydantic import Field
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.log import LEVELS, log_level
 from atoll.times import format_time_ms
-from atoll.web import Call, Json
+from atoll.web import Call, ResponseBody
 from volume.api.bodies import Closed, Name, Open, OptionalText
 from volume.api.calls import added, caller_of, operation, transaction
 from volume.api.listing import is_detailed
 from volume.errors import MissingError
-from volume.scheduler import Backend
+from volume.facade import Volumes
+from volume.protocol import address_of
 from volume.service import backends
-from volume.service.work import Ref, Work
-from volume.volumes import Volumes
-from volume.wanted import address_of
+from volume.service.scheduler import Backend
+from volume.service.transaction import Transaction
 
 BINARY, API = "cinder-volume", "cinder-api"
 ASK_DEADLINE_S = 20.0
@@ -53,12 +54,12 @@ class Logs(Closed):
     level: OptionalText = None
 
 
-def _state(members: Sequence[Backend]) -> Ref:
+def _state(members: Sequence[Backend]) -> Json:
     return {
         "binary": BINARY,
         "status": "enabled" if any(one.is_enabled for one in members) else "disabled",
         "state": "up" if any(one.is_up for one in members) else "down",
-        "updated_at": format_time_ms(max(one.heard_ms for one in members), Work.TIME_FORMAT),
+        "updated_at": format_time_ms(max(one.heard_ms for one in members), Transaction.TIME_FORMAT),
         "disabled_reason": members[0].disabled_reason or None,
         "frozen": all(one.is_frozen for one in members),
         "replication_status": "disabled",
@@ -66,31 +67,31 @@ def _state(members: Sequence[Backend]) -> Ref:
     }
 
 
-def _members(work: Work, target: Target) -> list[Backend]:
+def _members(tx: Transaction, target: Target) -> list[Backend]:
     """Return the back ends of a name, a machine or a cluster."""
     return [
         one
-        for one in backends.known(work).values()
+        for one in backends.known(tx).values()
         if target.host in (one.name, one.host) or (one.cluster and target.cluster == one.cluster)
         if target.binary in (None, BINARY)
     ]
 
 
-def _switch(work: Work, call: Call[Target]) -> Ref:
+def _switch(tx: Transaction, call: Call[Target]) -> Json:
     """Enable or disable as the path says; return the new state."""
     is_enabled, target = call.request.scope["path"].rstrip("/").endswith("/enable"), call.body
-    if not (members := _members(work, target)):
+    if not (members := _members(tx, target)):
         raise MissingError(
             f"Service {target.binary or BINARY} on", str(target.host or target.cluster)
         )
     reason = "" if is_enabled else target.disabled_reason or ""
     for one in members:
-        backends.change(work, one.name, is_enabled=is_enabled, disabled_reason=reason)
-    return _state(_members(work, target))
+        backends.change(tx, one.name, is_enabled=is_enabled, disabled_reason=reason)
+    return _state(_members(tx, target))
 
 
 @transaction
-def list_services(work: Work, call: Call[None]) -> Json:
+def list_services(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the back ends."""
     asked = call.request.query_params
     shown = [
@@ -101,16 +102,16 @@ def list_services(work: Work, call: Call[None]) -> Json:
             **added(call, 7, cluster=one.cluster or None),
             **added(call, 49, backend_state=one.capabilities["backend_state"]),
         }
-        for one in backends.known(work).values()
+        for one in backends.known(tx).values()
         if asked.get("host", one.name) in (one.name, one.host)
     ]
     return {"services": shown if asked.get("binary", BINARY) == BINARY else []}
 
 
 @transaction
-def switch_service(work: Work, call: Call[Target]) -> Json:
+def switch_service(tx: Transaction, call: Call[Target]) -> ResponseBody:
     """Say whether a back end gets new volumes."""
-    state = _switch(work, call)
+    state = _switch(tx, call)
     is_disabled = state["status"] == "disabled"
     shown = {"host": call.body.host, "service": BINARY, "binary": BINARY, "disabled": is_disabled}
     if state["disabled_reason"] or not is_disabled:
@@ -119,27 +120,27 @@ def switch_service(work: Work, call: Call[Target]) -> Json:
 
 
 @transaction
-def freeze(work: Work, call: Call[Target]) -> Response:
+def freeze(tx: Transaction, call: Call[Target]) -> Response:
     """Say whether volumes and snapshots may be created and deleted on a back end."""
     is_frozen = call.request.scope["path"].rstrip("/").endswith("/freeze")
-    if not (members := [one for one in _members(work, call.body) if one.is_frozen != is_frozen]):
+    if not (members := [one for one in _members(tx, call.body) if one.is_frozen != is_frozen]):
         raise InvalidError(
             f"There is no such service that is {'thawed' if is_frozen else 'frozen'}."
         )
     for one in members:
-        backends.change(work, one.name, is_frozen=is_frozen)
+        backends.change(tx, one.name, is_frozen=is_frozen)
     return Response()
 
 
 @transaction
-def fail_over(_work: Work, _call: Call[Target]) -> None:
+def fail_over(_work: Transaction, _call: Call[Target]) -> None:
     """Refuse, as any back end without replication does."""
     raise InvalidError(
         "Invalid input received: Host replication_status must be enabled to failover."
     )
 
 
-async def _levels(state: Volumes, call: Call[Logs], level: str) -> list[Ref]:
+async def _levels(state: Volumes, call: Call[Logs], level: str) -> list[Json]:
     """Return the levels of the processes that a request names, after setting them."""
     binary, server = (call.body.binary or "").strip("*"), call.body.server
     known, found = await state.read(caller_of(call), backends.known), []
@@ -157,7 +158,7 @@ async def _levels(state: Volumes, call: Call[Logs], level: str) -> list[Ref]:
     ]
 
 
-async def get_log(state: Volumes, call: Call[Logs]) -> Json:
+async def get_log(state: Volumes, call: Call[Logs]) -> ResponseBody:
     """Show log levels."""
     return {"log_levels": await _levels(state, call, "")}
 
@@ -169,8 +170,8 @@ async def set_log(state: Volumes, call: Call[Logs]) -> None:
     await _levels(state, call, level)
 
 
-def _clusters(work: Work) -> Iterator[Ref]:
-    known = backends.known(work).values()
+def _clusters(tx: Transaction) -> Iterator[Json]:
+    known = backends.known(tx).values()
     for name in sorted({one.cluster for one in known} - {""}):
         members = [one for one in known if one.cluster == name]
         state = _state(members)
@@ -184,10 +185,10 @@ def _clusters(work: Work) -> Iterator[Ref]:
 
 
 @transaction
-def list_clusters(work: Work, call: Call[None]) -> Json:
+def list_clusters(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the clusters of back ends that have the same disks."""
     asked, shown = call.request.query_params, []
-    for one in _clusters(work):
+    for one in _clusters(tx):
         has = one | {"is_up": one["state"] == "up", "disabled": one["status"] == "disabled"}
         if unknown := asked.keys() - has.keys():
             raise InvalidError(f"Invalid filter keys: {', '.join(sorted(unknown))[:200]}")
@@ -198,26 +199,26 @@ def list_clusters(work: Work, call: Call[None]) -> Json:
 
 
 @transaction
-def get_cluster(work: Work, call: Call[None]) -> Json:
+def get_cluster(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a cluster."""
-    for one in _clusters(work):
+    for one in _clusters(tx):
         if one["name"] == call.path["name"]:
             return {"cluster": one}
     raise MissingError("Cluster", call.path["name"])
 
 
 @transaction
-def switch_cluster(work: Work, call: Call[Target]) -> Json:
+def switch_cluster(tx: Transaction, call: Call[Target]) -> ResponseBody:
     """Say whether the back ends of a cluster get new volumes."""
-    return {"cluster": _switch(work, call) | {"name": call.body.cluster}}
+    return {"cluster": _switch(tx, call) | {"name": call.body.cluster}}
 
 
-async def clean_up(state: Volumes, call: Call[None]) -> Json:
+async def clean_up(state: Volumes, call: Call[None]) -> ResponseBody:
     """End now what all dead back ends left; that also happens by itself."""
     known = (await state.read(caller_of(call), backends.known)).values()
     await state.end_states()
     living = {one.pool for one in known if one.is_up}
-    answer: Ref = {"cleaning": [], "unavailable": []}
+    answer: Json = {"cleaning": [], "unavailable": []}
     for one in known:
         if not one.is_up:
             shown = {

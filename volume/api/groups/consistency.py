@@ -8,7 +8,8 @@ from pydantic import AliasChoices, BeforeValidator, Field
 from sqlalchemy import Table, select
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, Name, Named, OptionalId, OptionalText
 from volume.api.calls import charged, operation, told, transaction
@@ -16,7 +17,7 @@ from volume.api.groups.groups import SAME, GroupChanges, brief, change
 from volume.api.listing import Lister, is_detailed
 from volume.errors import MissingError
 from volume.service import groups
-from volume.service.work import Ref, Work
+from volume.service.transaction import Transaction
 
 _GROUPS, _SNAPSHOTS = model.groups, model.group_snapshots
 _KINDS = {_GROUPS: "ConsistencyGroup", _SNAPSHOTS: "CgSnapshot"}
@@ -65,23 +66,23 @@ class NewCgSnapshot(Named):
     consistencygroup_id: Id
 
 
-def get(work: Work, id_: str, table: Table = _GROUPS) -> Ref:
+def get(tx: Transaction, id_: str, table: Table = _GROUPS) -> Json:
     """Return a consistency group, or a snapshot of one; raises MissingError if there is none."""
-    row = work.get(table, id_, _KINDS[table])
-    if row["type_id"] != groups.consistency_type(work):
+    row = tx.get(table, id_, _KINDS[table])
+    if row["type_id"] != groups.consistency_type(tx):
         raise MissingError(_KINDS[table], id_)
     return row
 
 
-def among(work: Work, group_ids: set[str]) -> set[str]:
+def among(tx: Transaction, group_ids: set[str]) -> set[str]:
     """Return which of some groups are consistency groups."""
     if not group_ids:
         return set()
-    of_type = select(_GROUPS.c.id).filter_by(type_id=groups.consistency_type(work))
-    return set(work.connection.scalars(of_type.where(_GROUPS.c.id.in_(group_ids))))
+    of_type = select(_GROUPS.c.id).filter_by(type_id=groups.consistency_type(tx))
+    return set(tx.connection.scalars(of_type.where(_GROUPS.c.id.in_(group_ids))))
 
 
-def _show(row: Ref) -> Ref:
+def _show(row: Json) -> Json:
     return {name: row[name] for name in (*SAME, "volume_types")} | {
         "availability_zone": row["zone"],
         "source_cgid": row["source_id"] or None,
@@ -89,82 +90,82 @@ def _show(row: Ref) -> Ref:
     }
 
 
-def _show_snapshot(row: Ref) -> Ref:
+def _show_snapshot(row: Json) -> Json:
     return {name: row[name] for name in SAME} | {"consistencygroup_id": row["group_id"]}
 
 
 @transaction
-def list_groups(work: Work, call: Call[None]) -> Json:
+def list_groups(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List consistency groups."""
-    only = _GROUPS.c.type_id == groups.consistency_type(work)
-    return _GROUP_LISTER.answer(work, call, _show if is_detailed(call) else brief, only)
+    only = _GROUPS.c.type_id == groups.consistency_type(tx)
+    return _GROUP_LISTER.answer(tx, call, _show if is_detailed(call) else brief, only)
 
 
 @charged()
-def create_group(work: Work, call: Call[Any]) -> Json:
+def create_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create an empty consistency group."""
     asked: NewConsistencyGroup = told(call)
     zone = asked.availability_zone or ""
-    row = groups.create_consistent(work, asked.volume_types, zone, **asked.names())
+    row = groups.create_consistent(tx, asked.volume_types, zone, **asked.names())
     return {"consistencygroup": _show(row)}
 
 
 @charged()
-def clone_group(work: Work, call: Call[Any]) -> Json:
+def clone_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create a consistency group from another one, or from a snapshot of one."""
     call.require("volume:create_volume")
     asked: ConsistencySource = told(call)
     source_id, snapshot_id = asked.source_cgid or "", asked.cgsnapshot_id or ""
     if bool(source_id) == bool(snapshot_id):
         raise InvalidError("Either 'cgsnapshot_id' or 'source_cgid' must be provided.")
-    get(work, source_id or snapshot_id, _GROUPS if source_id else _SNAPSHOTS)
-    return {"consistencygroup": _show(groups.clone(work, source_id, snapshot_id, **asked.names()))}
+    get(tx, source_id or snapshot_id, _GROUPS if source_id else _SNAPSHOTS)
+    return {"consistencygroup": _show(groups.clone(tx, source_id, snapshot_id, **asked.names()))}
 
 
 @transaction
-def get_group(work: Work, call: Call[None]) -> Json:
+def get_group(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a consistency group."""
-    return {"consistencygroup": _show(get(work, call.path["consistencygroup_id"]))}
+    return {"consistencygroup": _show(get(tx, call.path["consistencygroup_id"]))}
 
 
 @transaction
-def update_group(work: Work, call: Call[Any]) -> None:
+def update_group(tx: Transaction, call: Call[Any]) -> None:
     """Rename a consistency group, or add and remove volumes."""
-    change(work, get(work, call.path["consistencygroup_id"])["id"], told(call))
+    change(tx, get(tx, call.path["consistencygroup_id"])["id"], told(call))
 
 
 @transaction
-def delete_group(work: Work, call: Call[Any]) -> None:
+def delete_group(tx: Transaction, call: Call[Any]) -> None:
     """Delete a consistency group."""
     is_forced = call.request.method == "POST" and told(call).force
-    groups.delete(work, get(work, call.path["consistencygroup_id"])["id"], with_volumes=is_forced)
+    groups.delete(tx, get(tx, call.path["consistencygroup_id"])["id"], with_volumes=is_forced)
 
 
 @transaction
-def list_snapshots(work: Work, call: Call[None]) -> Json:
+def list_snapshots(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the snapshots of consistency groups."""
-    only = _SNAPSHOTS.c.type_id == groups.consistency_type(work)
-    return _SNAPSHOT_LISTER.answer(work, call, _show_snapshot if is_detailed(call) else brief, only)
+    only = _SNAPSHOTS.c.type_id == groups.consistency_type(tx)
+    return _SNAPSHOT_LISTER.answer(tx, call, _show_snapshot if is_detailed(call) else brief, only)
 
 
 @charged(_GROUPS, "consistencygroup_id")
-def create_snapshot(work: Work, call: Call[Any]) -> Json:
+def create_snapshot(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create a snapshot of all volumes of a consistency group, at one moment."""
     call.require("volume:create_snapshot")
-    group = get(work, told(call).consistencygroup_id)
-    return {"cgsnapshot": _show_snapshot(groups.snapshot(work, group["id"], **told(call).names()))}
+    group = get(tx, told(call).consistencygroup_id)
+    return {"cgsnapshot": _show_snapshot(groups.snapshot(tx, group["id"], **told(call).names()))}
 
 
 @transaction
-def get_snapshot(work: Work, call: Call[None]) -> Json:
+def get_snapshot(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a snapshot of a consistency group."""
-    return {"cgsnapshot": _show_snapshot(get(work, call.path["cgsnapshot_id"], _SNAPSHOTS))}
+    return {"cgsnapshot": _show_snapshot(get(tx, call.path["cgsnapshot_id"], _SNAPSHOTS))}
 
 
 @transaction
-def delete_snapshot(work: Work, call: Call[None]) -> None:
+def delete_snapshot(tx: Transaction, call: Call[None]) -> None:
     """Delete a snapshot of a consistency group."""
-    groups.delete_snapshot(work, get(work, call.path["cgsnapshot_id"], _SNAPSHOTS)["id"])
+    groups.delete_snapshot(tx, get(tx, call.path["cgsnapshot_id"], _SNAPSHOTS)["id"])
 
 
 _ONE, _SNAPSHOT = "consistencygroups/{consistencygroup_id}", "cgsnapshots/{cgsnapshot_id}"

@@ -8,14 +8,15 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, Name, Named, Nothing, OptionalId, OptionalText
 from volume.api.calls import action, added, charged, flag, operation, since, told, transaction
 from volume.api.listing import Lister, is_detailed
 from volume.errors import StateError
-from volume.service import groups, settling
-from volume.service.work import Ref, Work
+from volume.service import groups, reconcile
+from volume.service.transaction import Transaction
 
 LISTER = Lister("groups", model.groups, ("name", "status"), ("list_volume",))
 SNAPSHOTS = Lister("group_snapshots", model.group_snapshots, ("name", "status", "group_id"))
@@ -62,12 +63,12 @@ class NewGroupSnapshot(Named):
     group_id: Id
 
 
-def brief(row: Ref) -> Ref:
+def brief(row: Json) -> Json:
     """Return a group or its snapshot as short listings have it."""
     return {"id": row["id"], "name": row["name"]}
 
 
-def _show(work: Work, call: Call[Any], row: Ref) -> Ref:
+def _show(tx: Transaction, call: Call[Any], row: Json) -> Json:
     shown = {
         **{name: row[name] for name in (*SAME, "volume_types")},
         "availability_zone": row["zone"],
@@ -78,54 +79,54 @@ def _show(work: Work, call: Call[Any], row: Ref) -> Ref:
         **added(call, 58, project_id=row["project_id"]),
     }
     if since(call, 25) and flag(call, "list_volume"):
-        shown["volumes"] = [one["id"] for one in groups.members(work, row["id"])]
+        shown["volumes"] = [one["id"] for one in groups.members(tx, row["id"])]
     return shown
 
 
-def _show_snapshot(call: Call[Any], row: Ref) -> Ref:
+def _show_snapshot(call: Call[Any], row: Json) -> Json:
     shown = {name: row[name] for name in (*SAME, "group_id")} | {"group_type_id": row["type_id"]}
     return shown | added(call, 58, project_id=row["project_id"])
 
 
 @transaction
-def list_groups(work: Work, call: Call[None]) -> Json:
+def list_groups(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List groups."""
-    return LISTER.answer(work, call, partial(_show, work, call) if is_detailed(call) else brief)
+    return LISTER.answer(tx, call, partial(_show, tx, call) if is_detailed(call) else brief)
 
 
 @charged()
-def create_group(work: Work, call: Call[Any]) -> Json:
+def create_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create an empty group."""
     asked: NewGroup = told(call)
     zone = asked.availability_zone or ""
-    row = groups.create(work, asked.group_type, asked.volume_types, zone, **asked.names())
+    row = groups.create(tx, asked.group_type, asked.volume_types, zone, **asked.names())
     return {"group": brief(row)}
 
 
 @charged()
-def clone_group(work: Work, call: Call[Any]) -> Json:
+def clone_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create a group from another one, or from a group's snapshot."""
     call.require("volume:create_volume")
     asked: GroupSource = told(call)
     source_id, snapshot_id = asked.source_group_id or "", asked.group_snapshot_id or ""
     if bool(source_id) == bool(snapshot_id):
         raise InvalidError("Either 'group_snapshot_id' or 'source_group_id' must be provided.")
-    return {"group": brief(groups.clone(work, source_id, snapshot_id, **asked.names()))}
+    return {"group": brief(groups.clone(tx, source_id, snapshot_id, **asked.names()))}
 
 
 @transaction
-def get_group(work: Work, call: Call[None]) -> Json:
+def get_group(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a group."""
-    return {"group": _show(work, call, groups.get(work, call.path["group_id"]))}
+    return {"group": _show(tx, call, groups.get(tx, call.path["group_id"]))}
 
 
 @transaction
-def update_group(work: Work, call: Call[Any]) -> None:
+def update_group(tx: Transaction, call: Call[Any]) -> None:
     """Rename a group, or add and remove volumes."""
-    change(work, call.path["group_id"], told(call))
+    change(tx, call.path["group_id"], told(call))
 
 
-def change(work: Work, group_id: str, asked: GroupChanges) -> None:
+def change(tx: Transaction, group_id: str, asked: GroupChanges) -> None:
     """Do what a request asks; raises as `groups.change`."""
     if not asked.model_dump(exclude_none=True):
         raise InvalidError("Name, description, add_volumes and remove_volumes are all empty.")
@@ -134,61 +135,61 @@ def change(work: Work, group_id: str, asked: GroupChanges) -> None:
         for ids in (asked.add_volumes, asked.remove_volumes)
     )
     names = {name: value for name, value in asked.names().items() if value is not None}
-    groups.change(work, group_id, joining, leaving, **names)
+    groups.change(tx, group_id, joining, leaving, **names)
 
 
 @transaction
-def delete_group(work: Work, call: Call[Any]) -> None:
+def delete_group(tx: Transaction, call: Call[Any]) -> None:
     """Delete a group."""
-    groups.delete(work, call.path["group_id"], with_volumes=told(call).with_volumes)
+    groups.delete(tx, call.path["group_id"], with_volumes=told(call).with_volumes)
 
 
 @transaction
-def reset_group(work: Work, call: Call[Any]) -> None:
+def reset_group(tx: Transaction, call: Call[Any]) -> None:
     """Set the state of a group by hand."""
-    settling.reset(work, model.groups, groups.get(work, call.path["group_id"]), told(call).status)
+    reconcile.reset(tx, model.groups, groups.get(tx, call.path["group_id"]), told(call).status)
 
 
 @transaction
-def refuse_replication(work: Work, call: Call[Any]) -> None:
+def refuse_replication(tx: Transaction, call: Call[Any]) -> None:
     """Refuse, as for any group whose type is not replicated."""
-    group = groups.get(work, call.path["group_id"])
+    group = groups.get(tx, call.path["group_id"])
     raise StateError("group type", f"Group {group['id']} does not support replication.")
 
 
 @transaction
-def list_snapshots(work: Work, call: Call[None]) -> Json:
+def list_snapshots(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the snapshots of groups."""
     show = partial(_show_snapshot, call) if is_detailed(call) else brief
-    return SNAPSHOTS.answer(work, call, show)
+    return SNAPSHOTS.answer(tx, call, show)
 
 
 @charged(model.groups, "group_id")
-def create_snapshot(work: Work, call: Call[Any]) -> Json:
+def create_snapshot(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create a snapshot of each volume of a group."""
     call.require("volume:create_snapshot")
-    row = groups.snapshot(work, told(call).group_id, **told(call).names())
+    row = groups.snapshot(tx, told(call).group_id, **told(call).names())
     return {"group_snapshot": brief(row) | {"group_type_id": row["type_id"]}}
 
 
 @transaction
-def get_snapshot(work: Work, call: Call[None]) -> Json:
+def get_snapshot(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a snapshot of a group."""
-    row = groups.get_snapshot(work, call.path["group_snapshot_id"])
+    row = groups.get_snapshot(tx, call.path["group_snapshot_id"])
     return {"group_snapshot": _show_snapshot(call, row)}
 
 
 @transaction
-def delete_snapshot(work: Work, call: Call[None]) -> None:
+def delete_snapshot(tx: Transaction, call: Call[None]) -> None:
     """Delete a snapshot of a group."""
-    groups.delete_snapshot(work, call.path["group_snapshot_id"])
+    groups.delete_snapshot(tx, call.path["group_snapshot_id"])
 
 
 @transaction
-def reset_snapshot(work: Work, call: Call[Any]) -> None:
+def reset_snapshot(tx: Transaction, call: Call[Any]) -> None:
     """Set the state of a group's snapshot by hand."""
-    row = groups.get_snapshot(work, call.path["group_snapshot_id"])
-    settling.reset(work, model.group_snapshots, row, told(call).status)
+    row = groups.get_snapshot(tx, call.path["group_snapshot_id"])
+    reconcile.reset(tx, model.group_snapshots, row, told(call).status)
 
 
 _ONE, _SNAPSHOT, _MAY = "groups/{group_id}", "group_snapshots/{group_snapshot_id}", "update_group"

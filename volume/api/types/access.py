@@ -7,15 +7,16 @@ from typing import Annotated, Any
 from pydantic import Field
 
 from atoll.failures import ConflictError, InvalidError
-from atoll.web import Call, Json, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, enclosed
 from identity.service import projects
 from volume import model
 from volume.api.bodies import Closed, Name
 from volume.api.calls import VERSION, action, caller_of, operation, told, transaction
 from volume.errors import MissingError
+from volume.facade import Volumes
 from volume.service import types
-from volume.service.work import Ref, Work
-from volume.volumes import Volumes
+from volume.service.transaction import Transaction
 
 
 class ProjectAccess(Closed):
@@ -30,17 +31,17 @@ class DefaultType(Closed):
     volume_type: Name
 
 
-def _private(work: Work, call: Call[Any]) -> Ref:
-    row = types.get(work, call.path["type_id"])
+def _private(tx: Transaction, call: Call[Any]) -> Json:
+    row = types.get(tx, call.path["type_id"])
     if row["is_public"]:
         raise InvalidError("Type access modification is not applicable to public volume type.")
     return row
 
 
 @transaction
-def list_access(work: Work, call: Call[None]) -> Json:
+def list_access(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the projects that see a private type."""
-    row = types.get(work, call.path["type_id"])
+    row = types.get(tx, call.path["type_id"])
     if row["is_public"]:
         raise MissingError("Access list of the public volume type", row["id"])
     shown = [{"volume_type_id": row["id"], "project_id": one} for one in row["projects"]]
@@ -48,60 +49,60 @@ def list_access(work: Work, call: Call[None]) -> Json:
 
 
 @transaction
-def add_access(work: Work, call: Call[Any]) -> None:
+def add_access(tx: Transaction, call: Call[Any]) -> None:
     """Let a project see a private type."""
-    row, project_id = _private(work, call), told(call).project
+    row, project_id = _private(tx, call), told(call).project
     if project_id in row["projects"]:
         raise ConflictError(
             f"Volume type access for {row['id']} / {project_id} combination already exists."
         )
-    work.change(model.types, row["id"], projects=[*row["projects"], project_id])
+    tx.change(model.types, row["id"], projects=[*row["projects"], project_id])
 
 
 @transaction
-def remove_access(work: Work, call: Call[Any]) -> None:
+def remove_access(tx: Transaction, call: Call[Any]) -> None:
     """Let a project see a private type no longer."""
-    row, project_id = _private(work, call), told(call).project
+    row, project_id = _private(tx, call), told(call).project
     if project_id not in row["projects"]:
         raise MissingError(f"Volume type access for {row['id']} /", project_id)
     row["projects"].remove(project_id)
-    work.change(model.types, row["id"], projects=row["projects"])
+    tx.change(model.types, row["id"], projects=row["projects"])
 
 
-def _show(row: Ref) -> Ref:
+def _show(row: Json) -> Json:
     return {"project_id": row["id"], "volume_type_id": row["type_id"]}
 
 
 @transaction
-def list_defaults(work: Work, _call: Call[None]) -> Json:
+def list_defaults(tx: Transaction, _call: Call[None]) -> ResponseBody:
     """List the projects that have a default type of their own."""
-    return {"default_types": [_show(row) for row in work.where(model.default_types)]}
+    return {"default_types": [_show(row) for row in tx.where(model.default_types)]}
 
 
 @transaction
-def get_default(work: Work, call: Call[None]) -> Json:
+def get_default(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show the default type of a project."""
-    row = work.get(model.default_types, call.path["target_id"], "Default type for project")
+    row = tx.get(model.default_types, call.path["target_id"], "Default type for project")
     return {"default_type": _show(row)}
 
 
-async def set_default(state: Volumes, call: Call[Any]) -> Json:
+async def set_default(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Set the default type of a project."""
     caller, project_id = caller_of(call), call.path["target_id"]
     await state.identity.read(projects.get, project_id)
 
-    def change(work: Work) -> Ref:
-        kind = types.named(work, told(call).volume_type)
-        work.remove(model.default_types, project_id)
-        return work.create(model.default_types, id=project_id, type_id=kind["id"])
+    def change(tx: Transaction) -> Json:
+        kind = types.named(tx, told(call).volume_type)
+        tx.remove(model.default_types, project_id)
+        return tx.create(model.default_types, id=project_id, type_id=kind["id"])
 
     return {"default_type": _show(await state.write(caller, change))}
 
 
 @transaction
-def unset_default(work: Work, call: Call[None]) -> None:
+def unset_default(tx: Transaction, call: Call[None]) -> None:
     """Give a project the cloud's default type."""
-    work.remove(model.default_types, call.path["target_id"])
+    tx.remove(model.default_types, call.path["target_id"])
 
 
 _ONE, _MAY = "types/{type_id}", "update_type"

@@ -8,14 +8,15 @@ from typing import Any, Literal
 from pydantic import ConfigDict
 
 from atoll.failures import ConflictError, InvalidError
-from atoll.web import Call, Json, Route, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route, enclosed
 from volume import model
 from volume.api.bodies import Key, Name, Open, Text, merged
 from volume.api.calls import Function, charged, flag, links, operation, told, transaction
 from volume.api.listing import Lister
+from volume.facade import Volumes
 from volume.service import qos, types
-from volume.service.work import Ref, Work
-from volume.volumes import Volumes
+from volume.service.transaction import Transaction
 
 _TABLE = model.qos_specs
 _LISTER = Lister("qos_specs", _TABLE, ("name", "consumer"))
@@ -36,107 +37,107 @@ class NewQos(QosChanges):
     name: Name
 
 
-def _show(row: Ref) -> Ref:
+def _show(row: Json) -> Json:
     return {name: row[name] for name in ("id", "name", "consumer", "specs")}
 
 
-def _answer(call: Call[Any], row: Ref) -> Json:
+def _answer(call: Call[Any], row: Json) -> ResponseBody:
     return {"qos_specs": _show(row), "links": links(call, f"qos-specs/{row['id']}")}
 
 
-def _row(work: Work, call: Call[Any]) -> Ref:
-    return work.get(_TABLE, call.path["qos_id"], qos.KIND)
+def _row(tx: Transaction, call: Call[Any]) -> Json:
+    return tx.get(_TABLE, call.path["qos_id"], qos.KIND)
 
 
-def _associated(work: Work, call: Call[Any]) -> list[Ref]:
-    return work.where(model.types, qos_id=_row(work, call)["id"])
+def _associated(tx: Transaction, call: Call[Any]) -> list[Json]:
+    return tx.where(model.types, qos_id=_row(tx, call)["id"])
 
 
-def _type(work: Work, call: Call[Any]) -> Ref:
+def _type(tx: Transaction, call: Call[Any]) -> Json:
     if not (type_id := call.request.query_params.get("vol_type_id")):
         raise InvalidError("Volume Type id must not be None.")
-    return types.get(work, type_id)
+    return types.get(tx, type_id)
 
 
 @transaction
-def list_specs(work: Work, call: Call[None]) -> Json:
+def list_specs(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List QoS specs."""
-    return _LISTER.answer(work, call, _show)
+    return _LISTER.answer(tx, call, _show)
 
 
 @transaction
-def create_specs(work: Work, call: Call[Any]) -> Json:
+def create_specs(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create QoS specs."""
     asked = told(call)
-    if work.where(_TABLE, name=asked.name):
+    if tx.where(_TABLE, name=asked.name):
         raise ConflictError(f"QoS Specs {asked.name} already exists.")
     qos.check(specs := merged({}, asked.model_extra))
     consumer = asked.consumer or "back-end"
-    return _answer(call, work.create(_TABLE, name=asked.name, consumer=consumer, specs=specs))
+    return _answer(call, tx.create(_TABLE, name=asked.name, consumer=consumer, specs=specs))
 
 
 @transaction
-def get_specs(work: Work, call: Call[None]) -> Json:
+def get_specs(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show QoS specs."""
-    return _answer(call, _row(work, call))
+    return _answer(call, _row(tx, call))
 
 
 @transaction
-def set_keys(work: Work, call: Call[Any]) -> Json:
+def set_keys(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Set keys of QoS specs, also for volumes in use."""
-    row, asked = _row(work, call), told(call)
-    qos.change(work, row["id"], merged(row["specs"], asked.model_extra))
-    work.change(_TABLE, row["id"], consumer=asked.consumer or row["consumer"])
+    row, asked = _row(tx, call), told(call)
+    qos.change(tx, row["id"], merged(row["specs"], asked.model_extra))
+    tx.change(_TABLE, row["id"], consumer=asked.consumer or row["consumer"])
     return {"qos_specs": asked.model_dump(exclude_none=True)}
 
 
 @transaction
-def delete_keys(work: Work, call: Call[Any]) -> None:
+def delete_keys(tx: Transaction, call: Call[Any]) -> None:
     """Remove keys from QoS specs."""
-    row = _row(work, call)
+    row = _row(tx, call)
     for key in told(call):
         if row["specs"].pop(key, None) is None:
             raise InvalidError(f"QoS spec {row['id']} has no spec with key {key}.")
-    qos.change(work, row["id"], row["specs"])
+    qos.change(tx, row["id"], row["specs"])
 
 
 @transaction
-def delete_specs(work: Work, call: Call[None]) -> None:
+def delete_specs(tx: Transaction, call: Call[None]) -> None:
     """Delete QoS specs; those that types have need `force=true`."""
-    if _associated(work, call) and not flag(call, "force"):
+    if _associated(tx, call) and not flag(call, "force"):
         raise InvalidError("Qos specs still in use.")
-    disassociate_all(work, call)
-    work.remove(_TABLE, call.path["qos_id"])
+    disassociate_all(tx, call)
+    tx.remove(_TABLE, call.path["qos_id"])
 
 
 @transaction
-def list_associations(work: Work, call: Call[None]) -> Json:
+def list_associations(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the volume types that have some QoS specs."""
     shown = [
         {"association_type": "volume_type", "id": one["id"], "name": one["name"]}
-        for one in _associated(work, call)
+        for one in _associated(tx, call)
     ]
     return {"qos_associations": shown}
 
 
-def associate(work: Work, call: Call[None]) -> None:
+def associate(tx: Transaction, call: Call[None]) -> None:
     """Give QoS specs to a volume type."""
-    qos_id, kind = _row(work, call)["id"], _type(work, call)
+    qos_id, kind = _row(tx, call)["id"], _type(tx, call)
     if kind["qos_id"] not in ("", qos_id):
         raise InvalidError(f"Type {kind['id']} is already associated with another qos specs.")
-    qos.associate(work, kind["id"], qos_id)
+    qos.associate(tx, kind["id"], qos_id)
 
 
-def disassociate(work: Work, call: Call[None]) -> None:
+def disassociate(tx: Transaction, call: Call[None]) -> None:
     """Take QoS specs from a volume type."""
-    if _row(work, call)["id"] == (kind := _type(work, call))["qos_id"]:
-        qos.associate(work, kind["id"], "")
+    if _row(tx, call)["id"] == (kind := _type(tx, call))["qos_id"]:
+        qos.associate(tx, kind["id"], "")
 
 
-def disassociate_all(work: Work, call: Call[None]) -> None:
+def disassociate_all(tx: Transaction, call: Call[None]) -> None:
     """Take QoS specs from all volume types."""
-    for kind in _associated(work, call):
-        qos.associate(work, kind["id"], "")
+    for kind in _associated(tx, call):
+        qos.associate(tx, kind["id"], "")
 
 
 _ONE, _MAY = "qos-specs/{qos_id}", "manage_qos"

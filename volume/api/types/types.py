@@ -9,15 +9,16 @@ from typing import Any
 from pydantic import AliasChoices, Field, RootModel
 
 from atoll.failures import InvalidError
-from atoll.web import Call, Json, Route, enclosed
+from atoll.json_types import Json
+from atoll.web import Call, ResponseBody, Route, enclosed
 from volume.api.bodies import Metadata, Name, Open, OptionalText, merged
 from volume.api.calls import flag, operation, told, transaction
 from volume.api.listing import Lister
 from volume.errors import MissingError
+from volume.facade import Volumes
 from volume.service import types
+from volume.service.transaction import Transaction
 from volume.service.types import Types
-from volume.service.work import Ref, Work
-from volume.volumes import Volumes
 
 _ACCESS = "os-volume-type-access:is_public"
 
@@ -53,59 +54,59 @@ class _Operations:
     name: str
     specs: str
 
-    def find(self, work: Work, call: Call[None]) -> Json:
+    def find(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """List types."""
         asked = call.request.query_params.get("is_public", "").lower()
         is_public = None if asked == "none" else not asked or flag(call, "is_public")
-        table, seen = self.kinds.table, self.kinds.seen(work, is_public=is_public)
+        table, seen = self.kinds.table, self.kinds.seen(tx, is_public=is_public)
         lister = Lister(f"{self.name}s", table, ("name", "extra_specs"), ("is_public",))
         only = table.c.id.in_([one["id"] for one in seen])
-        return lister.answer(work, call, lambda row: self._show(work, row), only)
+        return lister.answer(tx, call, lambda row: self._show(tx, row), only)
 
-    def create(self, work: Work, call: Call[Any]) -> Json:
+    def create(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Create a type."""
-        shown = self._show(work, self.kinds.create(work, told(call).model_dump(exclude_none=True)))
+        shown = self._show(tx, self.kinds.create(tx, told(call).model_dump(exclude_none=True)))
         shown.pop("qos_specs_id", None)
         return {self.name: shown}
 
-    def get(self, work: Work, call: Call[None]) -> Json:
+    def get(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """Show a type; `default` is that of volumes that ask for none."""
         is_default = call.path["type_id"] == "default" and self.kinds is types.OF_VOLUMES
-        row = types.named(work, None) if is_default else self._row(work, call)
-        return {self.name: self._show(work, row)}
+        row = types.named(tx, None) if is_default else self._row(tx, call)
+        return {self.name: self._show(tx, row)}
 
-    def update(self, work: Work, call: Call[Any]) -> Json:
+    def update(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Change a type."""
         if not (changes := told(call).model_dump(exclude_none=True)):
             raise InvalidError("Specify a name, description, is_public or a combination thereof.")
-        return {self.name: self._brief(self.kinds.change(work, call.path["type_id"], **changes))}
+        return {self.name: self._brief(self.kinds.change(tx, call.path["type_id"], **changes))}
 
-    def delete(self, work: Work, call: Call[None]) -> None:
+    def delete(self, tx: Transaction, call: Call[None]) -> None:
         """Delete a type."""
-        self.kinds.delete(work, call.path["type_id"])
+        self.kinds.delete(tx, call.path["type_id"])
 
-    def list_specs(self, work: Work, call: Call[None]) -> Json:
+    def list_specs(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """List the specs of a type."""
-        return {self.specs: self._row(work, call)["extra_specs"]}
+        return {self.specs: self._row(tx, call)["extra_specs"]}
 
-    def add_specs(self, work: Work, call: Call[Any]) -> Json:
+    def add_specs(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Add specs to a type."""
-        return {self.specs: self._add(work, call, told(call))}
+        return {self.specs: self._add(tx, call, told(call))}
 
-    def get_spec(self, work: Work, call: Call[None]) -> Json:
+    def get_spec(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """Show a spec of a type."""
-        return {call.path["key"]: self._take(self._row(work, call), call.path["key"])}
+        return {call.path["key"]: self._take(self._row(tx, call), call.path["key"])}
 
-    def set_spec(self, work: Work, call: Call[Spec]) -> Json:
+    def set_spec(self, tx: Transaction, call: Call[Spec]) -> ResponseBody:
         """Set a spec of a type."""
         if list(call.body.root) != [call.path["key"]]:
             raise InvalidError("Request body and URI mismatch.")
-        return self._add(work, call, call.body.root)
+        return self._add(tx, call, call.body.root)
 
-    def delete_spec(self, work: Work, call: Call[None]) -> None:
+    def delete_spec(self, tx: Transaction, call: Call[None]) -> None:
         """Delete a spec of a type."""
-        self._take(row := self._row(work, call), call.path["key"])
-        self.kinds.change(work, row["id"], extra_specs=row["extra_specs"])
+        self._take(row := self._row(tx, call), call.path["key"])
+        self.kinds.change(tx, row["id"], extra_specs=row["extra_specs"])
 
     def routes(self, path: str, created: int, minor: int) -> Iterator[Route[Volumes, Any]]:
         one, may = f"{path}/{{type_id}}", "update_type"
@@ -124,25 +125,25 @@ class _Operations:
         ):
             yield operation(name, transaction(function), permission, body, status, minor)
 
-    def _row(self, work: Work, call: Call[Any]) -> Ref:
-        return self.kinds.get(work, call.path["type_id"])
+    def _row(self, tx: Transaction, call: Call[Any]) -> Json:
+        return self.kinds.get(tx, call.path["type_id"])
 
-    def _brief(self, row: Ref) -> Ref:
+    def _brief(self, row: Json) -> Json:
         shown = {name: row[name] for name in ("id", "name", "description", "is_public")}
         return shown | {self.specs: row["extra_specs"]}
 
-    def _show(self, work: Work, row: Ref) -> Ref:
+    def _show(self, tx: Transaction, row: Json) -> Json:
         if self.kinds is types.OF_GROUPS:
             return self._brief(row)
-        limited = {"qos_specs_id": row["qos_id"] or None} if work.caller.is_admin else {}
+        limited = {"qos_specs_id": row["qos_id"] or None} if tx.caller.is_admin else {}
         return self._brief(row) | {_ACCESS: row["is_public"]} | limited
 
-    def _add(self, work: Work, call: Call[Any], specs: dict[str, str]) -> dict[str, str]:
-        row = self._row(work, call)
-        self.kinds.change(work, row["id"], extra_specs=merged(row["extra_specs"], specs))
+    def _add(self, tx: Transaction, call: Call[Any], specs: dict[str, str]) -> dict[str, str]:
+        row = self._row(tx, call)
+        self.kinds.change(tx, row["id"], extra_specs=merged(row["extra_specs"], specs))
         return specs
 
-    def _take(self, row: Ref, key: str) -> object:
+    def _take(self, row: Json, key: str) -> object:
         if key not in row["extra_specs"]:
             raise MissingError(f"{self.kinds.kind} {row['id']}: spec", key)
         return row["extra_specs"].pop(key)

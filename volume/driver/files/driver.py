@@ -27,7 +27,7 @@ from volume.driver.blocks import Blocks, create_file, open_file
 from volume.driver.files.export import Export, sockets_folder
 from volume.driver.files.program import run
 from volume.driver.interface import DriverError, check_fit
-from volume.wanted import Open, Room
+from volume.protocol import Open, Room
 
 DEADLINE_S = 3600.0
 THREADS_MAX = 8

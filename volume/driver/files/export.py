@@ -28,7 +28,7 @@ from storage.volume.model import Limits
 from storage.volume.nbd.grants import Grants
 from volume.driver.files.program import run
 from volume.driver.interface import DriverError
-from volume.wanted import Open
+from volume.protocol import Open
 
 PROGRAM = "qemu-storage-daemon"
 START_DEADLINE_S = 20.0
@@ -49,7 +49,6 @@ class Export:
     """An export, which may be there or not.
 
     Attributes:
-        id: of the attachment.
         uri: by which clients on this host get there.
     """
 

@@ -7,7 +7,7 @@ from typing import Any
 from pyVmomi import vim
 
 from compute.driver.adapted.adapters import DISK
-from compute.wanted import Disk, Guest
+from compute.protocol.desired_state import Disk, Guest
 
 PREFIX = "atoll-"
 """Before the id of a guest in its machine's name, and before the name of a port group."""

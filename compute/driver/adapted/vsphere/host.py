@@ -26,8 +26,8 @@ from compute.driver.adapted.vsphere import devices
 from compute.driver.adapted.vsphere.site import FILE_NAME, Site, read_site
 from compute.driver.interface import Host, Phase
 from compute.driver.qemu.process import run
+from compute.protocol.desired_state import Disk, Guest
 from compute.settings import ComputeSettings
-from compute.wanted import Disk, Guest
 
 _API = "vim.version.version12"  # vSphere 6.7, which later ones speak, too
 _PHASES = {"poweredOn": Phase.RUNNING, "suspended": Phase.PAUSED, "poweredOff": Phase.HALTED}

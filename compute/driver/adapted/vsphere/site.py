@@ -7,8 +7,8 @@ from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError
 
-from atoll.edited import parse_toml
 from atoll.errors import OperatorError
+from atoll.text_files import parse_toml
 from atoll.world import Disk, DiskError, read_file
 
 FILE_NAME = "vsphere.toml"
@@ -55,7 +55,7 @@ def read_site(files: Disk, path: Path) -> Site:
     try:
         return Site.model_validate(parse_toml(read_file(files, path, _SIZE_BYTES_MAX)))
     except FileNotFoundError as error:
-        raise OperatorError(f"{path}: missing; see docs/hypervisors.md") from error
+        raise OperatorError(f"{path}: missing; see docs/reference/hypervisors.md") from error
     except ValidationError as error:  # whose own text would show the password
         wrong = "; ".join(f"{one['loc'][0]}: {one['msg']}" for one in error.errors())
         raise OperatorError(f"{path}: {wrong}") from None

@@ -1,23 +1,23 @@
 """A site's own page, panel and action. Its berths are buckets with a certain name."""
 
 from dashboard.extensions import Action, Page, Panel
-from dashboard.telling import next_name
-from dashboard.visit import View, Visit
+from dashboard.formatting import next_name
+from dashboard.page_context import PageContext, View
 
 
-async def find_berths(visit: Visit) -> list[str]:
+async def find_berths(visit: PageContext) -> list[str]:
     return [one["name"] for one in await visit.objects.entries(prefix="berth-")]
 
 
-async def show_page(visit: Visit) -> View:
+async def show_page(visit: PageContext) -> View:
     return View("harbour/page.html", berths=await find_berths(visit))
 
 
-async def show_panel(visit: Visit) -> View:
+async def show_panel(visit: PageContext) -> View:
     return View("harbour/panel.html", berths=await find_berths(visit))
 
 
-async def create_berth(visit: Visit) -> str:
+async def create_berth(visit: PageContext) -> str:
     await visit.objects.ask("PUT", next_name("berth", await find_berths(visit)))
     return "Berth created"
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 import trio
-from s3_harness import S3, ApiError, Client, s3_api
 from trio.testing import MockClock
 
 from storage.s3.access_logs.gatherer import Gatherer
 from storage.s3.access_logs.spool import MAGIC, Source, Spool, pack, unpack
+from tests.storage.s3.s3_harness import S3, ApiError, Client, s3_api
 
 FOLDER = Path("/logs")
 LINE = re.compile(r'(?:"[^"]*"|\[[^]]*\]|\S+)')

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from bucket_steps import BUCKET, make_bucket, may, set_policy
-from s3_harness import S3, Client
+from tests.storage.s3.bucket_steps import BUCKET, make_bucket, may, set_policy
+from tests.storage.s3.s3_harness import S3, Client
 
 
 async def test_the_version_that_is_asked_for_is_the_one_that_is_judged(

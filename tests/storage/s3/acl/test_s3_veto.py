@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from bucket_steps import BUCKET, make_bucket, set_policy
-from s3_harness import S3, Client
-
 from storage.auth.authenticator import Identity
 from storage.s3.access.veto import Veto
 from storage.s3.configuration import Configurations
@@ -15,6 +12,8 @@ from storage.swift.access.gate import Gate
 from storage.swift.response import SwiftError
 from storage.swift.settings import SwiftSettings
 from storage.swift.target import Level, Target
+from tests.storage.s3.bucket_steps import BUCKET, make_bucket, set_policy
+from tests.storage.s3.s3_harness import S3, Client
 
 BOB = Identity("bob:bob", "AUTH_bob", frozenset(("bob:bob",)), False, False, 0)
 

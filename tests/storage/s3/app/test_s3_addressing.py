@@ -8,12 +8,12 @@ from urllib.parse import quote
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from s3_harness import S3, Client
 
 from storage.processes.front import Front
 from storage.s3.addressing import Address, Addressing, read_address
 from storage.s3.errors import S3Error
 from storage.s3.operations import Level
+from tests.storage.s3.s3_harness import S3, Client
 
 ADDRESSING = Addressing(("s3.localhost", "localhost", "store.example"))
 

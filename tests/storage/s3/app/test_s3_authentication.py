@@ -8,9 +8,9 @@ from hashlib import sha256
 from urllib.parse import quote
 
 import pytest
-from s3_harness import HOST, S3, Answer, ApiError, Client, md5, s3_api
 
 from storage.s3.settings import S3Settings
+from tests.storage.s3.s3_harness import HOST, S3, Answer, ApiError, Client, md5, s3_api
 
 
 @pytest.fixture

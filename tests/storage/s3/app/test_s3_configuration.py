@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from s3_harness import S3, Client
 
 from storage.model.container import ContainerRecord
 from storage.s3.configuration import Configurations, pointer_of
+from tests.storage.s3.s3_harness import S3, Client
 
 
 class Counting:

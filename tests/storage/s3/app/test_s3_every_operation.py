@@ -11,9 +11,8 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
-from s3_harness import PART_SIZE_BYTES_MIN, ApiError, Client, s3_api
-
 from storage.s3.settings import S3Settings
+from tests.storage.s3.s3_harness import PART_SIZE_BYTES_MIN, ApiError, Client, s3_api
 
 BUCKET, COPIES = {"Bucket": "photos"}, {"Bucket": "copies"}
 OBJECT = {**BUCKET, "Key": "cat"}

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 from botocore.model import OperationModel
-from s3_harness import S3, Client, service_model
 
 from storage.s3.operations import OPERATIONS, SUBRESOURCES, Level, Operation, Variant
 from storage.s3.routes import Routes
+from tests.storage.s3.s3_harness import S3, Client, service_model
 
 SUPERSEDED = {
     "GetBucketLifecycle",

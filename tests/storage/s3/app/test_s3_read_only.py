@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from bucket_steps import BUCKET, refused
-from s3_harness import s3_api
 
 from storage.proxy.engine import Attributes, BytesBody
 from storage.swift.operator.read_only import ReadOnly
 from storage.swift.settings import SwiftSettings
+from tests.storage.s3.bucket_steps import BUCKET, refused
+from tests.storage.s3.s3_harness import s3_api
 
 
 @pytest.mark.parametrize("allows_deletes", [False, True])

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from http_harness import connected
-from s3_harness import HOST, S3, Client
 from trio.testing import MockClock
 
 from atoll.http import Limits
 from storage.s3.xml import parse
+from tests.storage.http.http_harness import connected
+from tests.storage.s3.s3_harness import HOST, S3, Client
 
 LIMITS = Limits(stall_timeout_s=20)
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from s3_harness import ApiError, Client
+
+from tests.storage.s3.s3_harness import ApiError, Client
 
 
 @pytest.fixture

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 import trio
-from s3_harness import S3, ApiError, Client, s3_api
 
 from storage.s3.settings import S3Settings
+from tests.storage.s3.s3_harness import S3, ApiError, Client, s3_api
 
 
 async def refused(client: Client, operation: str, **parameters: object) -> tuple[int, str]:

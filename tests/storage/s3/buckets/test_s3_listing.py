@@ -8,10 +8,10 @@ from urllib.parse import unquote_plus
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from memory_store import BytesBody
-from s3_harness import S3, ApiError, Client, s3_api
 
 from storage.proxy.engine import Attributes
+from tests.storage.memory_store import BytesBody
+from tests.storage.s3.s3_harness import S3, ApiError, Client, s3_api
 
 ENABLED = {"Status": "Enabled"}
 NAMES = st.lists(

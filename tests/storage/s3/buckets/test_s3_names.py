@@ -7,8 +7,6 @@ from typing import Any, NamedTuple
 
 import pytest
 import trio
-from memory_store import BytesBody, MemoryStore, memory_store
-from s3_harness import S3, USERS, ApiError, Client
 
 from storage.auth.authenticator import Identity
 from storage.auth.static_users import identity_of
@@ -18,6 +16,8 @@ from storage.proxy.engine import Attributes
 from storage.proxy.store import Store
 from storage.s3.errors import S3Error
 from storage.s3.names import OWNER, BucketNames, is_bucket_name, is_marked
+from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
+from tests.storage.s3.s3_harness import S3, USERS, ApiError, Client
 
 TESTER, _, OTHER, _ = (identity_of(user) for user in USERS)
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from s3_harness import S3, Client
+
+from tests.storage.s3.s3_harness import S3, Client
 
 
 @pytest.fixture

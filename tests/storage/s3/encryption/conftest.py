@@ -1,16 +1,9 @@
 """Lets the tests here import what lies beside this file, and the Swift API's harness."""
 
-import sys
-from pathlib import Path
-
 import pytest
 
-sys.path.append(str(Path(__file__).parent))
-sys.path.append(str(Path(__file__).parents[2] / "swift"))
-sys.path.append(str(Path(__file__).parents[1] / "objects"))
-
-from s3_encryption import BUCKET
-from s3_harness import Client
+from tests.storage.s3.encryption.s3_encryption import BUCKET
+from tests.storage.s3.s3_harness import Client
 
 
 @pytest.fixture

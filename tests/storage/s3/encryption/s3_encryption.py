@@ -3,7 +3,7 @@
 from base64 import b64encode
 from hashlib import md5
 
-from s3_harness import S3
+from tests.storage.s3.s3_harness import S3
 
 BUCKET = "bucket"
 KEY_A, KEY_B = b"a" * 32, b"b" * 32

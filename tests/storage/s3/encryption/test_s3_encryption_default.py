@@ -3,8 +3,9 @@
 from typing import Any
 
 import pytest
-from s3_encryption import BUCKET, KMS, customer
-from s3_harness import S3, ApiError, Client
+
+from tests.storage.s3.encryption.s3_encryption import BUCKET, KMS, customer
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 OBJECT = {"Bucket": BUCKET, "Key": "key"}
 

@@ -7,20 +7,6 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from s3_encryption import (
-    BUCKET,
-    KEY_A,
-    KMS,
-    S3_MANAGED,
-    base64,
-    customer,
-    of_source,
-    pattern,
-)
-from s3_harness import KMS_KEYS, S3, ApiError, Client
-from s3_objects import body_of
-from swift_harness import SECRET, USERS
-from swift_harness import Client as SwiftClient
 
 import atoll.log
 from atoll.config import LogSettings
@@ -34,6 +20,20 @@ from storage.s3.encryption.keyring import Keyring
 from storage.s3.encryption.segments import PLAIN_SIZE_BYTES
 from storage.swift.app import SwiftApp
 from storage.swift.settings import SwiftSettings
+from tests.storage.s3.encryption.s3_encryption import (
+    BUCKET,
+    KEY_A,
+    KMS,
+    S3_MANAGED,
+    base64,
+    customer,
+    of_source,
+    pattern,
+)
+from tests.storage.s3.objects.s3_objects import body_of
+from tests.storage.s3.s3_harness import KMS_KEYS, S3, ApiError, Client
+from tests.storage.swift.swift_harness import SECRET, USERS
+from tests.storage.swift.swift_harness import Client as SwiftClient
 
 OBJECT = {"Bucket": BUCKET, "Key": "key"}
 BOUNDARY = "boundary"

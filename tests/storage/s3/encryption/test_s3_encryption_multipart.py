@@ -3,10 +3,19 @@
 from typing import Any
 
 import pytest
-from s3_encryption import BUCKET, KEY_B, KMS, S3_MANAGED, customer, of_source, pattern, stored_bytes
-from s3_harness import S3, ApiError, Client
 
 from storage.s3.encryption.segments import PLAIN_SIZE_BYTES
+from tests.storage.s3.encryption.s3_encryption import (
+    BUCKET,
+    KEY_B,
+    KMS,
+    S3_MANAGED,
+    customer,
+    of_source,
+    pattern,
+    stored_bytes,
+)
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 OBJECT = {"Bucket": BUCKET, "Key": "key"}
 MODES = [S3_MANAGED, KMS, customer()]

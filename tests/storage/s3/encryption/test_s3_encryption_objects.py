@@ -4,7 +4,12 @@ from hashlib import md5
 from typing import Any
 
 import pytest
-from s3_encryption import (
+
+from storage.model.errors import PayloadLostError
+from storage.model.object import SEAL
+from storage.s3.encryption.segments import PLAIN_SIZE_BYTES, stored_size
+from storage.s3.settings import S3Settings
+from tests.storage.s3.encryption.s3_encryption import (
     BUCKET,
     KEY_B,
     KMS,
@@ -15,12 +20,7 @@ from s3_encryption import (
     pattern,
     stored_bytes,
 )
-from s3_harness import S3, ApiError, Client, s3_api
-
-from storage.model.errors import PayloadLostError
-from storage.model.object import SEAL
-from storage.s3.encryption.segments import PLAIN_SIZE_BYTES, stored_size
-from storage.s3.settings import S3Settings
+from tests.storage.s3.s3_harness import S3, ApiError, Client, s3_api
 
 MODES = [S3_MANAGED, KMS, customer()]
 IDS = ["sse-s3", "sse-kms", "sse-c"]

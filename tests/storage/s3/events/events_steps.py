@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import trio
-from s3_harness import S3
 
 from atoll.world import Stream, World
 from storage.s3.events.delivery import Delivery
 from storage.s3.events.notifier import Notifier
 from storage.s3.settings import S3Settings
+from tests.storage.s3.s3_harness import S3
 
 WEBHOOK = "arn:minio:sqs::hook:webhook"
 OTHER = "arn:aws:sns:us-east-1:1:other"

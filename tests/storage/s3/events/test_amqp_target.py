@@ -6,13 +6,13 @@ from urllib.parse import quote
 
 import pytest
 import trio
-from rabbitmq import IS_INSTALLED, PASSWORD, USER, RabbitMQ, rabbitmq
 
 from atoll.world import real_world
 from storage.s3.events.amqp import AmqpTarget
-from storage.s3.events.errand import ErrandFailedError
 from storage.s3.events.targets import make_target
+from storage.s3.events.task import ErrandFailedError
 from storage.s3.settings import check_targets
+from tests.chassis.rabbitmq import IS_INSTALLED, PASSWORD, USER, RabbitMQ, rabbitmq
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow

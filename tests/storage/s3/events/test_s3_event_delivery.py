@@ -6,15 +6,24 @@ from datetime import timedelta
 
 import pytest
 import trio
-from events_steps import OTHER, REDIS, SETTINGS, WEBHOOK, Hook, keeper, left_events, rule
-from memory_store import BytesBody
-from s3_harness import S3, Client, s3_api
 from trio.testing import MockClock
 
 from storage.model.container import ContainerRecord
 from storage.proxy.engine import Attributes
 from storage.s3.configuration import Configurations
 from storage.s3.events.configuration import NOTIFICATION
+from tests.storage.memory_store import BytesBody
+from tests.storage.s3.events.events_steps import (
+    OTHER,
+    REDIS,
+    SETTINGS,
+    WEBHOOK,
+    Hook,
+    keeper,
+    left_events,
+    rule,
+)
+from tests.storage.s3.s3_harness import S3, Client, s3_api
 
 
 @pytest.fixture

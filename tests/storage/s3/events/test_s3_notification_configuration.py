@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 import trio
-from events_steps import OTHER, SETTINGS, WEBHOOK, Hook, rule
-from s3_harness import S3, ApiError, Client, s3_api, service_model
 from trio.testing import MockClock
 
 from atoll.world.simulated import simulated_world
 from storage.s3.events.targets import make_target
 from storage.s3.settings import TARGET_SCHEMES, check_targets
+from tests.storage.s3.events.events_steps import OTHER, SETTINGS, WEBHOOK, Hook, rule
+from tests.storage.s3.s3_harness import S3, ApiError, Client, s3_api, service_model
 
 
 @pytest.fixture

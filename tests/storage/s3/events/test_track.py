@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from storage.model.event import Event
-from storage.s3.events.errand import (
+from storage.s3.events.task import (
     Errand,
     ErrandBlockedError,
     ErrandDeclinedError,

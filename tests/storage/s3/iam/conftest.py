@@ -1,14 +1,9 @@
 """Fixtures of IAM's tests."""
 
-import sys
-from pathlib import Path
-
 import pytest
 
-sys.path.append(str(Path(__file__).parent))  # where iam_harness lies
-
-from iam_harness import Iam, iam_of
-from s3_harness import S3
+from tests.storage.s3.iam.iam_harness import Iam, iam_of
+from tests.storage.s3.s3_harness import S3
 
 
 @pytest.fixture

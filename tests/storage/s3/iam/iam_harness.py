@@ -10,16 +10,16 @@ from unittest.mock import patch
 from urllib.parse import urlencode
 
 import trio
-import typed_answers
 from botocore import auth, parsers, serialize
 from botocore.awsrequest import AWSRequest, HeadersDict
 from botocore.credentials import Credentials
 from botocore.loaders import Loader
 from botocore.model import ServiceModel
-from s3_harness import HOST, S3, Answer, Client
 
 from atoll.world.simulated import SimulatedClock
 from storage.processes.front import Front
+from tests.storage.s3 import typed_answers
+from tests.storage.s3.s3_harness import HOST, S3, Answer, Client
 
 REGION = "us-east-1"
 _VERSION_SERVICE = {"iam": "2010-05-08", "sts": "2011-06-15"}

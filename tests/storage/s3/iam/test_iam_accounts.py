@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from iam_harness import Iam, IamFault, iam_of, make_user, policy, trust
-from s3_harness import S3
 
 from storage.s3.iam.store import DirectoryStore
+from tests.storage.s3.iam.iam_harness import Iam, IamFault, iam_of, make_user, policy, trust
+from tests.storage.s3.s3_harness import S3
 
 NAME, ID = "test", "507644363272"
 

@@ -9,12 +9,21 @@ from typing import Any
 
 import msgpack
 import pytest
-from bucket_steps import BUCKET, make_bucket, may
-from iam_harness import Iam, IamFault, advance, iam_of, make_user, policy, s3_of, trust
-from s3_harness import S3, Client, s3_api
 
 from storage.s3.iam.tokens import Issued, Session, SessionTokens
 from storage.s3.settings import S3Settings
+from tests.storage.s3.bucket_steps import BUCKET, make_bucket, may
+from tests.storage.s3.iam.iam_harness import (
+    Iam,
+    IamFault,
+    advance,
+    iam_of,
+    make_user,
+    policy,
+    s3_of,
+    trust,
+)
+from tests.storage.s3.s3_harness import S3, Client, s3_api
 
 ALL = policy("Allow", "*")
 READ = {"Bucket": BUCKET, "Key": "a"}

@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 import pytest
-from iam_harness import Iam, IamFault, model, policy, trust
-from s3_harness import S3
 
 from storage.s3.iam.operations import OPERATIONS
+from tests.storage.s3.iam.iam_harness import Iam, IamFault, model, policy, trust
+from tests.storage.s3.s3_harness import S3
 
 USER, GROUP, ROLE = {"UserName": "alice"}, {"GroupName": "cats"}, {"RoleName": "reader"}
 BEARERS = {"User": USER, "Group": GROUP, "Role": ROLE}

@@ -7,8 +7,9 @@ from typing import Any
 from urllib.parse import unquote
 
 import pytest
-from iam_harness import Iam, IamFault, iam_of, make_user, policy, trust
-from s3_harness import ApiError, Client
+
+from tests.storage.s3.iam.iam_harness import Iam, IamFault, iam_of, make_user, policy, trust
+from tests.storage.s3.s3_harness import ApiError, Client
 
 FULL = "arn:aws:iam::aws:policy/AmazonS3FullAccess"
 READ_ONLY = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"

@@ -9,13 +9,13 @@ from urllib.parse import unquote, urlencode
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from iam_harness import Iam, IamFault, ask, model, policy
-from s3_harness import S3, Answer
 
 from storage.s3.iam.errors import STATUS, IamError
 from storage.s3.iam.limits import BODY_BYTES_MAX
 from storage.s3.iam.operations import OPERATIONS
 from storage.s3.iam.parameters import read_form
+from tests.storage.s3.iam.iam_harness import Iam, IamFault, ask, model, policy
+from tests.storage.s3.s3_harness import S3, Answer
 
 LIST = b"Action=ListUsers&Version=2010-05-08"
 WHO = b"Action=GetCallerIdentity&Version=2011-06-15"

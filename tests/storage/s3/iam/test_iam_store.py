@@ -9,8 +9,6 @@ import pytest
 import trio
 from hypothesis import given
 from hypothesis import strategies as st
-from iam_harness import Iam, iam_of, make_user, policy
-from s3_harness import S3, ApiError
 
 from storage.s3.iam.directory_format import DirectoryFormatError, decode, encode
 from storage.s3.iam.errors import IamError
@@ -24,6 +22,8 @@ from storage.s3.iam.tokens import (
     SessionTokens,
     TokenTooLongError,
 )
+from tests.storage.s3.iam.iam_harness import Iam, iam_of, make_user, policy
+from tests.storage.s3.s3_harness import S3, ApiError
 
 ANN = User("Ann", "AIDA1", "/", 1, {"k": "v"}, {"p": "{}"}, ("arn",), (Key("AKIA", b"s", 2),))
 SAMPLE = Directory(

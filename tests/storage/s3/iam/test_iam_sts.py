@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from iam_harness import (
+
+from tests.storage.s3.iam.iam_harness import (
     Iam,
     IamFault,
     SessionClient,
@@ -16,7 +17,7 @@ from iam_harness import (
     s3_of,
     trust,
 )
-from s3_harness import S3, ApiError, Client
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 ALL_S3 = policy("Allow", "s3:*")
 READ = policy("Allow", ["s3:GetObject", "s3:ListBucket"])

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from iam_harness import Iam, IamFault, iam_of, make_user, policy
-from s3_harness import S3, ApiError, Client
+
+from tests.storage.s3.iam.iam_harness import Iam, IamFault, iam_of, make_user, policy
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 ALL_S3 = policy("Allow", "s3:*")
 

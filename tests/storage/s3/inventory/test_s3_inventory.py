@@ -10,13 +10,13 @@ from typing import Any
 import pyarrow as pa
 import pytest
 from pyarrow import parquet
-from s3_harness import S3, ApiError, Client
 
 from storage.s3.inventory import files
 from storage.s3.inventory import parquet as parquet_module
 from storage.s3.inventory import worker as worker_module
 from storage.s3.inventory.configuration import FIELDS
 from storage.s3.inventory.worker import InventoryWorker
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 DAY_S = 86_400
 md5 = partial(hashlib.md5, usedforsecurity=False)

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from bucket_steps import BUCKET
-from s3_harness import S3, Client
-
 from storage.proxy.multipart.multipart import Multipart
 from storage.s3.lifecycle.worker import Lifecycle
+from tests.storage.s3.bucket_steps import BUCKET
+from tests.storage.s3.s3_harness import S3, Client
 
 DAY_S = 86_400
 

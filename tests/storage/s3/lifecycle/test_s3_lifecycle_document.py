@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from bucket_steps import BUCKET, make_bucket, refused
-from s3_harness import Client
 
 from storage.s3.errors import S3Error
 from storage.s3.lifecycle.document import parse_lifecycle
 from storage.s3.lifecycle.rules import Filter, Rule
+from tests.storage.s3.bucket_steps import BUCKET, make_bucket, refused
+from tests.storage.s3.s3_harness import Client
 
 RULE = {
     "ID": "r",

@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 import pytest
-from bucket_steps import BUCKET, make_bucket
-from lifecycle_steps import keys_of, pass_days, rule, set_rules, worker_of
-from s3_harness import S3, Client
 
 from storage.s3.lifecycle.worker import Lifecycle
+from tests.storage.s3.bucket_steps import BUCKET, make_bucket
+from tests.storage.s3.lifecycle.lifecycle_steps import (
+    keys_of,
+    pass_days,
+    rule,
+    set_rules,
+    worker_of,
+)
+from tests.storage.s3.s3_harness import S3, Client
 
 
 @pytest.fixture

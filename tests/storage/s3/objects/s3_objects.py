@@ -7,9 +7,9 @@ from unittest.mock import patch
 from botocore import auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from s3_harness import HOST, REGION, S3, Client
 
 from native import crc32
+from tests.storage.s3.s3_harness import HOST, REGION, S3, Client
 
 ACCOUNT = "AUTH_test"
 

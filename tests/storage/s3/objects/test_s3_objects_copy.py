@@ -6,12 +6,12 @@ from urllib.parse import quote
 
 import pytest
 import trio
-from s3_harness import HOST, S3, ApiError, Client
-from s3_objects import body_of, md5_hex
 
 from native import crc64nvme
 from storage.proxy.multipart.checksums import ChecksumAlgorithm
 from storage.s3.objects import keep_alive
+from tests.storage.s3.objects.s3_objects import body_of, md5_hex
+from tests.storage.s3.s3_harness import HOST, S3, ApiError, Client
 
 BUCKET = "bucket"
 DATA = bytes(range(256)) * 1200

@@ -4,10 +4,10 @@ from base64 import b64encode
 
 import pytest
 import trio
-from s3_harness import S3, Answer, ApiError, Client, read_answer, s3_api
-from s3_objects import md5_hex
 
 from storage.s3.xml import escape
+from tests.storage.s3.objects.s3_objects import md5_hex
+from tests.storage.s3.s3_harness import S3, Answer, ApiError, Client, read_answer, s3_api
 
 BUCKET = "bucket"
 

@@ -1,8 +1,9 @@
 """GetObjectAttributes and RestoreObject."""
 
 import pytest
-from s3_harness import ApiError, Client
-from s3_objects import md5_hex
+
+from tests.storage.s3.objects.s3_objects import md5_hex
+from tests.storage.s3.s3_harness import ApiError, Client
 
 BUCKET = "bucket"
 

@@ -1,11 +1,11 @@
 """Symbolic links that the other door has made: what S3 shows of them."""
 
 import pytest
-from s3_harness import S3, ApiError, Client
-from s3_objects import body_of, md5_hex
 
 from storage.model.link import TARGET, TARGET_ACCOUNT, TARGET_ETAG
 from storage.proxy.engine import Attributes, BytesBody
+from tests.storage.s3.objects.s3_objects import body_of, md5_hex
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 BODY = b"what a link leads to"
 

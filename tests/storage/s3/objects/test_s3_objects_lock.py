@@ -5,8 +5,6 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from s3_harness import S3, ApiError, Client
-from s3_objects import crc32_of
 
 from storage.model.link import STATIC_LARGE
 from storage.model.object import ObjectRecord
@@ -14,6 +12,8 @@ from storage.proxy.engine import Attributes
 from storage.s3.attributes.retention import format_date, parse_date
 from storage.s3.errors import S3Error
 from storage.s3.objects.uploading import check_announced
+from tests.storage.s3.objects.s3_objects import crc32_of
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 BUCKET = "bucket"
 

@@ -5,10 +5,10 @@ from hashlib import sha256
 from typing import Any
 
 import pytest
-from s3_harness import PART_SIZE_BYTES_MIN, ApiError, Client
-from s3_objects import md5_hex
 
 from native import crc32, crc64nvme
+from tests.storage.s3.objects.s3_objects import md5_hex
+from tests.storage.s3.s3_harness import PART_SIZE_BYTES_MIN, ApiError, Client
 
 BIG = PART_SIZE_BYTES_MIN
 

@@ -7,8 +7,9 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-from s3_harness import REGION, S3, Answer, Client
-from s3_objects import body_of
+
+from tests.storage.s3.objects.s3_objects import body_of
+from tests.storage.s3.s3_harness import REGION, S3, Answer, Client
 
 BUCKET = "bucket"
 BOUNDARY = "----boundary"

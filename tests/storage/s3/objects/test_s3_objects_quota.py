@@ -3,10 +3,10 @@
 from typing import Any
 
 import pytest
-from s3_harness import S3, ApiError, Client
 
 from storage.model.listing import Query
 from storage.model.quotas import ACCOUNT_BYTES, CONTAINER_BYTES
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 BUCKET = "bucket"
 

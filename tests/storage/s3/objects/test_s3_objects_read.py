@@ -4,12 +4,12 @@ import json
 from base64 import b64encode
 
 import pytest
-from memory_store import BytesBody
-from s3_harness import S3, ApiError, Client
-from s3_objects import ACCOUNT, body_of, md5_hex
 
 from native import crc64nvme
 from storage.proxy.engine import Attributes
+from tests.storage.memory_store import BytesBody
+from tests.storage.s3.objects.s3_objects import ACCOUNT, body_of, md5_hex
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 BUCKET = "bucket"
 DATA = bytes(range(256)) * 1200  # more than is kept in the index

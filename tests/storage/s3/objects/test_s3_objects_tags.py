@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from s3_harness import ApiError, Client
-from s3_objects import body_of
 
 from storage.s3.attributes.tags import format_stored, parse_stored
+from tests.storage.s3.objects.s3_objects import body_of
+from tests.storage.s3.s3_harness import ApiError, Client
 
 BUCKET = "bucket"
 

@@ -3,8 +3,9 @@
 from typing import Any
 
 import pytest
-from s3_harness import ApiError, Client
-from s3_objects import body_of, crc32_of
+
+from tests.storage.s3.objects.s3_objects import body_of, crc32_of
+from tests.storage.s3.s3_harness import ApiError, Client
 
 BUCKET = "bucket"
 

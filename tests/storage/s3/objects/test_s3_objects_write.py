@@ -3,12 +3,12 @@
 from base64 import b64encode
 
 import pytest
-from s3_harness import S3, ApiError, Client
-from s3_objects import ACCOUNT, body_of, md5_hex, sign_trailing
 
 from native import crc32, crc32c
 from storage.proxy.multipart.checksums import ChecksumAlgorithm
 from storage.s3.checksums import element_of, header_of
+from tests.storage.s3.objects.s3_objects import ACCOUNT, body_of, md5_hex, sign_trailing
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 BUCKET = "bucket"
 

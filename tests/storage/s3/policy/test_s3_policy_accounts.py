@@ -5,10 +5,18 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from policy_samples import ANN, BOB, BOBS_MAN, BUCKET_ARN, bucket_policy, judge, statement
 
 from storage.auth.account_ids import account_id
 from storage.s3.policy import Verdict, account_text
+from tests.storage.s3.policy.policy_samples import (
+    ANN,
+    BOB,
+    BOBS_MAN,
+    BUCKET_ARN,
+    bucket_policy,
+    judge,
+    statement,
+)
 
 BOBS_ID = "629491387625"
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from policy_samples import BUCKET_ARN, bucket_policy, statement
 
 from storage.s3.policy import Question, Verdict
 from storage.s3.policy.condition import parse_conditions
 from storage.s3.policy.principal import ANONYMOUS
+from tests.storage.s3.policy.policy_samples import BUCKET_ARN, bucket_policy, statement
 
 
 def holds(title: str, key: str, values: Any, found: dict[str, list[str]]) -> bool:

@@ -9,7 +9,9 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from policy_samples import (
+
+from storage.s3.policy import ANONYMOUS, Kind, PolicyError, Question, Verdict, parse_policy
+from tests.storage.s3.policy.policy_samples import (
     ANN,
     BOB,
     BOBS_MAN,
@@ -19,8 +21,6 @@ from policy_samples import (
     judge,
     statement,
 )
-
-from storage.s3.policy import ANONYMOUS, Kind, PolicyError, Question, Verdict, parse_policy
 
 INVALID_JSON = "This policy contains invalid Json"
 

@@ -6,8 +6,6 @@ import json
 from typing import Any
 
 import pytest
-from policy_samples import BUCKET, BUCKET_ARN, OBJECT_ARN, document, statement
-from s3_harness import service_model
 
 from storage.s3.policy import (
     ANONYMOUS,
@@ -19,6 +17,14 @@ from storage.s3.policy import (
     parse_policy,
 )
 from storage.s3.policy.keys import is_told
+from tests.storage.s3.policy.policy_samples import (
+    BUCKET,
+    BUCKET_ARN,
+    OBJECT_ARN,
+    document,
+    statement,
+)
+from tests.storage.s3.s3_harness import service_model
 
 
 def with_key(key: str, **fields: Any) -> str:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from policy_samples import bucket_policy, statement
 
 from storage.s3.policy import is_public
+from tests.storage.s3.policy.policy_samples import bucket_policy, statement
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 import trio
-from replication_steps import SETTINGS, serve
-from s3_harness import S3, Client, s3_api
+
+from tests.storage.s3.replication.replication_steps import SETTINGS, serve
+from tests.storage.s3.s3_harness import S3, Client, s3_api
 
 
 @pytest.fixture

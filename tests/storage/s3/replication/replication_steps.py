@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import trio
-from s3_harness import S3, ApiError, Client
 
 from atoll.world import Stream
 from storage.s3.events.delivery import Delivery
@@ -15,6 +14,7 @@ from storage.s3.replication.existing import ExistingObjects
 from storage.s3.replication.parts import PartLimits
 from storage.s3.replication.replicator import Replicator
 from storage.s3.settings import S3Settings
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 THERE, BACK, AWAY = "arn:aws:s3:::copies", "arn:aws:s3:::photos", "arn:minio:replication::x:away"
 SLOW = "arn:minio:replication::x:slow"

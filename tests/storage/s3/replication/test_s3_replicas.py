@@ -3,14 +3,14 @@
 from collections import Counter
 
 import pytest
-from replication_steps import BACK, keeper, replicate, rule, settle
-from s3_harness import S3, ApiError, Client
 from trio.testing import MockClock
 
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Attributes
 from storage.s3.marks import REPLICATED, REPLICATION_STATUS
 from storage.s3.replication.receiving import HEADER
+from tests.storage.s3.replication.replication_steps import BACK, keeper, replicate, rule, settle
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 OLD, NEW = (f"{number:024x}/{number:024x}" for number in (1, 2))
 FAR = "f" * 24 + "/null"

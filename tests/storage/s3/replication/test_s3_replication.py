@@ -7,7 +7,12 @@ from typing import Any
 
 import pytest
 import trio
-from replication_steps import (
+from trio.testing import MockClock
+
+from storage.proxy.payloads.sealed import NoKeys
+from storage.s3.events.task import ErrandRefusedError
+from storage.s3.settings import check_remotes
+from tests.storage.s3.replication.replication_steps import (
     AWAY,
     BACK,
     KEYS,
@@ -23,12 +28,7 @@ from replication_steps import (
     serve,
     settle,
 )
-from s3_harness import S3, ApiError, Client
-from trio.testing import MockClock
-
-from storage.proxy.payloads.sealed import NoKeys
-from storage.s3.events.errand import ErrandRefusedError
-from storage.s3.settings import check_remotes
+from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 
 async def test_an_object_is_sent_with_all_that_it_carries(

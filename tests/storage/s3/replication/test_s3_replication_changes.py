@@ -3,9 +3,10 @@
 from typing import Any
 
 import pytest
-from replication_steps import replicate, rule, settle
-from s3_harness import S3, Client
 from trio.testing import MockClock
+
+from tests.storage.s3.replication.replication_steps import replicate, rule, settle
+from tests.storage.s3.s3_harness import S3, Client
 
 UNTIL = "2031-01-02T03:04:05Z"
 LATER = "2032-01-02T03:04:05Z"

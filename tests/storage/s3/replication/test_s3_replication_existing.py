@@ -5,11 +5,20 @@ from typing import Any
 
 import pytest
 import trio
-from replication_steps import AWAY, SLOW, THERE, Manners, keeper, replicate, rule, serve
-from s3_harness import S3, Client
 from trio.testing import MockClock
 
 from storage.s3.replication import existing
+from tests.storage.s3.replication.replication_steps import (
+    AWAY,
+    SLOW,
+    THERE,
+    Manners,
+    keeper,
+    replicate,
+    rule,
+    serve,
+)
+from tests.storage.s3.s3_harness import S3, Client
 
 
 class KilledError(Exception):

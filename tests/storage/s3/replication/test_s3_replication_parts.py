@@ -7,11 +7,20 @@ import pytest
 import trio
 from hypothesis import given
 from hypothesis import strategies as st
-from replication_steps import SLOW, Manners, keeper, missing, replicate, rule, serve, settle
-from s3_harness import S3, Client
 from trio.testing import MockClock
 
 from storage.s3.replication.parts import PartLimits, Span, plan_parts
+from tests.storage.s3.replication.replication_steps import (
+    SLOW,
+    Manners,
+    keeper,
+    missing,
+    replicate,
+    rule,
+    serve,
+    settle,
+)
+from tests.storage.s3.s3_harness import S3, Client
 
 LIMITS = PartLimits(10, 100, 20)
 

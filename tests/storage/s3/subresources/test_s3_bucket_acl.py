@@ -6,7 +6,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from bucket_steps import (
+
+from tests.storage.s3.bucket_steps import (
     ALL_USERS,
     BUCKET,
     OTHER_ID,
@@ -17,7 +18,7 @@ from bucket_steps import (
     set_policy,
     who_may,
 )
-from s3_harness import S3, Client
+from tests.storage.s3.s3_harness import S3, Client
 
 ALL = {"owner", "member", "other", "nobody"}
 OWNER = {"ID": TESTER_ID, "DisplayName": "test"}

@@ -6,7 +6,8 @@ import json
 from typing import Any
 
 import pytest
-from bucket_steps import (
+
+from tests.storage.s3.bucket_steps import (
     BUCKET,
     everybody,
     make_bucket,
@@ -16,7 +17,7 @@ from bucket_steps import (
     set_policy,
     who_may,
 )
-from s3_harness import S3, Client
+from tests.storage.s3.s3_harness import S3, Client
 
 ALL = {"owner", "member", "other", "nobody"}
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from bucket_steps import BUCKET, make_bucket, refused
-from s3_harness import Client
+from tests.storage.s3.bucket_steps import BUCKET, make_bucket, refused
+from tests.storage.s3.s3_harness import Client
 
 
 async def test_tags_are_set_shown_and_removed(tester: Client) -> None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from bucket_steps import BUCKET, make_bucket, refused
-from s3_harness import S3, Answer, Client
+
+from tests.storage.s3.bucket_steps import BUCKET, make_bucket, refused
+from tests.storage.s3.s3_harness import S3, Answer, Client
 
 HOST = {"host": "s3.localhost"}
 

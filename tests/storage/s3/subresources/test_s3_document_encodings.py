@@ -7,8 +7,9 @@ from base64 import b64encode
 from typing import Any
 
 import pytest
-from bucket_steps import BUCKET, make_bucket, policy
-from s3_harness import Answer, Client, md5
+
+from tests.storage.s3.bucket_steps import BUCKET, make_bucket, policy
+from tests.storage.s3.s3_harness import Answer, Client, md5
 
 CODECS = {
     "utf-8-sig": "UTF-8",

@@ -9,10 +9,9 @@ from datetime import timedelta
 from typing import Any
 from urllib.parse import urlencode
 
-from bucket_steps import BUCKET, make_bucket, may, set_policy
-from s3_harness import HOST, S3, Client
-
 from storage.s3.configuration import Configurations
+from tests.storage.s3.bucket_steps import BUCKET, make_bucket, may, set_policy
+from tests.storage.s3.s3_harness import HOST, S3, Client
 
 OPEN = {"Action": ["s3:*"]}
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from bucket_steps import BUCKET, make_bucket, refused, set_policy
-from s3_harness import S3, Answer, Client
 
 from storage.s3.errors import S3Error
 from storage.s3.website.configuration import parse_website
+from tests.storage.s3.bucket_steps import BUCKET, make_bucket, refused, set_policy
+from tests.storage.s3.s3_harness import S3, Answer, Client
 
 HOST = f"{BUCKET}.s3-website.localhost"
 

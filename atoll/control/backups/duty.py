@@ -1,0 +1,137 @@
+"""The duty that copies the services' tables to the store, and notices when they have moved away."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from atoll.bus import BusSettings
+from atoll.cluster import secret_of
+from atoll.control.backups.repository import Shelf
+from atoll.control.backups.snapshot import fingerprint, take_snapshot
+from atoll.control.chassis import Chassis
+from atoll.control.location import SERVICE, Home, Homes, write_home
+from atoll.data_folder import DataFolder
+from atoll.log import get_logger
+from atoll.reconciler import Report
+from atoll.roles import RoleContext
+from atoll.sql import DatabaseSettings
+from atoll.sql.opening import FOLDER
+from atoll.supervisor.answer import ask
+from atoll.world import World
+
+START_DELAY_S = 5.0
+"""Delay of the first copy, so that opening the store does not slow down the start of a cloud."""
+
+log = get_logger()
+
+
+class Copying:
+    """Copies the tables whenever they have changed.
+
+    Args:
+        world: provides disk and threads.
+        data: the data folder.
+        shelf: stores the copies.
+        homes: tells which node runs the services.
+        here: this node, as announced to the other nodes.
+        is_first: whether the tables were never restored from a copy.
+        days: how long copies are kept.
+        leave: called with the new home when another node has taken over the services.
+    """
+
+    def __init__(
+        self,
+        world: World,
+        data: Path,
+        shelf: Shelf,
+        homes: Homes,
+        here: Home,
+        is_first: bool,
+        days: int,
+        leave: Callable[[Home], Awaitable[None]],
+    ) -> None:
+        self._world = world
+        self._data = data
+        self._shelf = shelf
+        self._homes = homes
+        self._here = here
+        self._is_first = is_first
+        self._days = days
+        self._leave = leave
+        self._copied: tuple[tuple[int, int], ...] = ()
+        self._begins_at = trio.current_time() + START_DELAY_S
+
+    async def run_once(self) -> Report:
+        """Copy the tables, unless nothing has changed since the last copy."""
+        await trio.sleep_until(self._begins_at)
+        newest = await self._homes.newest()
+        if newest is not None and newest.epoch > self._here.epoch:
+            log.warning("the services run elsewhere since a restore", url=newest.url)
+            await self._leave(newest)
+            return {"is_superseded": True}
+        if self._is_first and await self._is_stray():
+            log.warning(
+                "the store has copies of other tables, so those here are not copied; start this "
+                "node with --services storage, or make these the cluster's: atoll control renew"
+            )
+            return {"is_stray": True}
+        if not self._is_first and newest != self._here:
+            await self._homes.announce(self._here)
+        files = sorted((self._data / FOLDER).glob("*.sqlite"))
+        state = await self._world.threads.run(fingerprint, files)
+        if state == self._copied:
+            return {"is_unchanged": True}
+        folder = DataFolder(self._data).run / "copy"
+        self._world.disk.make_folder(folder)
+        self._clear(folder)
+        try:
+            await self._world.threads.run(take_snapshot, files, folder)
+            copy = await self._shelf.put(folder, self._here.epoch, self._days)
+        finally:
+            self._clear(folder)
+        self._copied = state
+        return {"files": len(copy.files), "pieces": len(copy.pieces)}
+
+    async def _is_stray(self) -> bool:
+        """Return whether the store has copies of other tables than these."""
+        own = f"{self._here.epoch:012}-"
+        return any(not name.startswith(own) for name in await self._shelf.names())
+
+    def _clear(self, folder: Path) -> None:
+        for name in self._world.disk.entries(folder):
+            self._world.disk.unlink(folder / name)
+
+
+def copy_tables(context: RoleContext, chassis: Chassis, url: str) -> None:
+    """Copy the tables from now on, if they are our own SQLite files.
+
+    Args:
+        context: of the control process.
+        chassis: provides duties, store and epoch.
+        url: the address of all services, for other machines.
+    """
+    settings, world, data = context.config[DatabaseSettings], context.world, context.data
+    if settings.url or not settings.copy_interval_s:
+        return
+    account = chassis.store.service(SERVICE)
+    copying = Copying(
+        world,
+        data,
+        Shelf(account, secret_of(data, world), world),
+        Homes(account),
+        Home(chassis.epoch, url, context.config[BusSettings].listen),
+        chassis.is_first_epoch,
+        settings.copy_days,
+        partial(_leave, world, data),
+    )
+    chassis.duties.add("copies", copying.run_once, interval_s=settings.copy_interval_s)
+
+
+async def _leave(world: World, data: Path, home: Home) -> None:
+    """Have the supervisor stop the services of this node and use those that run elsewhere."""
+    write_home(world.disk, data, home)
+    await ask(world.network, DataFolder(data).socket, "plan")

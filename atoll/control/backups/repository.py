@@ -1,0 +1,192 @@
+"""Keeps copies in the object store. A copy is a list of pieces; equal pieces are stored once.
+
+    copies/<epoch>-<milliseconds>   the files of that moment, and the pieces of each
+    pieces/<digest>                 256 KiB of a file, compressed and encrypted
+
+The cluster's secret encrypts the pieces. SQLite changes files page by page. So a copy takes only
+about as much space as the pages that changed since the last one.
+"""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from itertools import chain
+from pathlib import Path
+
+from blake3 import blake3
+
+from atoll.control.backups.retention import superfluous
+from atoll.object_store import Account
+from atoll.sealer import Sealer
+from atoll.world import File, World, wall_ms
+
+PIECE_SIZE_BYTES = 256 * 1024
+FORMAT_VERSION = 1
+COPIES, PIECES = "copies", "pieces"
+_PAGE = 1000
+_CONTEXT = "atoll 2026 copies of the services' tables"
+
+
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """A copy of the tables at some moment.
+
+    Attributes:
+        epoch: the epoch of the services that made it.
+        time_ms: when it was made, in milliseconds since 1970.
+        files: file name → names of its pieces, in order.
+    """
+
+    epoch: int
+    time_ms: int
+    files: Mapping[str, Sequence[str]]
+
+    @property
+    def pieces(self) -> frozenset[str]:
+        """The names of all pieces of the copy."""
+        return frozenset(chain.from_iterable(self.files.values()))
+
+    @property
+    def name(self) -> str:
+        """The copy's name in the store. Names sort by epoch and time."""
+        return f"{self.epoch:012}-{self.time_ms:015}"
+
+
+def time_of(name: str) -> int:
+    """Return when the copy of this name was made, in milliseconds since 1970."""
+    return int(name.partition("-")[2])
+
+
+class Shelf:
+    """The copies in the store.
+
+    Args:
+        account: the store account of the service `atoll.control.location.SERVICE`.
+        secret: the cluster's secret.
+        world: provides disk, threads and random numbers.
+    """
+
+    def __init__(self, account: Account, secret: bytes, world: World) -> None:
+        self._account = account
+        self._world = world
+        self._sealer = Sealer(secret, _CONTEXT, world.random)
+        self._digest_key = blake3(secret, derive_key_context=f"{_CONTEXT}, names").digest()
+        self._copies: dict[str, Copy] | None = None
+
+    async def names(self) -> list[str]:
+        """Return the names of all copies, oldest first."""
+        return [name async for name in self._names(COPIES)]
+
+    async def read(self, name: str) -> Copy:
+        """Return a copy.
+
+        Raises:
+            NotFoundError: it was deleted.
+            ValueError: its format is of a version that this program does not know.
+        """
+        fields = json.loads(await self._read(COPIES, name))
+        if fields.pop("format_version") != FORMAT_VERSION:
+            raise ValueError(f"the copy {name} was made by another version of Atoll")
+        return Copy(**fields)
+
+    async def put(self, folder: Path, epoch: int, days: int) -> Copy:
+        """Store a copy of the files in a folder, and delete copies that are no longer needed.
+
+        Args:
+            folder: contains the files.
+            epoch: the epoch of the services.
+            days: how long copies are kept.
+        """
+        if self._copies is None:
+            self._copies = {name: await self.read(name) for name in await self.names()}
+        there = {
+            piece for copy in self._copies.values() for one in copy.files.values() for piece in one
+        }
+        files = {}
+        for name in self._world.disk.entries(folder):
+            files[name] = await self._put_file(folder / name, there)
+        copy = Copy(epoch, wall_ms(self._world.clock), files)
+        text = json.dumps({"format_version": FORMAT_VERSION, **asdict(copy)})
+        await self._account.write(COPIES, copy.name, _once(text.encode()))
+        self._copies[copy.name] = copy
+        await self._thin(self._copies, copy.time_ms // 1000, days)
+        return copy
+
+    async def bring(self, copy: Copy, folder: Path) -> None:
+        """Write the files of a copy into a folder.
+
+        Raises:
+            NotFoundError: it was deleted meanwhile.
+            UnsealError: it was made by another cluster.
+        """
+        for name, pieces in copy.files.items():
+            file = self._world.disk.create(folder)
+            try:
+                for piece in pieces:
+                    sealed = await self._read(PIECES, piece)
+                    file.write(zlib.decompress(self._sealer.open(sealed, piece.encode())))
+                await self._world.threads.run(file.sync)
+                file.link(folder / name)
+                await self._world.threads.run(file.sync)  # its count of links
+            finally:
+                file.close()
+
+    async def _put_file(self, path: Path, there: set[str]) -> list[str]:
+        """Store those pieces of a file that the store lacks; return the names of all pieces."""
+        pieces = []
+        file = self._world.disk.open(path)
+        try:
+            for start in range(0, file.size(), PIECE_SIZE_BYTES):
+                piece, sealed = await self._world.threads.run(self._pack, file, start, there)
+                if sealed:
+                    await self._account.write(PIECES, piece, _once(sealed))
+                    there.add(piece)
+                pieces.append(piece)
+        finally:
+            file.close()
+        return pieces
+
+    def _pack(self, file: File, start: int, there: set[str]) -> tuple[str, bytes]:
+        """Return the name of a piece, and the bytes to store unless the store already has it."""
+        data = bytearray(PIECE_SIZE_BYTES)
+        del data[file.read_into(data, start) :]
+        piece = blake3(data, key=self._digest_key).hexdigest()
+        return piece, b"" if piece in there else self._sealer.seal(
+            zlib.compress(data, 1), piece.encode()
+        )
+
+    async def _thin(self, copies: dict[str, Copy], now_s: int, days: int) -> None:
+        """Delete copies that need not be kept, then pieces that no copy uses any more."""
+        old = superfluous((time_of(name) // 1000 for name in copies), now_s, days)
+        for name in [name for name in copies if time_of(name) // 1000 in old]:
+            await self._account.delete(COPIES, name)
+            del copies[name]
+        if old:
+            needed = {
+                piece for copy in copies.values() for one in copy.files.values() for piece in one
+            }
+            async for piece in self._names(PIECES):
+                if piece not in needed:
+                    await self._account.delete(PIECES, piece)
+
+    async def _names(self, container: str) -> AsyncIterator[str]:
+        after = ""
+        while page := await self._account.list(container, after=after, limit=_PAGE):
+            for one in page:
+                yield one.name
+            after = page[-1].name
+
+    async def _read(self, container: str, name: str) -> bytes:
+        async with self._account.read(container, name) as found:
+            return b"".join([bytes(chunk) async for chunk in found.chunks])
+
+
+def _pieces(copies: Mapping[str, Copy]) -> set[str]:
+    return {piece for copy in copies.values() for piece in copy.pieces}
+
+
+async def _once(data: bytes) -> AsyncIterator[bytes]:
+    yield data

@@ -1,0 +1,170 @@
+"""From a request for new servers to what is to be made, with all that can be checked before."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from atoll.failures import ForbiddenError, InvalidError, NotFoundError
+from atoll.json_types import Json
+from atoll.sql.transaction import Caller
+from compute.api.servers.bodies import SERVERS_MAX, NewServer, NewServerBody
+from compute.api.servers.mappings import plan_disks
+from compute.clients.networks import Asked
+from compute.facade import Compute
+from compute.protocol.desired_state import DEVICES_MAX
+from compute.service import flavors, groups, key_pairs, servers
+from compute.service.hosts import allocations
+from compute.service.transaction import Transaction
+
+
+async def plan(
+    compute: Compute, caller: Caller, body: NewServerBody, require: Callable[..., None]
+) -> servers.NewServer:
+    """Return the servers that a request asks for.
+
+    Args:
+        compute: the servers.
+        caller: who sent the request.
+        body: the request.
+        require: checks the caller's permissions in the other services; see `Call.require`.
+
+    Raises:
+        InvalidError: it contradicts itself, or names what is not there.
+        Failure: a neighbour refuses a part of it.
+    """
+    try:
+        return await _plan(compute, caller, body, require)
+    except NotFoundError as error:  # it is the request that is wrong, and not its address
+        raise InvalidError(str(error)) from error
+
+
+async def _plan(
+    compute: Compute, caller: Caller, body: NewServerBody, require: Callable[..., None]
+) -> servers.NewServer:
+    asked, project_id = body.server, caller.project_id
+    count = min(asked.max_count or asked.min_count, SERVERS_MAX)
+    if asked.min_count > count:
+        raise InvalidError("min_count must be <= max_count")
+    if asked.availability_zone:
+        await compute.wait_for_hosts()
+    found = await compute.read(caller, _look_up, body)
+    disks, properties = await plan_disks(compute, project_id, asked, found["flavor"])
+    require(*(name for disk in disks for name in _permissions(disk)))
+    if count > 1 and any(disk.volume_id for disk in disks):
+        raise InvalidError("Cannot attach one or more volumes to multiple instances")
+    if count > 1 and asked.hostname:
+        raise InvalidError("Unable to launch multiple instances with a single hostname.")
+    names = [group.name for group in asked.security_groups]
+    interfaces = await _interfaces(compute, caller, asked, names, require)
+    require(*map(port_permission, interfaces))
+    if count > 1 and any(interface.port_id or interface.address for interface in interfaces):
+        raise InvalidError("Several servers cannot share a port or a fixed address.")
+    if len(disks) + len(interfaces) > DEVICES_MAX:
+        raise InvalidError(f"An instance has at most {DEVICES_MAX} disks and interfaces.")
+    await compute.wait_for_hosts()
+    has_drive = asked.config_drive or properties.get("img_config_drive") == "mandatory"
+    attributes = {
+        **asked.columns(),
+        **found,
+        "image_id": (asked.imageRef or "").rpartition("/")[2] or _image_of(disks[0]),
+        "image_properties": properties,
+        "has_config_drive": has_drive,
+        "admin_password": (has_drive and asked.adminPass) or "",
+    }
+    return servers.NewServer(
+        attributes=attributes,
+        count=count,
+        count_min=asked.min_count,
+        tags=asked.tags,
+        disks=disks,
+        interfaces=interfaces,
+        groups=names,
+    )
+
+
+def port_permission(interface: Asked) -> str:
+    """Return the permission of the network service that a new interface needs."""
+    return "network:update_port" if interface.port_id else "network:create_port"
+
+
+def _permissions(disk: servers.NewDisk) -> Iterator[str]:
+    """Yield the permissions of other services that a new server's disk needs."""
+    if "image_id" in disk.source:
+        yield "image:get_image"
+    if disk.is_hidden:
+        return
+    yield "volume:attach_volume"
+    if not disk.volume_id:
+        yield "volume:create_volume"
+    elif disk.dies_with_server:
+        yield "volume:delete_volume"
+
+
+def _image_of(root: servers.NewDisk) -> str:
+    return str(root.source["image_id"]) if root.is_hidden else ""
+
+
+def _look_up(tx: Transaction, body: NewServerBody) -> Json:
+    """Return what a request names of the tables."""
+    asked, hints = body.server, body.hints
+    zone, *named = (asked.availability_zone or "").split(":")
+    host, *others = {*named, asked.host, asked.hypervisor_hostname} - {""} or {""}
+    if host and not tx.caller.is_admin:
+        raise ForbiddenError("Only administrators choose the host of a server.")
+    if others:
+        raise InvalidError("The request names more than one host.")
+    allocations.check_place(tx, zone, host)
+    for server_id in hints.same_host:  # one may avoid a stranger's server, but not seek it
+        servers.find(tx, server_id, or_deleted=True)
+    company = {"same_host": hints.same_host, "different_host": hints.different_host}
+    return {
+        "flavor": flavors.copy_of(tx, str(asked.flavorRef)),
+        **key_columns(tx, asked.key_name),
+        "group_id": groups.get(tx, hints.group)["id"] if hints.group else "",
+        "hints": {**company, "zone": zone, "host": host},
+        "zone": zone,
+    }
+
+
+def key_columns(tx: Transaction, name: str | None) -> Json:
+    """Return what a server keeps of a key pair of the caller's."""
+    try:
+        public_key = key_pairs.get(tx, tx.caller.user_id, name)["public_key"] if name else ""
+    except NotFoundError as error:
+        raise InvalidError(f"Invalid key_name provided. {error}") from error
+    return {"key_name": name or "", "public_key": public_key}
+
+
+async def _interfaces(
+    compute: Compute,
+    caller: Caller,
+    asked: NewServer,
+    names: Sequence[str],
+    require: Callable[..., None],
+) -> Sequence[Asked]:
+    networks, project_id = compute.neighbours.networks, caller.project_id
+    if asked.networks == "none":
+        return await networks.check(project_id, [], names)
+    if asked.networks == "auto" or not asked.networks:
+        own = await networks.check(project_id, None, names)
+        if own or not asked.networks:
+            return own
+        require("network:auto_allocate", "network:create_port")
+        return [Asked(network_id=await networks.auto_allocate(project_id))]
+    wanted = []
+    for one in asked.networks:
+        if not (one.uuid or one.port):
+            raise InvalidError("Bad networks format: network uuid is not in proper format (None)")
+        if one.port and one.fixed_ip:
+            raise InvalidError(
+                f"Specified Fixed IP '{one.fixed_ip}' cannot be used with port '{one.port}'."
+            )
+        wanted.append(
+            Asked(
+                network_id=one.uuid or "",
+                port_id=one.port or "",
+                address=one.fixed_ip or "",
+                tag=one.tag,
+            )
+        )
+    return await networks.check(project_id, wanted, names, is_admin=caller.is_admin)

@@ -1,0 +1,1 @@
+"""Clients of the image, network and volume services."""

@@ -1,0 +1,132 @@
+"""Consoles as a service of the cloud: each URL is a page for browsers, and a WebSocket."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import trio
+from starlette.responses import Response
+
+from atoll.certificates import Certificates
+from atoll.config import ServerSettings
+from atoll.failures import NotFoundError, UnavailableError
+from atoll.http import tls_context
+from atoll.node_tls import NodesSettings
+from atoll.web import Call, Route, Service, ServiceContext
+from atoll.web.errors import plain_body
+from atoll.world import Disk, read_file
+from compute.console.proxy import Proxy
+from compute.console.viewers import serve_viewer
+from compute.driver.interface import Console
+from compute.driver.streams import serve_streams
+from compute.facade import Compute
+from compute.settings import ComputeSettings
+
+OWN = Path(__file__).with_name("static")
+LIBRARIES = Path(__file__).parents[2] / "build" / "console"
+"""noVNC and xterm.js, which tools/servers.sh takes from Debian's packages."""
+_DEPTH_MAX = 6
+_FILE_SIZE_BYTES_MAX = 4 * 2**20
+_KINDS = {".html": "text/html", ".js": "text/javascript", ".css": "text/css"}
+_HEADERS = {
+    "content-security-policy": (
+        "default-src 'self'; img-src 'self' data:; style-src 'self' 'unsafe-inline'"
+    ),
+    "referrer-policy": "no-referrer",  # the token is in the URL
+    "x-content-type-options": "nosniff",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Consoles:
+    """What consoles are served with.
+
+    Attributes:
+        proxy: leads to them.
+        disk: has the files.
+        files: all that browsers may fetch, by their paths below /static.
+    """
+
+    proxy: Proxy
+    disk: Disk
+    files: Mapping[str, Path]
+
+    def send(self, name: str) -> Response:
+        """Return a file; raises `NotFoundError`."""
+        if (path := self.files.get(name)) is None:
+            raise NotFoundError("file", name)
+        content = read_file(self.disk, path, _FILE_SIZE_BYTES_MAX)
+        return Response(content, media_type=_KINDS[path.suffix], headers=_HEADERS)
+
+
+async def get_screen(consoles: Consoles, call: Call[None]) -> Response:
+    """Show the screen that `token` opens; as a WebSocket, speak RFB."""
+    return _open(consoles, call, Console.VNC)
+
+
+async def get_serial(consoles: Consoles, call: Call[None]) -> Response:
+    """Show the serial console that `token` opens; as a WebSocket, carry its bytes."""
+    return _open(consoles, call, Console.SERIAL)
+
+
+async def get_file(consoles: Consoles, call: Call[None]) -> Response:
+    """Send a script or a style sheet of these pages."""
+    return consoles.send("/".join(call.path.values()))
+
+
+def _open(consoles: Consoles, call: Call[None], console: Console) -> Response:
+    if call.request.headers.get("upgrade", "").lower() != "websocket":
+        if "xterm.js" not in consoles.files:
+            raise UnavailableError("noVNC and xterm.js are missing: tools/servers.sh --console")
+        return consoles.send(f"{console}.html")
+    from compute.console.websocket import Upgrade  # which few processes ever need
+
+    access = consoles.proxy.check(call.request.query_params.get("token", ""), console)
+    if access is None:  # Nova's clients would take a body for the console's first words
+        return Response(status_code=403, headers={"connection": "close"})
+    return Upgrade(call.request, partial(consoles.proxy.connect, access))
+
+
+@asynccontextmanager
+async def open_consoles(context: ServiceContext) -> AsyncIterator[Consoles]:
+    """Serve consoles, to desktop viewers too if the operator wants that."""
+    config, world = context.config, context.world
+    to_hosts = config[NodesSettings].client(world.clock)
+    proxy = Proxy(context.service(Compute), world, to_hosts, context.stopping)
+    files = {
+        str(path.relative_to(folder)): path
+        for folder in (LIBRARIES, OWN)
+        for path in folder.rglob("*")
+        if path.suffix in _KINDS
+    }
+    async with trio.open_nursery() as nursery:
+        if address := config[ComputeSettings].vnc_listen:
+            server, tls = config[ServerSettings], None
+            if server.tls_certificate and server.tls_key:
+                pair = server.tls_certificate, server.tls_key
+                tls = Certificates(partial(tls_context, *pair), pair, world.clock)
+            await nursery.start(serve_streams, world, address, partial(serve_viewer, proxy, tls))
+        yield Consoles(proxy, world.disk, files)
+        nursery.cancel_scope.cancel()
+
+
+_OPEN = "console:open"
+_STATIC = [
+    "/static" + "".join(f"/{{part{number}}}" for number in range(depth + 1))
+    for depth in range(_DEPTH_MAX)
+]
+SERVICE = Service(
+    kind="console",
+    open=open_consoles,
+    routes=(
+        Route("GET", "/vnc", get_screen, _OPEN),
+        Route("GET", "/serial", get_serial, _OPEN),
+        *(Route("GET", path, get_file, _OPEN) for path in _STATIC),
+    ),
+    permissions={_OPEN: "public"},
+    error_body=plain_body,
+)

@@ -1,0 +1,1 @@
+"""The image, flavors and key pair that a new cloud starts with."""

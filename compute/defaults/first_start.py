@@ -1,0 +1,174 @@
+"""Has all ready for the first server of a cloud, so that two lines of the start screen suffice.
+
+    openstack server create --image tiny --flavor m1.nano --key-name atoll --port web web
+    ssh -F DATA/ssh_config web
+
+The port and its floating IP are there with the first networks (`net.defaults.first_start`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+from uuid import UUID
+
+import trio
+from blake3 import blake3
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    PublicFormat,
+)
+
+from atoll.cluster import secret_of
+from atoll.failures import ConflictError, Failure, NotFoundError
+from atoll.reconciler import Report
+from atoll.sql.transaction import SYSTEM
+from atoll.web import ServiceContext
+from atoll.world import World
+from compute.defaults.names import FIRST_IMAGE, FIRST_KEY_PAIR, first_image, ssh_config, ssh_key
+from compute.facade import Compute
+from compute.service import key_pairs
+from compute.service.flavors import is_new
+from compute.service.transaction import Transaction
+from identity.defaults import ADMIN, DEMO
+from identity.facade import Identity
+from identity.service.operators import users_of_default_domain
+from image import service as images_service
+from image.facade import Images
+from image.service import QUEUED
+from net.defaults.first_start import address_of_first
+from net.defaults.names import FIRST_PORT
+from net.facade import Net
+from storage.processes.bootstrap import write_if_changed
+
+IMAGE_DEADLINE_S = 10.0
+"""How long a first start may wait for its image; a duty brings it later."""
+IMAGE_INTERVAL_S = 60.0
+_RETRY_S = 0.2
+_CHUNK_SIZE_BYTES = 2**20
+_KEY_CONTEXT = "atoll 2026 key that logs in to the first server"
+_IMAGE_CONTEXT = "atoll 2026 id of the first image"
+_SSH_CONFIG = """\
+# The way to the first server; written by Atoll at each start.
+Host {server}
+    HostName {address}
+    User root
+    IdentityFile "{key}"
+    IdentitiesOnly yes
+    # It may be starting yet.
+    ConnectTimeout 30
+    ConnectionAttempts 60
+    # Each new server has a new key, and none leaves this machine on the way.
+    StrictHostKeyChecking no
+    UserKnownHostsFile /dev/null
+    LogLevel ERROR
+"""
+
+
+async def begin(context: ServiceContext, compute: Compute) -> None:
+    """Have all ready in a new cloud, and the files that lead there in any.
+
+    What users deleted since stays away. On cancel: the next start completes it.
+    """
+    images, world = context.service(Images), context.world
+    first = _FirstImage(images, compute.cloud, world, first_image())
+    key = _first_key(secret_of(context.data, world))
+    if await compute.read(SYSTEM, is_new):
+        await first.announce()
+        await _keep_key(context.service(Identity), compute, key)
+        with trio.move_on_after(IMAGE_DEADLINE_S):
+            await first.bring_soon()
+    context.duties.add("compute.first_image", first.bring, interval_s=IMAGE_INTERVAL_S)
+    await _write_way(context, key)
+
+
+class _FirstImage:
+    """The small image. It waits in the table of images until this machine has its bytes."""
+
+    def __init__(self, images: Images, cloud: str, world: World, path: Path) -> None:
+        digest = blake3(cloud.encode(), derive_key_context=_IMAGE_CONTEXT).digest(16)
+        self._id = str(UUID(bytes=digest, version=4))
+        self._images = images
+        self._world = world
+        self._path = path
+
+    async def announce(self) -> None:
+        """Have an image without bytes, which listings do not show."""
+        told = {
+            "id": self._id,
+            "name": FIRST_IMAGE,
+            "visibility": "public",
+            "os_hidden": True,
+            "disk_format": "qcow2",
+            "container_format": "bare",
+        }
+        try:
+            create = images_service.create
+            await self._images.database.write(create, SYSTEM, told, self._images.now())
+        except ConflictError:
+            return  # a start that was broken off made it
+
+    async def bring(self) -> Report:
+        """Bring the image's bytes, if it waits for them and they are here."""
+        database = self._images.database
+        try:
+            image = await database.read(images_service.get, SYSTEM, self._id)
+        except NotFoundError:
+            return {}
+        if image["status"] != QUEUED:
+            return {}
+        if not self._path.exists():
+            return {"missing": str(self._path)}
+        await database.write(images_service.unhide, self._id)
+        await self._images.data.upload(SYSTEM, self._id, self._read())
+        return {"brought": 1}
+
+    async def bring_soon(self) -> None:
+        """Bring the bytes as soon as the store takes them, which starts at the same time."""
+        while True:
+            try:
+                await self.bring()
+                return
+            except Failure:
+                await trio.sleep(_RETRY_S)
+
+    async def _read(self) -> AsyncIterator[bytes]:
+        with self._path.open("rb") as file:
+            while chunk := await self._world.threads.run(file.read, _CHUNK_SIZE_BYTES):
+                yield chunk
+
+
+def _first_key(secret: bytes) -> Ed25519PrivateKey:
+    """Return the key of a cloud: always the same, so that each node can write it down."""
+    seed = blake3(secret, derive_key_context=_KEY_CONTEXT).digest()
+    return Ed25519PrivateKey.from_private_bytes(seed)
+
+
+async def _keep_key(identity: Identity, compute: Compute, key: Ed25519PrivateKey) -> None:
+    """Have the key pair of the first users."""
+    public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
+    users = await identity.read(users_of_default_domain)
+
+    def run(transaction: Transaction) -> None:
+        for user in users:
+            if user["name"] in (ADMIN, DEMO):
+                key_pairs.ensure(transaction, user["id"], FIRST_KEY_PAIR, f"{public} first server")
+
+    await compute.write(SYSTEM, run)
+
+
+async def _write_way(context: ServiceContext, key: Ed25519PrivateKey) -> None:
+    """Write down how ssh gets to the first server, as long as there is a way."""
+    address = await address_of_first(context.service(Net))
+    if not address:
+        return
+    path = ssh_key(context.data)
+    if path.name not in context.world.disk.entries(context.data):
+        text = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
+        context.world.disk.replace(path, text)
+    file = str(path).replace("%", "%%")
+    told = _SSH_CONFIG.format(server=FIRST_PORT, address=address, key=file)
+    write_if_changed(context.world, ssh_config(context.data), told.encode())

@@ -1,0 +1,102 @@
+"""EC2's API as a service of the cloud."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from itertools import chain
+
+from atoll.web import CatalogEntry, Duty, Service, ServiceContext
+from compute.ec2 import (
+    addresses,
+    gateways,
+    images,
+    instance_attributes,
+    instances,
+    interfaces,
+    key_pairs,
+    launch,
+    offerings,
+    records,
+    security_groups,
+    security_rules,
+    snapshots,
+    subnets,
+    tags,
+    unsupported,
+    volumes,
+    vpcs,
+)
+from compute.ec2.account import Ec2
+from compute.ec2.dialect import Ec2Dialect
+from compute.ec2.errors import error_body
+from compute.ec2.ids import ShortIds
+from compute.ec2.image_copies import DUTY, INTERVAL_S, copy_images
+from compute.ec2.model import SCHEMA
+from compute.facade import Compute
+from identity.bootstrap import region
+from image.facade import Images
+from net.facade import Net
+from volume.facade import Volumes
+
+NAME = "ec2"
+"""The service's type, its name in URLs, and what clients sign requests for."""
+_SUBJECTS = (
+    *(launch, instances, instance_attributes, images, key_pairs, offerings, tags),
+    *(volumes, snapshots, security_groups, security_rules),
+    *(addresses, interfaces, vpcs, subnets, gateways, unsupported),
+)
+ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
+_CONFIDENTIAL = (
+    "ec2:describe_instance_attribute",
+    "ec2:get_console_output",
+    "ec2:get_password_data",
+)
+"""What guests write, and user data, may contain secrets."""
+PERMISSIONS = {
+    route.permission: "member@project"
+    if route.is_audited or route.permission in _CONFIDENTIAL
+    else "reader@project"
+    for route in ROUTES
+}
+
+
+@asynccontextmanager
+async def open_ec2(context: ServiceContext) -> AsyncIterator[Ec2]:
+    """Find the services behind EC2's API.
+
+    Raises:
+        RefusedError: one of them does not run.
+    """
+    yield Ec2(
+        database=context.database,
+        ids=ShortIds(context.database),
+        compute=context.service(Compute),
+        images=context.service(Images),
+        volumes=context.service(Volumes),
+        net=context.service(Net),
+        region=region(context.config),
+        url=context.urls[NAME],
+        store=context.store,
+        duties=context.duties,
+        world=context.world,
+    )
+
+
+async def purge(ec2: Ec2, project_id: str) -> None:
+    """Forget everything about the resources of a project."""
+    await ec2.database.write(records.purge, project_id)
+
+
+SERVICE: Service[Ec2] = Service(
+    kind=NAME,
+    open=open_ec2,
+    routes=ROUTES,
+    permissions=PERMISSIONS,
+    error_body=error_body,
+    dialect=Ec2Dialect(),
+    schema=SCHEMA,
+    catalog=(CatalogEntry(NAME, NAME),),
+    purge=purge,
+    duties=(Duty(DUTY, copy_images, interval_s=INTERVAL_S),),
+)

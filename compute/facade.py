@@ -1,0 +1,153 @@
+"""The servers of a cloud, as its API, its agents and other services use them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+
+import trio
+from blake3 import blake3
+from sqlalchemy import Connection
+
+from atoll.agent.revisions import Version
+from atoll.bus import Body
+from atoll.sealer import Sealer
+from atoll.sql.runner import TransactionRunner
+from atoll.sql.transaction import SYSTEM, Caller
+from atoll.web import ServiceContext
+from compute.clients.networks import Interfaces, Networks, Port
+from compute.clients.volumes import Images
+from compute.protocol.reports import Report
+from compute.service import desired_state, interfaces
+from compute.service.bundle_key import BundleKey
+from compute.service.hosts import reports
+from compute.service.hosts.hosts import Contact
+from compute.service.quotas import QUOTAS
+from compute.service.transaction import Transaction
+from compute.settings import ComputeSettings
+from identity.facade import Identity
+from volume.facade import Volumes
+
+FIRST_REPORT_S = 30.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Neighbours:
+    """The services that servers are made with.
+
+    Attributes:
+        identity: knows projects and their quotas.
+        images: what root disks are made of.
+        volumes: all disks.
+        networks: all interfaces.
+    """
+
+    identity: Identity
+    images: Images
+    volumes: Volumes
+    networks: Networks
+
+
+class Compute(TransactionRunner[Transaction]):
+    """The servers of a cloud.
+
+    Attributes:
+        cloud: its id.
+        metadata_key: signs the tokens with which guests ask for metadata.
+        authority_key: signs the certificates of key pairs.
+        bundle_key: decrypts the keys of bundles.
+        neighbours: the services that servers are made with.
+        operations: of all services, for work in a user's name.
+        contact: since when this process hears hosts.
+        on_saga: is told the id of each server for which a saga was noted.
+    """
+
+    def __init__(
+        self, context: ServiceContext, cloud: str, secret: bytes, neighbours: Neighbours
+    ) -> None:
+        """Have servers; all keys are derived from the cloud's secret, or sealed with it."""
+        super().__init__(context.database)
+        self.cloud = cloud
+        self.metadata_key = _derive(secret, "tokens with which guests ask for metadata")
+        self.authority_key = _derive(secret, "certificate authority of key pairs")
+        sealer = Sealer(secret, "atoll 2026 key of bundles", context.world.random)
+        self.bundle_key = BundleKey(context.database, sealer, context.world.threads)
+        self.neighbours = neighbours
+        self.operations = context.operations
+        self.settings = context.config[ComputeSettings]
+        self.on_saga: Callable[[str], None] = lambda _server_id: None
+        self._context = context
+        self._opened_s, self._has_heard = trio.current_time(), trio.Event()
+        self.contact = Contact(self.now_ms())
+
+    def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
+        """Return a transaction on a connection."""
+        random = self._context.world.random
+        return Transaction(
+            connection=connection, random=random, now_ms=self.now_ms(), caller=caller
+        )
+
+    def committed(self, tx: Transaction) -> None:
+        """Run the sagas that a transaction started."""
+        for server_id in tx.begun:
+            self.on_saga(server_id)
+
+    def now_ms(self) -> int:
+        """Return the time, in milliseconds since 1970."""
+        return self._context.world.clock.wall_ns() // 1_000_000
+
+    def now_s(self) -> int:
+        """Return the time, in seconds since 1970."""
+        return self.now_ms() // 1000
+
+    async def quotas(self, project_id: str) -> Mapping[str, int]:
+        """Return how much of each thing a project may have."""
+        return {**QUOTAS, **await self.neighbours.identity.quotas("compute", project_id)}
+
+    async def ports(
+        self, server_ids: Collection[str], *, with_subnets: bool = False
+    ) -> Mapping[str, Sequence[Port]]:
+        """Return the ports of servers, each server's in the order of its interfaces."""
+        rows = await self.read(SYSTEM, interfaces.of_servers, server_ids)
+        ids = [row["id"] for row in rows]
+        ports = await self.neighbours.networks.ports(ids, with_subnets=with_subnets) if ids else {}
+        found: dict[str, list[Port]] = {}
+        for row in rows:
+            if row["id"] in ports:
+                found.setdefault(row["server_id"], []).append(ports[row["id"]])
+        return found
+
+    async def interfaces(self, server_id: str) -> Interfaces:
+        """Return which ports a server has, for a request to the network service."""
+        return await self.read(SYSTEM, interfaces.of_server, server_id)
+
+    async def wait_for_hosts(self) -> None:
+        """Wait for the first report, if this process has only just started."""
+        with trio.move_on_at(self._opened_s + FIRST_REPORT_S):
+            await self._has_heard.wait()
+
+    async def hear(self, report: Report) -> Body:
+        """Take note of what an agent tells, and return what it is to know."""
+        epoch = self._context.epoch
+        known = Version(report.epoch, report.revision).resume_after(epoch, start=-1)
+
+        def run(transaction: Transaction) -> Body:
+            reports.hear(transaction, report, self.settings, known)
+            return desired_state.tell(transaction, self.cloud, epoch, report.name, known)
+
+        answer = await self.write(SYSTEM, run)
+        self.contact.note(self.now_ms())
+        self._has_heard.set()
+        return answer
+
+    async def ask_host(self, host: str, question: Body, deadline_s: float) -> Body:
+        """Return what the agent of a host answers.
+
+        Raises:
+            UnavailableError: it does not.
+        """
+        return await self._context.bus.call(f"compute.{host}", question, deadline_s=deadline_s)
+
+
+def _derive(secret: bytes, purpose: str) -> bytes:
+    return blake3(secret, derive_key_context=f"atoll 2026 {purpose}").digest()

@@ -1,1 +1,0 @@
-"""Which host gets a server: pure functions over what hosts report."""

@@ -1,0 +1,219 @@
+"""Gives servers their hosts, and keeps what they hold there.
+
+A host is chosen and its room is taken in one transaction, so nothing is booked twice. Among many
+hosts only a shortlist is weighed, which has every host that could win.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from sqlalchemy import ColumnElement, Select, bindparam, insert, select, update
+
+from atoll.failures import InvalidError
+from atoll.json_types import Json
+from compute import model
+from compute.driver.interface import Feature
+from compute.errors import NoHostError
+from compute.service import servers
+from compute.service.hosts import hosts
+from compute.service.hosts.hosts import HOSTS
+from compute.service.scheduler import (
+    Candidate,
+    Request,
+    choose_each,
+    explain,
+    obstacle_of,
+)
+from compute.service.servers import SERVERS
+from compute.service.transaction import Transaction
+
+ALLOCATIONS = model.allocations
+LABEL = "aggregate_instance_extra_specs:"
+_FREE_MIB = HOSTS.c.memory_mib - HOSTS.c.memory_used_mib
+_WIDENING = 16
+
+
+def request_of(tx: Transaction, server: Json) -> Request:
+    """Return what a server asks of its host."""
+    hints, flavor = server["hints"], server["flavor"]
+    specs = flavor["extra_specs"].items()
+    request = Request(
+        vcpus=flavor["vcpus"],
+        memory_mib=flavor["memory_mib"],
+        zone=hints.get("zone", ""),
+        near=frozenset(() if server["launched_at"] else hints.get("same_host", ())),
+        apart_from=frozenset(() if server["launched_at"] else hints.get("different_host", ())),
+        project_id=server["project_id"],
+        labels={key.removeprefix(LABEL): value for key, value in specs if key.startswith(LABEL)},
+        homes=frozenset(disk["home"] for disk in servers.disks_of(tx, server["id"])) - {""},
+    )
+    group = server["group_id"] and tx.row(select(model.groups).filter_by(id=server["group_id"]))
+    if not group:
+        return request
+    placed = select(SERVERS.c.id).where(SERVERS.c.group_id == group["id"], SERVERS.c.host != "")
+    if group["policy"] == "affinity" and server["host"] and not hosts.is_heard(tx, server["host"]):
+        # The group leaves a dead host: its first member goes anywhere, and the others follow.
+        placed = placed.join(ALLOCATIONS).where(ALLOCATIONS.c.host != server["host"])
+    others = frozenset(tx.column(placed)) - {server["id"]}
+    return replace(
+        request, policy=group["policy"], group=others, per_host_max=group["per_host_max"] or 1
+    )
+
+
+def live_kind(host: Json) -> str:
+    """Return what two hosts must agree in to send each other running guests; empty if it cannot."""
+    facts = host["facts"]
+    can = Feature.LIVE_MIGRATION in facts.get("features", ())
+    return f"{facts['kind']} {facts['accelerator']} {facts['cpu']}" if can else ""
+
+
+def check_place(tx: Transaction, zone: str = "", host: str = "") -> None:
+    """See that the zone and the host that a request names are there.
+
+    Raises:
+        InvalidError: they are not.
+    """
+    some = select(HOSTS.c.name).limit(1)
+    if zone and not tx.column(some.where(HOSTS.c.zone == zone)):
+        raise InvalidError("The requested availability zone is not available")
+    if host and not tx.column(some.where(HOSTS.c.name == host)):
+        raise InvalidError(f"Compute host {host} could not be found.")
+
+
+def place_each(
+    tx: Transaction, request: Request, server_ids: Sequence[str]
+) -> dict[str, Candidate]:
+    """Hold room for as many equal servers as fit; return their hosts."""
+    chosen = choose_each(_shortlist(tx, request, len(server_ids)), request, server_ids)
+    if chosen:
+        size = {"vcpus": request.vcpus, "memory_mib": request.memory_mib}
+        rows = [{"server_id": id_, "host": host.name, **size} for id_, host in chosen.items()]
+        tx.connection.execute(insert(ALLOCATIONS), rows)
+        _count(tx, [host.name for host in chosen.values()], **size)
+    return chosen
+
+
+def place(tx: Transaction, server_id: str, request: Request) -> str:
+    """Hold room for a server on one more host; return that.
+
+    Raises:
+        NoHostError: nobody can have it, with the reason.
+    """
+    check_place(tx, host=request.host)
+    for host in place_each(tx, request, [server_id]).values():
+        return host.name
+    raise NoHostError(why_not(tx, request))
+
+
+def why_not(tx: Transaction, request: Request) -> str:
+    """Return why no host can have a server."""
+    everybody = _candidates(tx, select(HOSTS), _company(tx, request))
+    return f"No valid host was found. {explain(everybody, request)}."
+
+
+def place_again(tx: Transaction, server: Json, request: Request) -> str:
+    """Hold room for a server of another size: where it is if it fits there; raises as `place`."""
+    old, here = server["flavor"], select(HOSTS).where(HOSTS.c.name == server["host"])
+    more = replace(
+        request,
+        vcpus=request.vcpus - old["vcpus"],
+        memory_mib=request.memory_mib - old["memory_mib"],
+    )
+    (host,) = _candidates(tx, here, _company(tx, request))
+    obstacle = obstacle_of(host, more)
+    if obstacle is None:
+        larger = max(request.vcpus, old["vcpus"]), max(request.memory_mib, old["memory_mib"])
+        _hold_only(tx, server["id"], host.name, *larger)
+        return host.name
+    return place(tx, server["id"], request)
+
+
+def settle(tx: Transaction, server_id: str) -> None:
+    """Have a server hold its flavor on its host, if it has one, and nothing else."""
+    server = servers.find(tx, server_id, or_deleted=True)
+    _hold_only(
+        tx, server_id, server["host"], server["flavor"]["vcpus"], server["flavor"]["memory_mib"]
+    )
+
+
+def _hold_only(tx: Transaction, server_id: str, host: str, vcpus: int, memory_mib: int) -> None:
+    is_its = ALLOCATIONS.c.server_id == server_id
+    for row in tx.rows(select(ALLOCATIONS).where(is_its)):
+        _count(tx, [row["host"]], -row["vcpus"], -row["memory_mib"])
+    tx.delete(ALLOCATIONS, is_its)
+    if host:
+        tx.insert(ALLOCATIONS, server_id=server_id, host=host, vcpus=vcpus, memory_mib=memory_mib)
+        _count(tx, [host], vcpus, memory_mib)
+
+
+def _count(tx: Transaction, names: Sequence[str], vcpus: int, memory_mib: int) -> None:
+    used = update(HOSTS).values(
+        vcpus_used=HOSTS.c.vcpus_used + vcpus, memory_used_mib=HOSTS.c.memory_used_mib + memory_mib
+    )
+    each = used.where(HOSTS.c.name == bindparam("host"))
+    tx.connection.execute(each, [{"host": name} for name in names])
+
+
+def _shortlist(tx: Transaction, request: Request, count: int) -> list[Candidate]:
+    """Return the hosts of the servers that a request names, and the emptiest others that fit."""
+    company = _company(tx, request)
+    named = select(HOSTS).where(HOSTS.c.name.in_(company))
+    found = _candidates(tx, named, company) if company else []
+    if request.near or (request.policy == "affinity" and request.group):
+        return found
+    others = select(HOSTS.c.number).where(HOSTS.c.name.not_in(company), *_sieve(tx, request))
+    order, limit = (_FREE_MIB.desc(), HOSTS.c.name), count
+    while True:
+        best = others.order_by(*order).limit(limit).subquery()
+        rows = select(HOSTS).join(best, best.c.number == HOSTS.c.number).order_by(*order)
+        read = _candidates(tx, rows, {})
+        fitting = [host for host in read if obstacle_of(host, request) is None]
+        if len(fitting) >= count or len(read) < limit:
+            return found + fitting[:count]
+        limit *= _WIDENING
+
+
+def _sieve(tx: Transaction, request: Request) -> list[ColumnElement[bool]]:
+    """Return what the database can tell of the filters; it lets pass all that they do."""
+    wanted = [("zone", request.zone), ("name", request.host)]
+    wanted += [("name", home) for home in request.homes]
+    return [
+        HOSTS.c.is_enabled & hosts.is_up(tx),
+        HOSTS.c.vcpus - HOSTS.c.vcpus_used >= request.vcpus,
+        HOSTS.c.memory_mib - HOSTS.c.memory_used_mib >= request.memory_mib,
+        *(HOSTS.c[column] == value for column, value in wanted if value),
+    ]
+
+
+def _company(tx: Transaction, request: Request) -> dict[str, set[str]]:
+    """Return the servers that a request asks about, by the hosts where they hold room."""
+    found: dict[str, set[str]] = {}
+    if ids := request.asks_about:
+        for row in tx.rows(select(ALLOCATIONS).where(ALLOCATIONS.c.server_id.in_(ids))):
+            found.setdefault(row["host"], set()).add(row["server_id"])
+    return found
+
+
+def _candidates(
+    tx: Transaction, rows: Select[Any], company: dict[str, set[str]]
+) -> list[Candidate]:
+    return [
+        Candidate(
+            name=row["name"],
+            zone=row["zone"],
+            is_enabled=row["is_enabled"],
+            is_heard=row["is_up"],
+            vcpus=row["vcpus"],
+            vcpus_used=row["vcpus_used"],
+            memory_mib=row["memory_mib"],
+            memory_used_mib=row["memory_used_mib"],
+            servers=frozenset(company.get(row["name"], ())),
+            labels=row["labels"],
+            live_kind=live_kind(row),
+            is_stopping=row["facts"].get("is_stopping", False),
+        )
+        for row in tx.rows(rows.add_columns(hosts.is_up(tx).label("is_up")))
+    ]

@@ -1,0 +1,124 @@
+"""How a server comes to be: a host, ports, disks, and the guest. If one cannot be, none stays."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from atoll.json_types import Json
+from atoll.saga import Facts, Step
+from compute.protocol.desired_state import Power
+from compute.service import actions, flavors, groups, quotas, servers, states, tags
+from compute.service.hosts import allocations
+from compute.service.sagas import devices, guests
+from compute.service.sagas.base import Job, ServerSaga
+from compute.service.servers import DISKS, INTERFACES, PLANNED, SERVERS, NewServer
+from compute.service.transaction import Transaction
+
+
+def create(tx: Transaction, new: NewServer) -> list[str]:
+    """Note new servers and give them hosts; return their ids. One without a host says why.
+
+    Raises:
+        QuotaError: the project has as much as it may.
+    """
+    count = _admit(tx, new)
+    reservation_id = f"r-{tx.random.randbytes(4).hex()}"
+    ids = [_note(tx, new, reservation_id, index, count) for index in range(count)]
+    first = servers.find(tx, ids[0])
+    wanted = first["hints"].get("host", "")
+    chosen = allocations.place_each(
+        tx, replace(allocations.request_of(tx, first), host=wanted), ids
+    )
+    for id_, host in chosen.items():
+        servers.change(tx, id_, host=host.name, zone=host.zone)
+        BUILD.begin(tx, {**first, "id": id_, "host": host.name}, power=Power.ON)
+    if homeless := [{**first, "id": id_} for id_ in ids if id_ not in chosen]:
+        reason = allocations.why_not(
+            tx, replace(allocations.request_of(tx, homeless[0]), host=wanted)
+        )
+        for server in homeless:
+            actions.note_done(tx, server, BUILD.name, reason)
+            servers.blame(tx, server["id"], reason, vm_state=states.ERROR, task_state="")
+            for table in (DISKS, INTERFACES):
+                tx.delete(table, table.c.server_id == server["id"])
+    return ids
+
+
+def _admit(tx: Transaction, new: NewServer) -> int:
+    flavor = new.attributes["flavor"]
+    each = {
+        "instances": 1,
+        "cores": flavor["vcpus"],
+        "ram": flavor["memory_mib"],
+        "fixed_ips": len(new.interfaces),
+    }
+    count = quotas.admit(tx, each, least=new.count_min, most=new.count)
+    flavors.check_size(flavor)
+    quotas.check_contents(tx, new.attributes)
+    if group_id := new.attributes.get("group_id"):
+        tx.check_quota("server_group_members", count, len(groups.members(tx, group_id)))
+    return count
+
+
+def _note(tx: Transaction, new: NewServer, reservation_id: str, index: int, count: int) -> str:
+    server_id, suffix = tx.new_id(), f"-{index + 1}" if count > 1 else ""
+    row = {
+        "project_id": tx.caller.project_id,
+        "user_id": tx.caller.user_id,
+        "created_at": tx.now(),
+        "updated_at": tx.now(),
+        "vm_state": states.BUILDING,
+        "task_state": BUILD.task,
+        "reservation_id": reservation_id,
+        "launch_index": index,
+        "power": Power.OFF,
+        **new.attributes,
+        "name": new.attributes["name"][: 255 - len(suffix)] + suffix,
+    }
+    if row["name"]:  # a later name does not change it
+        row["hostname"] = servers.hostname_of({"id": server_id, "hostname": "", **row})
+    tx.insert(SERVERS, id=server_id, **row)
+    for number, disk in enumerate(new.disks):
+        servers.add_disk(tx, server_id, number, disk)
+    for number, asked in enumerate(new.interfaces):
+        servers.add_interface(tx, server_id, number, asked, new.groups)
+    if new.tags:
+        tags.replace(tx, server_id, new.tags)
+    return server_id
+
+
+async def _open_ports(job: Job, _facts: Facts) -> None:
+    for row in await devices.interfaces(job):
+        if row["state"] == PLANNED:
+            await devices.open_port(job, row)
+
+
+async def _close_disks(job: Job, _facts: Facts) -> None:
+    """Delete the volumes that were made for the server. Those that its user brought stay."""
+    for row in await devices.disks(job):
+        await devices.close_disk(job, row, deletes=row["source"] is not None)
+
+
+def _launch(tx: Transaction, server: Json, _facts: Facts) -> None:
+    servers.change(tx, server["id"], launched_at=tx.now(), vm_state=states.ACTIVE)
+
+
+def _give_up(tx: Transaction, server: Json, _facts: Facts) -> None:
+    """Leave a server that cannot be, for its user to see why and to delete."""
+    if server["task_state"] != states.DELETING:
+        guests.undefine(tx, server)
+        servers.change(tx, server["id"], vm_state=states.ERROR, host="")
+        allocations.settle(tx, server["id"])
+
+
+BUILD = ServerSaga(
+    "create",
+    (
+        Step("networking", _open_ports, undo=devices.close_ports),
+        Step("block_device_mapping", devices.open_disks, undo=_close_disks),
+        guests.START,
+    ),
+    task="spawning",
+    succeed=_launch,
+    fail=_give_up,
+)

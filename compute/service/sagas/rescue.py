@@ -1,0 +1,72 @@
+"""Rescue: a server boots from a fresh disk, and has its own disks behind that."""
+
+from __future__ import annotations
+
+from atoll.json_types import Json
+from atoll.saga import Facts, Step
+from compute.clients.volumes import Image
+from compute.protocol.desired_state import Power
+from compute.service import servers, states
+from compute.service.sagas import devices, guests
+from compute.service.sagas.base import Job, ServerSaga
+from compute.service.transaction import Transaction
+
+STATES = (states.ACTIVE, states.STOPPED, states.ERROR)
+
+
+def rescue(tx: Transaction, server_id: str, image: Image) -> None:
+    """Begin to boot a server from an image."""
+    server = servers.find_ready(tx, server_id, RESCUE.name, *STATES)
+    servers.free_number(tx, servers.DISKS, server_id)
+    RESCUE.begin(
+        tx, server, image_id=image.id, size_gib=max(1, image.size_gib), power=server["power"]
+    )
+
+
+def unrescue(tx: Transaction, server_id: str) -> None:
+    """Boot a server from its own disk again."""
+    server = servers.find_ready(tx, server_id, UNRESCUE.name, states.RESCUED)
+    UNRESCUE.begin(tx, server, power=Power.ON)
+
+
+async def _add_disk(job: Job, facts: Facts) -> None:
+    disk = servers.NewDisk(
+        source={"image_id": facts["image_id"]},
+        size_gib=facts["size_gib"],
+        role=servers.RESCUE,
+        is_hidden=True,
+        dies_with_server=True,
+    )
+    await _drop_disk(job, facts)
+    await job.write(lambda tx, _server: servers.add_disk(tx, job.id, -1, disk))
+    await devices.open_disks(job, facts)
+
+
+async def _drop_disk(job: Job, _facts: Facts) -> None:
+    await devices.drop_disks(job, servers.RESCUE)
+
+
+async def _start(job: Job, _facts: Facts) -> None:
+    await guests.start(job, {"power": Power.ON})
+
+
+def _rescued(tx: Transaction, server: Json, _facts: Facts) -> None:
+    servers.change(tx, server["id"], vm_state=states.RESCUED)
+
+
+RESCUE = ServerSaga(
+    "rescue",
+    (
+        guests.HALT,
+        Step("rescue_disk", _add_disk, undo=_drop_disk),
+        Step("spawning", _start, undo=guests.end),
+    ),
+    task="rescuing",
+    succeed=_rescued,
+)
+UNRESCUE = ServerSaga(
+    "unrescue",
+    (guests.HALT, Step("rescue_disk", _drop_disk), guests.START_FOR_GOOD),
+    task="unrescuing",
+    succeed=guests.follow_power,
+)

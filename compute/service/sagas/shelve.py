@@ -1,0 +1,108 @@
+"""Shelving: a server gives up its host, and keeps its disks and addresses.
+
+Its disks stay in the store, so it comes back without a copy. The image `NAME-shelved` is for those
+who expect one of Nova.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from atoll.json_types import Json
+from atoll.saga import Facts, Step
+from atoll.sql.transaction import Caller
+from compute.errors import StateError
+from compute.facade import Compute
+from compute.protocol.desired_state import Power
+from compute.service import servers, states
+from compute.service.hosts import allocations
+from compute.service.sagas import devices, guests, snapshots
+from compute.service.sagas.base import Job, ServerSaga
+from compute.service.transaction import Transaction
+
+
+async def shelve(compute: Compute, caller: Caller, server_id: str) -> None:
+    """Begin to shelve a server."""
+
+    def without_image(tx: Transaction) -> None:
+        fresh, _ = snapshots.look(tx, server_id, SHELVE.name)
+        servers.change(tx, server_id, snapshot_id="")
+        SHELVE.begin(tx, fresh, image_id="", copy=None, **facts)
+
+    await compute.read(caller, servers.find_unlocked, server_id)
+    server, disks = await compute.read(caller, snapshots.look, server_id, SHELVE.name)
+    power = Power.ON if server["power"] == Power.ON else Power.OFF
+    facts = {"power": power, "offloads": compute.settings.offloads_shelved}
+    if disks[0]["is_hidden"]:
+        name = f"{server['name'][:247]}-shelved"
+        await snapshots.begin_with_image(compute, caller, SHELVE, server_id, name, {}, **facts)
+    else:
+        await compute.write(caller, without_image)
+
+
+def offload(tx: Transaction, server_id: str) -> None:
+    """Take a shelved server off its host."""
+    server = servers.find_ready(tx, server_id, OFFLOAD.name, states.SHELVED)
+    OFFLOAD.begin(tx, server, offloads=True)
+
+
+def unshelve(tx: Transaction, server_id: str, zone: str | None = None, host: str = "") -> None:
+    """Begin to start a shelved server. A zone pins it there from now on; an empty one unpins it."""
+    server = servers.find_ready(tx, server_id, UNSHELVE.name, states.SHELVED, states.OFFLOADED)
+    if server["host"] and (host or zone is not None):
+        raise StateError(UNSHELVE.name, server_id, "vm_state", server["vm_state"])
+    if zone is not None:
+        allocations.check_place(tx, zone)
+        server["hints"] |= {"zone": zone}
+        servers.change(tx, server_id, hints=server["hints"])
+    request = replace(allocations.request_of(tx, server), host=host)
+    UNSHELVE.begin(
+        tx,
+        server,
+        host=server["host"] or allocations.place(tx, server_id, request),
+        power=Power.ON,
+        image_id=server["snapshot_id"],
+        offloads=not server["host"],
+    )
+
+
+async def _go_on(job: Job, facts: Facts) -> None:
+    await snapshots.drop_image(job, facts)
+    await guests.define(job, facts)
+
+
+async def _offload(job: Job, facts: Facts) -> None:
+    if facts["offloads"] and job.server["host"]:
+        await guests.end(job, facts)
+        ports = await job.compute.interfaces(job.id)
+        await job.compute.neighbours.networks.unbind(ports, job.server["host"])
+
+
+async def _move(job: Job, facts: Facts) -> None:
+    await devices.move(job, facts["host"])
+
+
+def _rest(tx: Transaction, server: Json, facts: Facts) -> None:
+    servers.change(tx, server["id"], vm_state=states.SHELVED, power=Power.OFF)
+    if facts["offloads"]:
+        guests.undefine(tx, server)
+        zone = server["hints"].get("zone", "")
+        servers.change(tx, server["id"], vm_state=states.OFFLOADED, host="", zone=zone)
+        allocations.settle(tx, server["id"])
+
+
+_OFFLOAD = Step("offload", _offload)
+SHELVE = ServerSaga(
+    "shelve",
+    (replace(guests.HALT, undo=_go_on), *snapshots.COPY, _OFFLOAD),
+    task="shelving",
+    succeed=_rest,
+)
+OFFLOAD = ServerSaga("shelveOffload", (_OFFLOAD,), task="shelving_offloading", succeed=_rest)
+UNSHELVE = ServerSaga(
+    "unshelve",
+    (Step("move", _move, undo=_offload), guests.START, Step("delete_image", snapshots.drop_image)),
+    task="unshelving",
+    succeed=guests.follow_power,
+    fail=_rest,
+)

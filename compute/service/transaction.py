@@ -1,0 +1,48 @@
+"""The transaction of the compute service."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from sqlalchemy import (
+    insert,
+    select,
+    update,
+)
+
+from atoll.agent.loop import wake_up
+from atoll.quotas import check_quota
+from atoll.sql import notify, transaction
+from compute import model
+from compute.errors import QuotaError
+from compute.protocol.desired_state import CHANGED
+
+
+@dataclass(kw_only=True, eq=False)
+class Transaction(transaction.Transaction):
+    """A transaction. `changed` holds the ids of the servers that it changes.
+
+    Attributes:
+        hosts: names of the hosts whose desired state changed.
+        begun: ids of the servers for which a saga was started.
+    """
+
+    hosts: set[str] = field(default_factory=set)
+    begun: set[str] = field(default_factory=set)
+
+    def next_revision(self) -> int:
+        """Increment the revision of the hosts' desired state, and return it."""
+        table = model.progress
+        counted = update(table).values(revision=table.c.revision + 1)
+        if not self.connection.execute(counted).rowcount:
+            self.connection.execute(insert(table).values(id=1, revision=1))
+        return int(self.connection.scalar(select(table.c.revision)) or 0)
+
+    def check_quota(self, name: str, amount: int, used: int) -> None:
+        """Raise `QuotaError` unless the caller's project may add an amount to what is used."""
+        check_quota(self.caller.quotas, name, lambda: used, QuotaError, amount)
+
+    def finish(self) -> None:
+        """Notify the hosts whose desired state changed."""
+        if self.hosts:
+            notify(self.connection, CHANGED, wake_up(self.hosts))

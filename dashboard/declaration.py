@@ -1,0 +1,83 @@
+"""The dashboard as a service of the cloud."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import aclosing, asynccontextmanager
+from itertools import chain
+from typing import TYPE_CHECKING, cast
+
+from atoll.cluster import secret_of
+from atoll.config import ServerSettings
+from atoll.control.addresses import STORE
+from atoll.errors import ConfigError
+from atoll.web import Problem, Service, ServiceContext
+from dashboard import extensions
+from dashboard.menu import PLACES
+from dashboard.page_context import Dashboard
+from dashboard.pages import access, files, images, overview, search, sign_in, stacks, usage, volumes
+from dashboard.pages.networks import addresses, balancers, networks, reach, rules
+from dashboard.pages.objects import buckets, details, folders, transfers
+from dashboard.pages.operator import audit, hosts, nodes, users
+from dashboard.pages.servers import consoles, listing, new, tabs
+from dashboard.rendering import Templates
+from dashboard.routing import show_error
+from dashboard.session import Sessions
+from dashboard.settings import DashboardSettings
+from dashboard.store.connections import Store
+from identity.facade import Identity
+
+if TYPE_CHECKING:
+    from compute.console.declaration import Consoles
+
+_SUBJECTS = (
+    *(sign_in, overview, search, files, extensions),
+    *(listing, new, tabs, consoles, volumes, images),
+    *(reach, networks, addresses, rules, balancers),
+    *(buckets, folders, details, transfers),
+    *(stacks, usage, access),
+    *(nodes, hosts, users, audit),
+)
+ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
+
+
+@asynccontextmanager
+async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
+    """Have the dashboard, in front of the services that run.
+
+    Raises:
+        RefusedError: identity is none of them.
+    """
+    context.service(Identity)
+    world, certificate = context.world, context.config[ServerSettings].tls_certificate
+    added, site = extensions.Extensions(), context.config[DashboardSettings].site_folder
+    if site is not None and not site.is_dir():
+        raise ConfigError("dashboard", "site_folder", f"{site} is no folder")
+    async with aclosing(Store(world, context.urls[STORE], certificate)) as store:
+        yield Dashboard(
+            context.operations,
+            store,
+            cast("Consoles | None", context.others.get("console")),
+            Sessions(secret_of(context.data, world), world),
+            Templates(world.clock, site, added.folders),
+            added,
+            (*PLACES, *(one.place for one in added.pages.values())),
+            world,
+            context.config,
+            context.stopping,
+        )
+
+
+def error_body(problem: Problem) -> Mapping[str, object]:
+    """Write an error for programs; browsers get a page."""
+    return {"error": problem.message}
+
+
+SERVICE = Service(
+    kind="dashboard",
+    open=open_dashboard,
+    routes=ROUTES,
+    permissions={"dashboard:look": "public"},
+    error_body=error_body,
+    error_page=show_error,
+)

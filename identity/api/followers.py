@@ -1,0 +1,25 @@
+"""What other machines of the cluster ask."""
+
+from __future__ import annotations
+
+from starlette.responses import Response
+
+from atoll.web import Call, Limits, Route
+from atoll.web.app import read_body
+from identity.facade import Identity
+from identity.service.followers import answer
+
+PATH = "/v3/roster"
+_SHORT = Limits(body_size_bytes_max=1024)
+
+
+async def tell_changes(identity: Identity, call: Call[None]) -> Response:
+    """Tell a machine of the cluster what its storage workers must know; its seal is its proof."""
+    question = await read_body(call.request, _SHORT.body_size_bytes_max)
+    found = await identity.read(answer, question)
+    return Response(found, media_type="application/octet-stream")
+
+
+ROUTES = (
+    Route("POST", PATH, tell_changes, "identity:read_roster", limits=_SHORT, is_change=False),
+)

@@ -1,0 +1,1 @@
+"""Verification of passwords, one-time codes and request signatures."""

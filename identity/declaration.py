@@ -1,0 +1,143 @@
+"""The identity service. It authenticates callers for all services of the cloud."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from itertools import chain
+
+from starlette.requests import Request
+
+from atoll.policy import NOBODY, Caller
+from atoll.web import CatalogEntry, Duty, Problem, Service, ServiceContext
+from identity.api import (
+    catalog,
+    consumers,
+    credentials,
+    delegation,
+    domain_config,
+    endpoint_filter,
+    followers,
+    grants,
+    limits,
+    policies,
+    projects,
+    roles,
+    tokens,
+    users,
+    versions,
+)
+from identity.api.permissions import PERMISSIONS
+from identity.bootstrap import first_passwords, region, secret_of
+from identity.credentials.signers import find_signer
+from identity.facade import CATCH_UP_INTERVAL_S, Identity, open_identity
+from identity.model import SCHEMA
+from identity.rbac.access_rules import permits
+from identity.rbac.roles import DOMAIN, PROJECT, SYSTEM
+from identity.roster.bearer import Bearer, RefusedBearerError
+from identity.service.deletion import DELETE_PROJECT, Estate
+from identity.service.first_start import prepare
+from identity.service.ldap_refresh import INTERVAL_S, visit
+from identity.settings import IdentitySettings
+from identity.tokens.claim import Claim
+
+_SUBJECTS = (
+    versions,
+    tokens,
+    projects,
+    users,
+    roles,
+    grants,
+    catalog,
+    credentials,
+    delegation,
+    limits,
+    endpoint_filter,
+    policies,
+    domain_config,
+    consumers,
+    followers,
+)
+ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
+
+
+@asynccontextmanager
+async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
+    """Open identity, and create what every cloud has from its first start."""
+    secret, settings = secret_of(context.data, context.world), context.config[IdentitySettings]
+    async with open_identity(
+        context.database, context.data, secret, settings, context.world, context.sagas
+    ) as identity:
+        context.sagas.know(DELETE_PROJECT, Estate(identity, context.purge))
+        where = region(context.config), context.catalog
+        await identity.write(prepare, first_passwords(secret), *where, context.quotas)
+        yield identity
+
+
+async def authenticate(identity: Identity, request: Request, kind: str) -> Caller:
+    """Return the caller of a request to a service of some type.
+
+    The request has a token or, if clients of the service sign requests, a signature.
+
+    Raises:
+        UnauthenticatedError: the signature is not valid.
+    """
+    token = request.headers.get("x-auth-token")
+    if not token:
+        signer = await find_signer(identity, request, kind)
+        if signer is None:
+            return NOBODY
+        caller = _caller(signer.bearer, request, kind, signer.claim)
+        return caller if signer.is_known_here else caller.without_administration()
+    await identity.catch_up()
+    try:
+        claim, bearer = identity.tokens.identify(token, identity.now_s())
+    except RefusedBearerError:
+        return NOBODY
+    return _caller(bearer, request, kind, claim)
+
+
+def _caller(bearer: Bearer, request: Request, kind: str, claim: Claim) -> Caller:
+    """Return the caller with a bearer's rights, or `NOBODY` if these exclude the request."""
+    target = bearer.target
+    delegation = bearer.delegation
+    rules = () if delegation is None else delegation.access_rules
+    path = request.scope["path"].removeprefix(request.scope.get("root_path", ""))
+    if rules and not permits(rules, kind, request.method, path):
+        return NOBODY
+    return Caller(
+        user_id=bearer.user_id,
+        user_name=bearer.user.name,
+        roles=frozenset(role.name for role in bearer.roles),
+        project_id=target[1:] if target.startswith(PROJECT) else "",
+        domain_id=target[1:] if target.startswith(DOMAIN) else "",
+        is_system=target == SYSTEM,
+        facts={
+            "claim": claim,
+            "role_ids": tuple(role.id for role in bearer.roles),
+            "is_unrestricted": delegation is not None and not delegation.is_restricted,
+        },
+    )
+
+
+def error_body(problem: Problem) -> Mapping[str, object]:
+    """Format an error as Keystone does."""
+    error = {"code": problem.status, "message": problem.message, "title": problem.title}
+    return {"error": error}
+
+
+SERVICE: Service[Identity] = Service(
+    kind="identity",
+    open=_open,
+    routes=ROUTES,
+    permissions=PERMISSIONS,
+    error_body=error_body,
+    schema=SCHEMA,
+    catalog=(CatalogEntry("identity", "keystone", "/v3"),),
+    duties=(
+        Duty("outsiders", visit, INTERVAL_S),
+        Duty("roster", Identity.refresh_roster, CATCH_UP_INTERVAL_S),
+    ),
+    authenticate=authenticate,
+    login_path="/v3",
+)

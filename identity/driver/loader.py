@@ -1,0 +1,135 @@
+"""Opens the directories of a process: identity's tables, and the domains' own directories."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection
+from functools import cache, partial
+from pathlib import Path
+from typing import Any
+
+from sqlalchemy import Connection, select
+
+from atoll.json_types import Json
+from atoll.log import get_logger
+from atoll.sealer import Sealer
+from atoll.world import Clock
+from identity.driver.by_domain import DirectoriesByDomain
+from identity.driver.interface import Directory, DirectoryError
+from identity.driver.ldap.options import LdapOptions
+from identity.driver.options import KVS, LDAP, IdentityOptions
+from identity.driver.remote import Question, RemoteDirectory
+from identity.driver.shadow_users import Outsiders
+from identity.driver.sql import SqlDirectory
+from identity.driver.thread_pool import AskedServer
+from identity.driver.values import OptionError, read_options
+from identity.model.people import domain_options
+from identity.roster.folder import IdentityFolder
+
+log = get_logger(part="identity")
+
+
+def read_config(connection: Connection, sealer: Sealer, domain_id: str) -> dict[str, Json]:
+    """Return a domain's configuration as group → options, including secrets."""
+    found: dict[str, Json] = {}
+    rows = connection.execute(select(domain_options).where(domain_options.c.domain_id == domain_id))
+    for row in rows:
+        value = json.loads(sealer.open(row.sealed_value, about_option(domain_id, row.option)))
+        found.setdefault(row.group, {})[row.option] = value
+    return found
+
+
+def about_option(domain_id: str, option: str) -> bytes:
+    """Return the subject that an option's encrypted value is bound to."""
+    return f"option {option} of domain {domain_id}".encode()
+
+
+def options_of(connection: Connection, sealer: Sealer, domain_id: str) -> IdentityOptions:
+    """Return which directory a domain uses."""
+    given = read_config(connection, sealer, domain_id).get("identity", {})
+    try:
+        return read_options(IdentityOptions, given)
+    except OptionError:  # stored before options were checked, when they had no effect
+        return IdentityOptions()
+
+
+class Directories:
+    """Opens the directories that `identity.service.domain_config` configures.
+
+    Args:
+        data: the data folder.
+        clock: determines the age of connections to other servers.
+    """
+
+    def __init__(self, data: Path, clock: Clock) -> None:
+        self._folder = IdentityFolder(data).users
+        self._clock = clock
+        self._servers: dict[str, tuple[Json, AskedServer]] = {}
+        self._kvs: Directory | None = None
+
+    def open(
+        self, connection: Connection, sealer: Sealer, tell: Callable[[Question], Any]
+    ) -> DirectoriesByDomain:
+        """Return all users and groups, for one transaction.
+
+        Args:
+            connection: connection of the transaction.
+            sealer: decrypts the domains' configuration.
+            tell: returns another server's answer to a question, or raises `UnansweredError`.
+        """
+        known, options = Outsiders(connection), cache(partial(options_of, connection, sealer))
+
+        def of_domain(domain_id: str) -> Directory | None:
+            driver = options(domain_id).driver
+            if driver == LDAP:
+                return RemoteDirectory(domain_id, known, tell)
+            return self._open_kvs() if driver == KVS else None
+
+        return DirectoriesByDomain(
+            SqlDirectory(connection),
+            known,
+            of_domain,
+            lambda domain_id: options(domain_id).list_limit,
+            self._open_kvs() if self._folder.exists() else None,
+        )
+
+    def close(self, but: Collection[str] = ()) -> None:
+        """Close the connections to the servers of all domains except some."""
+        for domain_id in self._servers.keys() - set(but):
+            self._servers.pop(domain_id)[1].close()
+
+    def server(self, domain_id: str, given: Json) -> AskedServer:
+        """Return the server of a domain. It keeps its connections until its options change.
+
+        Args:
+            given: its options.
+
+        Raises:
+            DirectoryError: the options are invalid, because they were stored before options were
+                checked.
+        """
+        from identity.driver.ldap.connection import LdapServers  # slow to import
+        from identity.driver.ldap.directory import LdapDirectory
+
+        known = self._servers.get(domain_id)
+        if known is not None and known[0] == given:
+            return known[1]
+        if known is not None:
+            known[1].close()
+        try:
+            options = read_options(LdapOptions, given)
+        except OptionError as error:
+            log.warning("a domain is configured wrongly", domain_id=domain_id, reason=str(error))
+            raise DirectoryError(f"The directory of domain {domain_id} cannot be used.") from error
+        servers = LdapServers(options, self._clock.monotonic_s)
+        directory = LdapDirectory(domain_id, options, servers)
+        server = AskedServer(domain_id, directory, options.pool_size)
+        self._servers[domain_id] = (given, server)
+        return server
+
+    def _open_kvs(self) -> Directory:
+        if self._kvs is None:
+            from identity.driver.kvs import KvsDirectory  # needed only where it is used
+
+            self._kvs = KvsDirectory(self._folder)
+        return self._kvs

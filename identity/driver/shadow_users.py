@@ -1,0 +1,130 @@
+"""Maps ids to users and groups that another server keeps, and stores their last known state.
+
+An id is the hash of the domain, the kind (user or group) and the id on the server. So every process
+computes the same id, and ids never collide.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from hashlib import sha256
+from typing import NamedTuple, TypeVar
+
+from sqlalchemy import Connection, delete, insert, select
+
+from identity.driver.interface import Group, User
+from identity.model.people import outsiders as table
+
+_IDS_AT_ONCE = 500
+"""Ids in one statement; SQLite accepts at most some thousands."""
+
+T = TypeVar("T")
+
+
+class Outsider(NamedTuple):
+    """A user or group that another server keeps.
+
+    The fields are the table's columns, in their order.
+
+    Attributes:
+        id: as clients see it.
+        domain_id: the domain that the server belongs to.
+        is_group: whether it is a group.
+        own_id: its id on the server.
+        name: its name when the server was last asked.
+        enabled: whether the user may do anything; false for a user who no longer exists on the
+            server.
+        default_project_id: the scope of tokens that are requested without one, if any.
+        group_ids: the user's groups at the last login; None before the first login.
+        valid_from_s: older tokens are invalid.
+    """
+
+    id: str
+    domain_id: str
+    is_group: bool
+    own_id: str
+    name: str
+    enabled: bool = True
+    default_project_id: str | None = None
+    group_ids: Sequence[str] | None = None
+    valid_from_s: int = 0
+
+    def as_user(self) -> User:
+        """Return the user, as far as known here."""
+        return User(
+            self.id,
+            self.name,
+            self.domain_id,
+            self.enabled,
+            self.default_project_id,
+            valid_from_s=self.valid_from_s,
+        )
+
+
+def public_id(domain_id: str, own_id: str, *, is_group: bool) -> str:
+    """Return the id for clients."""
+    about = f"{domain_id}\x00{'group' if is_group else 'user'}\x00"
+    return sha256(about.encode() + bytes.fromhex(own_id)).hexdigest()
+
+
+def outsider(told: User | Group) -> Outsider:
+    """Return the entry to store for a user or group with the server's own id."""
+    is_group = isinstance(told, Group)
+    seen_id = public_id(told.domain_id, told.id, is_group=is_group)
+    one = Outsider(seen_id, told.domain_id, is_group, told.id, told.name)
+    if isinstance(told, Group):
+        return one
+    return one._replace(enabled=told.enabled, default_project_id=told.default_project_id)
+
+
+class Outsiders:
+    """The stored users and groups of other servers, within a transaction."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+
+    def find(self, person_id: str, *, is_group: bool) -> Outsider | None:
+        """Return the user or group with an id."""
+        statement = select(table).where(table.c.id == person_id, table.c.is_group == is_group)
+        row = self._connection.execute(statement).first()
+        return None if row is None else Outsider._make(row)
+
+    def of_domain(self, domain_id: str) -> list[Outsider]:
+        """Return the users and groups of a domain."""
+        rows = self._connection.execute(select(table).where(table.c.domain_id == domain_id))
+        return [Outsider._make(row) for row in rows]
+
+    def who_logged_in(self, domain_id: str = "") -> Iterator[str]:
+        """Yield the ids of users who have logged in at least once, of all domains or of one."""
+        found = select(table.c.id).where(table.c.group_ids.is_not(None))
+        if domain_id:
+            found = found.where(table.c.domain_id == domain_id)
+        yield from self._connection.scalars(found)
+
+    def news(self, told: Iterable[Outsider]) -> list[Outsider]:
+        """Return those that are new or changed, completed with the data that only we have."""
+        found = {one.id: one for one in told}
+        known = {one.id: one for one in self.some(list(found))}
+        merged = (
+            one._replace(group_ids=old.group_ids, valid_from_s=old.valid_from_s) if old else one
+            for one, old in ((one, known.get(one.id)) for one in found.values())
+        )
+        return [one for one in merged if one != known.get(one.id)]
+
+    def keep(self, people: Sequence[Outsider]) -> None:
+        """Store the current state of users and groups."""
+        for some in portions(people):
+            self._connection.execute(delete(table).where(table.c.id.in_([one.id for one in some])))
+            self._connection.execute(insert(table), [one._asdict() for one in some])
+
+    def some(self, ids: Sequence[str]) -> Iterator[Outsider]:
+        """Yield those of the given ids that are known."""
+        for some in portions(ids):
+            found = select(table).where(table.c.id.in_(some))
+            yield from map(Outsider._make, self._connection.execute(found))
+
+
+def portions(all_of_them: Sequence[T]) -> Iterator[Sequence[T]]:
+    """Yield portions that are small enough for one statement."""
+    for start in range(0, len(all_of_them), _IDS_AT_ONCE):
+        yield all_of_them[start : start + _IDS_AT_ONCE]

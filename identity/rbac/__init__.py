@@ -1,0 +1,1 @@
+"""Role-based access control without I/O: roles, assignments and access rules."""

@@ -1,0 +1,22 @@
+"""The address at which clients log in."""
+
+from __future__ import annotations
+
+from atoll.config import Config, ServerSettings
+from atoll.control.addresses import listening
+from atoll.control.settings import ControlSettings
+from atoll.registry import SERVICES
+from atoll.world.own_address import reachable
+from identity.defaults import NAME
+from identity.settings import IdentitySettings
+
+
+def auth_url(config: Config) -> str:
+    """Return the URL that clients use to log in; empty if identity does not run anywhere."""
+    if config[IdentitySettings].home:
+        return f"{config[IdentitySettings].home.rstrip('/')}/v3"
+    wanted = config[ControlSettings].services  # `control` checks whether these services exist
+    if wanted is not None and NAME not in wanted:
+        return ""
+    scheme = "http" if config[ServerSettings].tls_certificate is None else "https"
+    return f"{scheme}://{reachable(listening(config, SERVICES, (NAME,))[0])}/{NAME}/v3"

@@ -1,0 +1,111 @@
+"""Periodically asks other servers about their users who have tokens or keys here.
+
+At a login, the server is asked anyway. But keys do not expire. A user who was deleted or locked on
+the server, or removed from a group, must lose the rights that came with it. If a server is down,
+nothing changes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import trio
+from sqlalchemy import select
+
+from atoll.reconciler import Report
+from identity.driver.interface import DirectoryError
+from identity.driver.loader import options_of
+from identity.driver.options import LDAP
+from identity.driver.query import where
+from identity.driver.remote import Question
+from identity.driver.shadow_users import Outsider, Outsiders, portions, public_id
+from identity.facade import Identity
+from identity.model.people import domain_options
+from identity.roster.bearer import find_user
+from identity.roster.entries import Kind as Letter
+from identity.service.transaction import Transaction
+
+INTERVAL_S = 600
+"""Keystone caches answers for the same time."""
+
+
+async def visit(identity: Identity) -> Report:
+    """Ask the servers of all domains that have one."""
+    report = {"asked": 0, "changed": 0, "silent": 0}
+
+    async def visit_domain(domain_id: str) -> None:
+        try:
+            people = await _people_of(identity, domain_id)
+            for some in portions(people):
+                report["asked"] += len(some)
+                report["changed"] += await _look_after(identity, domain_id, some)
+        except DirectoryError:  # it is already logged
+            report["silent"] += 1
+
+    domains = await identity.read(_domains)
+    identity.directories.close(but=domains)
+    async with trio.open_nursery() as nursery:
+        for domain_id in domains:
+            nursery.start_soon(visit_domain, domain_id)
+    return report
+
+
+def _domains(tx: Transaction) -> list[str]:
+    """Return the domains that have their own server."""
+    found = select(domain_options.c.domain_id).where(domain_options.c.option == "driver")
+    ids = tx.connection.scalars(found).all()
+    return [one for one in ids if options_of(tx.connection, tx.sealer, one).driver == LDAP]
+
+
+async def _people_of(identity: Identity, domain_id: str) -> list[Outsider]:
+    """Return the users of a domain who have logged in at least once.
+
+    If none is known yet, the server is asked for all users, because roles and tokens may come from
+    an older version that did not record logins.
+    """
+    known = await identity.read(_known, domain_id)
+    if not known:
+        await identity.read(_ask_for_all, domain_id)
+        known = await identity.read(_known, domain_id)
+    with identity.roster.view() as view:
+        return [
+            one
+            for one in known
+            if one.group_ids is not None or (not one.is_group and find_user(view, one.id))
+        ]
+
+
+def _known(tx: Transaction, domain_id: str) -> list[Outsider]:
+    return Outsiders(tx.connection).of_domain(domain_id)
+
+
+def _ask_for_all(tx: Transaction, domain_id: str) -> None:
+    tx.directory.users(where(domain_id=domain_id))
+    tx.directory.groups(where(domain_id=domain_id))
+
+
+async def _look_after(identity: Identity, domain_id: str, people: Sequence[Outsider]) -> int:
+    """Store the current state of some users; return for how many it has changed."""
+    own_ids = tuple(one.own_id for one in people)
+    standing = await identity.ask(Question(domain_id, "standing", (own_ids,)))
+    news = []
+    for one in people:
+        groups = (
+            public_id(domain_id, group, is_group=True) for group in standing.get(one.own_id, ())
+        )
+        now = one._replace(enabled=one.own_id in standing, group_ids=sorted(groups))
+        if now != one:
+            news.append(now)
+    if news:
+        await identity.write(_keep, news)
+    return len(news)
+
+
+def _keep(tx: Transaction, news: Sequence[Outsider]) -> None:
+    known, by_id = Outsiders(tx.connection), {one.id: one for one in news}
+    people = [
+        one._replace(enabled=by_id[one.id].enabled, group_ids=by_id[one.id].group_ids)
+        for one in known.some(list(by_id))
+    ]
+    known.keep(people)
+    tx.stale.update(Letter.USER + one.id for one in people)

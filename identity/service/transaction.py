@@ -1,0 +1,89 @@
+"""One transaction of identity: what its functions receive, and how they access rows.
+
+A function's first argument is a `Transaction`. It must act only through that object, because it
+runs again
+if another transaction wins a conflict. It marks the roster's entries that it makes outdated as
+stale.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from sqlalchemy import Connection
+
+from atoll.json_types import Json
+from atoll.sealer import Sealer
+from atoll.sql import TableOperations, transaction
+from identity.driver.by_domain import DirectoriesByDomain
+from identity.errors import ConflictError, MissingError, duplicate
+from identity.settings import IdentitySettings
+
+ID_SIZE_BYTES: Final = 16
+
+
+@dataclass(kw_only=True, eq=False)
+class Transaction(transaction.Transaction):
+    """A transaction.
+
+    Attributes:
+        directory: users and groups.
+        settings: identity's settings.
+        sealer: encrypts stored secrets.
+        now_s: the transaction's time in seconds since 1970, more precise than `now_ms`.
+        stale: the roster's entries that the transaction makes outdated, as kind and id.
+    """
+
+    directory: DirectoriesByDomain
+    settings: IdentitySettings
+    sealer: Sealer
+    now_s: float
+    now_ms: int = field(init=False)
+    stale: set[str] = field(default_factory=set)
+
+    def __post_init__(self) -> None:
+        """Derive the time in milliseconds."""
+        self.now_ms = int(self.now_s * 1000)
+
+    def new_id(self) -> str:
+        """Return a new unique id, without dashes as in Keystone."""
+        return self.random.randbytes(ID_SIZE_BYTES).hex()
+
+
+@dataclass(frozen=True, slots=True)
+class Kind(TableOperations[Transaction]):
+    """A kind of resource with its own table.
+
+    Attributes:
+        roster: the letter of its entries in the roster, if it has any.
+        is_one_entry: whether one entry without an id contains all resources of the kind.
+    """
+
+    roster: str = ""
+    is_one_entry: bool = False
+
+    def connection(self, tx: Transaction) -> Connection:
+        """Return the connection of a transaction."""
+        return tx.connection
+
+    def new_id(self, tx: Transaction) -> str:
+        """Return a new unique id."""
+        return tx.new_id()
+
+    def missing(self, resource_id: str) -> MissingError:
+        """Return the error for an id that does not exist."""
+        return MissingError(self.name, resource_id)
+
+    def taken(self, ref: Json) -> ConflictError:
+        """Return the error for a name that already exists."""
+        return duplicate(self.name, ref.get("name") or ref["id"], ref.get("domain_id"))
+
+    def in_use(self, resource_id: str) -> ConflictError:
+        """Return the error for a resource that others refer to."""
+        return ConflictError(self.name, f"{resource_id} is in use")
+
+    def touch(self, tx: Transaction, resource_id: str) -> None:
+        """Mark the resource's entry in the roster as outdated."""
+        if self.roster:
+            tx.stale.add(self.roster + ("" if self.is_one_entry else resource_id))

@@ -1,0 +1,59 @@
+"""Reads an image from the first of its locations that answers; the next one may take over."""
+
+from __future__ import annotations
+
+import hashlib
+
+from atoll.failures import NotFoundError, UnavailableError
+from atoll.jobs.job import Order, Sink, Site
+from atoll.log import get_logger
+from image.settings import OWN_STORE
+from image.stores.loader import open_store
+
+log = get_logger(part="image")
+
+
+async def read_stored(site: Site, stored: Order, start: int, stop: int, sink: Sink) -> list[str]:
+    """Pass on a range of an image; return the stores that failed. On cancel: a part was passed on.
+
+    The object store verifies every block. Others do not, so all of an image is compared with its
+    hash before its last bytes are passed on.
+
+    Args:
+        site: has the stores.
+        stored: `locations` as pairs of store and name, `size`, `algorithm` and `hash`.
+        start: the first byte.
+        stop: the one behind the last.
+        sink: takes the bytes.
+
+    Raises:
+        UnavailableError: no store has them, or they are not the image's.
+    """
+    stores = [store for store, _ in stored["locations"]]
+    is_checked = stop - start == stored["size"] and stores != [OWN_STORE]
+    digest = hashlib.new(stored["algorithm"]) if is_checked else None
+    reasons: dict[str, str] = {}
+
+    async def take(data: bytes | memoryview) -> None:
+        nonlocal start
+        start += len(data)
+        if digest is not None:
+            await site.world.threads.run(digest.update, data)
+            if start >= stop and digest.hexdigest() != stored["hash"]:
+                return
+        await sink(data)
+
+    for store, name in stored["locations"]:
+        try:
+            if start < stop:
+                await open_store(site, store).read(name, start, stop, take)
+            reasons[store] = "Its copy is too short."
+        except (NotFoundError, UnavailableError) as failure:
+            reasons[store] = str(failure)
+        if start >= stop:
+            if digest is not None and digest.hexdigest() != stored["hash"]:
+                raise UnavailableError(f"The copy in {' or '.join(reasons)} has a wrong checksum.")
+            return list(reasons)[:-1]
+        log.warning("a store does not deliver an image", store=store, reason=reasons[store])
+    told = " ".join(f"{store}: {reason}" for store, reason in reasons.items())
+    raise UnavailableError(f"No store delivers the image. {told}")

@@ -1,0 +1,110 @@
+"""The tables of metering, read without the service: for the operator's commands."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import TypeVar
+
+from sqlalchemy import Connection, select
+
+from atoll.cluster import secret_of
+from atoll.config import Config, load_config
+from atoll.data_folder import DataFolder
+from atoll.errors import OperatorError
+from atoll.registry import SERVICES
+from atoll.sql import Database, DatabaseSettings, open_database
+from atoll.sql.opening import FOLDER
+from atoll.sql.transaction import SYSTEM
+from atoll.world import World, moment, real_world
+from identity.model import SCHEMA as IDENTITY
+from identity.model.people import projects
+from metering.model import SCHEMA
+from metering.service.counters import used
+from metering.service.ledger import month_of
+from metering.service.transaction import Transaction
+from metering.service.verify import Proof
+from metering.settings import MeteringSettings
+from metering.sources import find_sources
+from metering.usage.costs import Cost, costs
+from metering.usage.readings import Signer
+
+T = TypeVar("T")
+
+
+class Tables:
+    """What metering keeps.
+
+    Args:
+        metering: its tables.
+        identity: those of projects.
+        config: the settings.
+        world: clocks and random numbers.
+        signer: knows the key.
+    """
+
+    def __init__(
+        self, metering: Database, identity: Database, config: Config, world: World, signer: Signer
+    ) -> None:
+        self.settings = config[MeteringSettings]
+        self.signer = signer
+        self._metering = metering
+        self._identity = identity
+        self._world = world
+
+    async def names(self) -> Mapping[str, str]:
+        """Return the projects that there are: id → name."""
+
+        def run(connection: Connection) -> dict[str, str]:
+            found = select(projects.c.id, projects.c.name).where(projects.c.is_domain.is_(False))
+            return {row.id: row.name for row in connection.execute(found)}
+
+        return await self._identity.read(run)
+
+    async def costs(self, month: str | None, project_id: str | None) -> list[Cost]:
+        """Return what was used until now in a month, by default the present one."""
+        wanted = month or month_of(moment(self._world.clock).wall_ms)
+        found = await self._read(lambda tx: used(tx, wanted, project_id))
+        sources = find_sources(self.settings.collect, SERVICES)
+        meters = [pair for source in sources.values() for pair in source.meters.items()]
+        return costs(found, dict(meters), self.settings.prices)
+
+    async def prove(self, known_head: str) -> Proof:
+        """Go through the whole ledger."""
+        proof = Proof(self.signer, known_head, self.settings.keep_days)
+        while await self._read(proof.go_on):
+            pass
+        return proof
+
+    async def _read(self, function: Callable[[Transaction], T]) -> T:
+        def run(connection: Connection) -> T:
+            now = moment(self._world.clock)
+            return function(
+                Transaction(
+                    connection=connection, random=self._world.random, moment=now, caller=SYSTEM
+                )
+            )
+
+        return await self._metering.read(run)
+
+
+@asynccontextmanager
+async def open_tables(data: Path) -> AsyncIterator[Tables]:
+    """Open the tables of a data folder.
+
+    Raises:
+        OperatorError: metering never ran there.
+        DatabaseError: the database does not answer.
+    """
+    world, folder = real_world(), DataFolder(data)
+    config = load_config(folder.config_file if folder.config_file.exists() else None)
+    settings = config[DatabaseSettings]
+    secret = secret_of(data, world)
+    if not settings.url and not (data / FOLDER / f"{SCHEMA.name}.sqlite").exists():
+        raise OperatorError(f"{data}: nothing was metered on this node")
+    async with (
+        open_database(SCHEMA, settings, data, world) as metering,
+        open_database(IDENTITY, settings, data, world) as identity,
+    ):
+        yield Tables(metering, identity, config, world, Signer(secret))

@@ -1,0 +1,1 @@
+"""Time series arithmetic without I/O: times, rollups and expressions."""

@@ -1,0 +1,41 @@
+"""Limits what one request, or one evaluation of an alarm, may read and compute."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from atoll.failures import InvalidError
+
+POINTS_MAX: Final = 250_000
+STEPS_MAX: Final = 2_000_000
+_ADVICE: Final = "Use a shorter period, a coarser granularity or fewer metrics."
+
+
+class Budget:
+    """What is left. Each method is called before the work, and raises InvalidError if it is over.
+
+    Attributes:
+        points_left: how many more stored points may be read.
+    """
+
+    def __init__(self) -> None:
+        self.points_left = self._returned_left = POINTS_MAX
+        self._steps_left = STEPS_MAX
+
+    def read(self, points: int) -> None:
+        """Account for stored points."""
+        self.points_left -= points
+        if self.points_left < 0:
+            raise InvalidError(f"The query reads more than {POINTS_MAX} points. {_ADVICE}")
+
+    def compute(self, steps: int) -> None:
+        """Account for arithmetic: a step is one value that an operation takes."""
+        self._steps_left -= steps
+        if self._steps_left < 0:
+            raise InvalidError(f"The query takes more than {STEPS_MAX} steps. {_ADVICE}")
+
+    def produce(self, points: int) -> None:
+        """Account for points of the response."""
+        self._returned_left -= points
+        if self._returned_left < 0:
+            raise InvalidError(f"The query returns more than {POINTS_MAX} points. {_ADVICE}")

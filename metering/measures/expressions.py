@@ -1,0 +1,353 @@
+"""Arithmetic with series, as Gnocchi's `aggregates` has it: parsed, checked and done, without I/O.
+
+    (aggregate sum (metric (ID1 mean) (ID2 mean)))
+    (* 100 (/ (metric used mean) (metric size mean)))
+
+An expression is a number, or a list whose first member is its operation. It yields a number, or a
+`Grid`: several series over the same times.
+"""
+
+from __future__ import annotations
+
+import math
+import operator
+import re
+import statistics
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, TypeAlias
+
+from atoll.failures import InvalidError
+from metering.measures.budget import Budget
+from metering.measures.times import read_duration_s
+
+DEPTH_MAX: Final = 32
+TOKENS_MAX: Final = 20_000
+WINDOW_MAX: Final = 1000
+OPERATION_STEPS: Final = 20
+"""What an operation costs besides its values."""
+_TOO_DEEP: Final = f"Invalid operations: they are nested more than {DEPTH_MAX} levels deep."
+_TOKEN: Final = re.compile(r"""[()]|"[^"]*"|'[^']*'|[^\s()"']+""")
+
+Reference: TypeAlias = tuple[str, ...]
+"""Names of a series: id of a metric and its aggregation method, or resource, metric and method."""
+AGGREGATED: Final[Reference] = ("aggregated",)
+
+
+@dataclass(frozen=True, slots=True)
+class Grid:
+    """Series over the same times; a value that is not there is NaN.
+
+    Attributes:
+        times_s: in order.
+        rows: for each time, a value of each series.
+        length_s: length of the periods.
+    """
+
+    references: Sequence[Reference]
+    times_s: Sequence[int]
+    rows: Sequence[Sequence[float]]
+    length_s: int
+
+    @property
+    def size(self) -> int:
+        """The number of values."""
+        return len(self.rows) * len(self.references)
+
+    def map(self, function: Callable[[float], float]) -> Grid:
+        """Return the grid with a function applied to each value."""
+        return replace(self, rows=[[function(value) for value in row] for row in self.rows])
+
+
+Result: TypeAlias = Grid | float
+
+
+def _compare(test: Callable[[Any, Any], bool]) -> Callable[[float, float], float]:
+    return lambda one, other: float(test(one, other))
+
+
+_BINARY: Final[Mapping[str, Callable[[float, float], float]]] = {
+    "+": operator.add,
+    "add": operator.add,
+    "-": operator.sub,
+    "sub": operator.sub,
+    "*": operator.mul,
+    "mul": operator.mul,
+    "/": operator.truediv,
+    "div": operator.truediv,
+    "%": operator.mod,
+    "mod": operator.mod,
+    "**": math.pow,
+    "^": math.pow,
+    "pow": math.pow,
+    "==": _compare(operator.eq),
+    "eq": _compare(operator.eq),
+    "!=": _compare(operator.ne),
+    "ne": _compare(operator.ne),
+    "<": _compare(operator.lt),
+    "lt": _compare(operator.lt),
+    "<=": _compare(operator.le),
+    "le": _compare(operator.le),
+    ">": _compare(operator.gt),
+    "gt": _compare(operator.gt),
+    ">=": _compare(operator.ge),
+    "ge": _compare(operator.ge),
+    "clip_min": max,
+    "clip_max": min,
+}
+_UNARY: Final[Mapping[str, Callable[[float], float]]] = {
+    "abs": abs,
+    "absolute": abs,
+    "neg": operator.neg,
+    "negative": operator.neg,
+    "ceil": lambda value: float(math.ceil(value)),
+    "floor": lambda value: float(math.floor(value)),
+    "sin": math.sin,
+    "cos": math.cos,
+    "tan": math.tan,
+}
+
+
+def _deviation(values: Sequence[float]) -> float:
+    """Return the sample standard deviation, without the slow fractions of `statistics.stdev`."""
+    if len(values) < 2:
+        return math.nan
+    return math.dist(values, [statistics.fmean(values)] * len(values)) / math.sqrt(len(values) - 1)
+
+
+SUMMARIES: Final[Mapping[str, Callable[[Sequence[float]], float]]] = {
+    "mean": statistics.fmean,
+    "sum": math.fsum,
+    "min": min,
+    "max": max,
+    "count": lambda values: float(len(values)),
+    "std": _deviation,
+    "median": statistics.median,
+    "first": lambda values: values[0],
+    "last": lambda values: values[-1],
+}
+"""Method → its value for some numbers, of which there is at least one."""
+
+
+def parse(told: object) -> Any:
+    """Return an expression as lists and numbers, whether it came as such or in words.
+
+    Raises:
+        InvalidError: parentheses do not match.
+    """
+    if not isinstance(told, str):
+        return told
+    if rest := _TOKEN.sub("", told).strip():
+        raise InvalidError(f"Invalid operations: {rest[:20]!r} cannot be read.")
+    stack: list[list[Any]] = [[]]
+    if len(tokens := _TOKEN.findall(told)) > TOKENS_MAX:
+        raise InvalidError(f"Invalid operations: they have more than {TOKENS_MAX} tokens.")
+    for part in tokens:
+        if part == "(":
+            stack.append([])
+        elif part == ")":
+            if len(stack) < 2:
+                raise InvalidError("Invalid operations: there is a parenthesis too many.")
+            inner = stack.pop()
+            stack[-1].append(inner)
+        else:
+            stack[-1].append(_atom(part))
+        if len(stack) > DEPTH_MAX:
+            raise InvalidError(_TOO_DEEP)
+    if len(stack) != 1 or len(stack[0]) != 1:
+        raise InvalidError("Invalid operations: they must be one expression in parentheses.")
+    return stack[0][0]
+
+
+def references_of(tree: Any, depth: int = 0) -> list[tuple[str, str]]:
+    """Return the metrics that an expression names, each with an aggregation method.
+
+    Raises:
+        InvalidError: it is no expression.
+    """
+    if isinstance(tree, int | float):
+        return []
+    if not isinstance(tree, list) or not tree or not isinstance(tree[0], str):
+        raise InvalidError(f"Invalid operations: {str(tree)[:50]!r} is no expression.")
+    if depth > DEPTH_MAX:
+        raise InvalidError(_TOO_DEEP)
+    if tree[0] == "metric":
+        pairs = tree[1:] if all(isinstance(one, list) for one in tree[1:]) else [tree[1:]]
+        if not pairs or any(len(pair) != 2 or not _are_texts(pair) for pair in pairs):
+            raise InvalidError("Invalid operations: a metric has a name and an aggregation method.")
+        return [(pair[0], pair[1]) for pair in pairs]
+    inner = [one for one in tree[1:] if isinstance(one, list)]
+    return [reference for one in inner for reference in references_of(one, depth + 1)]
+
+
+def evaluate(
+    tree: Any, grid: Grid, columns: Mapping[tuple[str, str], Sequence[int]], budget: Budget
+) -> Result:
+    """Return what an expression yields.
+
+    Args:
+        tree: from `parse`.
+        grid: all series that it names.
+        columns: metric and method, as the expression names them → their columns in the grid.
+        budget: is charged before each operation.
+
+    Raises:
+        InvalidError: an operation is unknown, has operands that it cannot have, or is too costly.
+    """
+    budget.compute(OPERATION_STEPS)
+    if isinstance(tree, int | float):
+        if not abs(tree) <= sys.float_info.max:
+            raise InvalidError("Invalid operations: a number is out of range.")
+        return float(tree)
+    if not isinstance(tree, list):
+        raise InvalidError(f"Invalid operations: {str(tree)[:50]!r} is no expression.")
+    name, operands = tree[0], tree[1:]
+    if name == "metric":
+        named = [columns.get(one, ()) for one in references_of(tree)]
+        budget.compute(len(named) + sum(map(len, named)) * (len(grid.rows) + 1))
+        wanted = [index for some in named for index in some]
+        return replace(
+            grid,
+            references=[grid.references[index] for index in wanted],
+            rows=[[row[index] for index in wanted] for row in grid.rows],
+        )
+    if name in ("aggregate", "resample", "rolling"):
+        return _summarize(name, operands, grid, columns, budget)
+    if name not in _BINARY and name not in (*_UNARY, "rateofchange"):
+        raise InvalidError(f"Invalid operations: there is no operation {str(name)[:50]!r}.")
+    values = [evaluate(one, grid, columns, budget) for one in operands]
+    if len(values) != (2 if name in _BINARY else 1):
+        raise InvalidError(f"Invalid operations: {name} has another number of operands.")
+    budget.compute(sum(one.size for one in values if isinstance(one, Grid)))
+    if name in _BINARY:
+        return _combine(_guarded(_BINARY[name]), values[0], values[1])
+    if name == "rateofchange":
+        return _differences(_grid(values[0], name))
+    function = _guarded(_UNARY[name])
+    value = values[0]
+    return value.map(function) if isinstance(value, Grid) else function(value)
+
+
+def _summarize(
+    name: str,
+    operands: Sequence[Any],
+    grid: Grid,
+    columns: Mapping[tuple[str, str], Sequence[int]],
+    budget: Budget,
+) -> Grid:
+    """Do what joins many values to one: over series, longer periods, or a window of time."""
+    count = 2 if name == "aggregate" else 3
+    if len(operands) != count or str(operands[0]) not in SUMMARIES:
+        there_are = ", ".join(SUMMARIES)
+        raise InvalidError(
+            f"Invalid operations: {name} takes one of {there_are}, and its operands."
+        )
+    summary = SUMMARIES[operands[0]]
+    value = _grid(evaluate(operands[-1], grid, columns, budget), name)
+    budget.compute(value.size)
+    if name == "aggregate":
+        rows = [[_summary(summary, row)] for row in value.rows]
+        return replace(value, references=[AGGREGATED], rows=rows)
+    if name == "resample":
+        length_s = read_duration_s(operands[1])
+        if length_s < 1 or length_s != int(length_s):
+            raise InvalidError("Invalid operations: resample takes whole seconds, from 1 on.")
+        return _resample(summary, int(length_s), value)
+    window = operands[1]
+    if not isinstance(window, int | float) or not 1 <= window <= WINDOW_MAX:
+        raise InvalidError(f"Invalid operations: rolling takes a window of 1 to {WINDOW_MAX}.")
+    size = int(window)
+    ends = range(size, len(value.rows) + 1)
+    budget.compute(len(ends) * size * len(value.references))
+    rows = [_joined(summary, value.rows[end - size : end]) for end in ends]
+    return replace(value, times_s=value.times_s[size - 1 :], rows=rows)
+
+
+def _resample(summary: Callable[[Sequence[float]], float], length_s: int, value: Grid) -> Grid:
+    grouped: dict[int, list[Sequence[float]]] = {}
+    for at_s, row in zip(value.times_s, value.rows, strict=True):
+        grouped.setdefault(at_s // length_s * length_s, []).append(row)
+    rows = [_joined(summary, some) for some in grouped.values()]
+    return replace(value, times_s=list(grouped), rows=rows, length_s=length_s)
+
+
+def _joined(
+    summary: Callable[[Sequence[float]], float], rows: Sequence[Sequence[float]]
+) -> list[float]:
+    return [_summary(summary, column) for column in zip(*rows, strict=True)]
+
+
+def _summary(summary: Callable[[Sequence[float]], float], values: Sequence[float]) -> float:
+    there = [value for value in values if not math.isnan(value)]
+    try:
+        return summary(there) if there else math.nan
+    except (OverflowError, ValueError):  # the sum is too large, or adds opposite infinities
+        return math.nan
+
+
+def _differences(value: Grid) -> Grid:
+    """Return how much each value is more than the one before it."""
+    pairs = zip(value.rows[1:], value.rows, strict=False)
+    rows = [[new - old for new, old in zip(*pair, strict=True)] for pair in pairs]
+    return replace(value, times_s=value.times_s[1:], rows=rows)
+
+
+def _combine(function: Callable[[float, float], float], one: Result, other: Result) -> Result:
+    if isinstance(one, float):
+        if isinstance(other, float):
+            return function(one, other)
+        return other.map(lambda value: function(one, value))
+    if isinstance(other, float):
+        return one.map(lambda value: function(value, other))
+    widths = len(one.references), len(other.references)
+    if widths[0] != widths[1] and 1 not in widths:
+        raise InvalidError(f"Invalid operations: {widths[0]} series do not fit {widths[1]}.")
+    wide = one if widths[0] >= widths[1] else other
+    right = dict(zip(other.times_s, other.rows, strict=True))
+    times_s = [at_s for at_s in one.times_s if at_s in right]
+    left = dict(zip(one.times_s, one.rows, strict=True))
+    rows = [_row(function, left[at_s], right[at_s]) for at_s in times_s]
+    return replace(wide, times_s=times_s, rows=rows)
+
+
+def _row(
+    function: Callable[[float, float], float], one: Sequence[float], other: Sequence[float]
+) -> list[float]:
+    width = max(len(one), len(other))
+    left = one if len(one) == width else [one[0]] * width
+    right = other if len(other) == width else [other[0]] * width
+    return [function(*pair) for pair in zip(left, right, strict=True)]
+
+
+def _guarded(function: Callable[..., float]) -> Callable[..., float]:
+    """Return a function that yields no value where there is none, as for a division by 0."""
+
+    def guarded(*values: float) -> float:
+        if any(map(math.isnan, values)):
+            return math.nan
+        try:
+            return function(*values)
+        except (ArithmeticError, ValueError):
+            return math.nan
+
+    return guarded
+
+
+def _grid(value: Result, name: str) -> Grid:
+    if isinstance(value, float):
+        raise InvalidError(f"Invalid operations: {name} takes metrics, not a number.")
+    return value
+
+
+def _atom(text: str) -> str | float:
+    if text[0] in "\"'":
+        return text[1:-1]
+    try:
+        return float(text)
+    except ValueError:
+        return text
+
+
+def _are_texts(values: Sequence[object]) -> bool:
+    return all(isinstance(value, str) for value in values)

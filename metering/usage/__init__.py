@@ -1,0 +1,1 @@
+"""Usage accounting without I/O: signed readings, timelines and costs."""

@@ -1,0 +1,141 @@
+"""Reads the shape of a namespace. iproute2 decodes netlink, which is slow in Python."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping
+from ipaddress import ip_address, ip_interface, ip_network
+from pathlib import Path
+from typing import Any
+
+from net.agent.kernel.nftables import generation, loaded_stamp
+from net.agent.kernel.notifications import Tripwire
+from net.agent.kernel.programs import run
+from net.agent.netns import inside
+from net.agent.servers.processes import find_servers
+from net.agent.shape import Link, Place, Shape, Way
+from net.protocol.host_names import HOST
+from net.protocol.values import Address
+
+SETTINGS = Path("/proc/sys/net")
+"""Shows those of the namespace that the reading thread is in."""
+UNKNOWN_MAC = "00:00:00:00:00:00"
+"""Stands for every receiver that a tunnel has not learned of."""
+
+_FALLBACKS = ("gretap0", "erspan0")  # which modules of the kernel put into every namespace
+
+
+def read(place: Place, settings: Mapping[str, str]) -> Shape:
+    """Return what a namespace consists of.
+
+    Args:
+        place: where to look.
+        settings: that are wanted.
+    """
+    is_host = place.namespace == HOST
+
+    def there() -> Shape:
+        asked = [
+            "address show",
+            "neighbour show proxy",
+            *(() if is_host else ["route show table all"]),
+        ]
+        told = run("ip", "-json", "-details", "-batch", "-", lines=asked)
+        links, proxies, *routes = map(json.loads, told.splitlines())
+        return Shape(
+            links={
+                one["ifname"]: _link(one, proxies, is_host)
+                for one in links
+                if is_host or (one["link_type"] == "ether" and one["ifname"] not in _FALLBACKS)
+            },
+            ways=frozenset(way for listed in routes for way in _ways(listed)),
+            settings={path: _setting(path, value) for path, value in settings.items()},
+            stamp=loaded_stamp(place),
+            servers=find_servers(place.folder),
+        )
+
+    return inside(place.namespace, there)
+
+
+class Unchanged:
+    """Knows which namespaces are as they were, without reading their interfaces."""
+
+    def __init__(self, settings: Mapping[str, str]) -> None:
+        """Know none yet; the kernel does not tell of changes to `settings`, so they are read."""
+        self._settings = settings
+        self._marks: dict[str, tuple[Tripwire, object]] = {}
+
+    def __contains__(self, namespace: str) -> bool:
+        if namespace not in self._marks:
+            return False
+        wire, rest = self._marks[namespace]
+        return not wire.is_tripped() and inside(namespace, self._rest) == rest
+
+    def mark(self, namespace: str) -> None:
+        """Compare a namespace from now on with how it is."""
+        self.forget(namespace)
+        self._marks[namespace] = inside(namespace, lambda: (Tripwire(), self._rest()))
+
+    def forget(self, namespace: str) -> None:
+        """Let go of a namespace."""
+        if namespace in self._marks:
+            self._marks.pop(namespace)[0].close()
+
+    def clear(self) -> None:
+        """Let go of all."""
+        for namespace in tuple(self._marks):
+            self.forget(namespace)
+
+    def _rest(self) -> object:
+        return generation(), [_setting(*one) for one in self._settings.items()]
+
+
+def attached(namespace: str) -> set[str]:
+    """Return the interfaces that have a carrier: of taps, those that somebody holds."""
+    links = json.loads(inside(namespace, lambda: run("ip", "-json", "link")))
+    return {one["ifname"] for one in links if "LOWER_UP" in one["flags"]}
+
+
+def _link(told: Mapping[str, Any], proxies: Iterable[Mapping[str, Any]], is_host: bool) -> Link:
+    kind = told.get("linkinfo", {}).get("info_kind", "")
+    return Link(
+        kind="tap" if kind == "tun" else kind,
+        mtu=told["mtu"],
+        mac=told.get("address", ""),
+        bridge=told.get("master", ""),
+        addresses=frozenset(
+            ip_interface((one["local"], one["prefixlen"]))
+            for one in told.get("addr_info", ())
+            if not (is_host and one["scope"] == "link")  # there the kernel makes these
+        ),
+        peers=_peers(told["ifname"]) if kind == "vxlan" and not is_host else frozenset(),
+        proxied=frozenset(
+            ip_address(one["dst"]) for one in proxies if one.get("dev") == told["ifname"]
+        ),
+        is_up="UP" in told["flags"],
+        group=int(told["group"]) if told["group"].isdigit() else 0,
+        alias=told.get("ifalias", ""),
+    )
+
+
+def _peers(tunnel: str) -> frozenset[Address]:
+    entries = json.loads(run("bridge", "-json", "fdb", "show", "dev", tunnel))
+    return frozenset(ip_address(one["dst"]) for one in entries if one["mac"] == UNKNOWN_MAC)
+
+
+def _ways(routes: Iterable[Mapping[str, Any]]) -> Iterator[Way]:
+    """Yield the routes through gateways; the kernel makes the others."""
+    for one in routes:
+        if "gateway" in one and one["table"] == "main":
+            via = ip_address(one["gateway"])
+            yield Way(ip_network(one["dst"].replace("default", f"{via}/0"), strict=False), via)
+
+
+def _setting(path: str, wanted: str) -> str:
+    """Return a setting's value; a kernel without IPv6 needs none for it."""
+    try:
+        return (SETTINGS / path).read_text().strip()
+    except FileNotFoundError:
+        if path.startswith("ipv6/"):
+            return wanted
+        raise

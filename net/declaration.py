@@ -1,0 +1,130 @@
+"""Networks as a service of the cloud."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from itertools import chain
+from typing import Any
+
+from atoll.cluster import read_cluster
+from atoll.control.agents import host_name
+from atoll.errors import RefusedError
+from atoll.sql.transaction import SYSTEM
+from atoll.web import Call, CatalogEntry, Problem, ResponseBody, Route, Service, ServiceContext
+from identity.facade import Identity
+from net.api import (
+    agents,
+    bindings,
+    collections,
+    extensions,
+    flavors,
+    quotas,
+    reachability,
+    tags,
+    topology,
+)
+from net.api.collection import ADMIN, ANY_READER, MEMBER, READER
+from net.defaults.first_start import begin
+from net.facade import Net
+from net.model import SCHEMA
+from net.preflight import lack_of_networks
+from net.service.hosts.rpc import answer
+from net.service.purge import purge_project
+from net.service.quotas import DEFAULTS, TABLES
+
+PERMISSIONS = {
+    "network:look": "public",
+    **{name: rule for one in collections.ALL for name, rule in one.permissions().items()},
+    "network:get_quota": READER,
+    "network:update_quota": ADMIN,
+    "network:list_agents": READER,
+    "network:get_agent": ADMIN,
+    "network:update_agent": ADMIN,
+    "network:bind_port": ADMIN,
+    "network:auto_allocate": MEMBER,
+    "network:list_availability_zones": READER,
+    "network:list_service_providers": READER,
+    "network:get_rule_type": ANY_READER,
+    "network:check_reachability": READER,
+    "network:get_tags": READER,
+    "network:update_tags": MEMBER,
+}
+
+
+async def list_versions(_net: Net, call: Call[None]) -> ResponseBody:
+    """List the versions of the API."""
+    links = [{"rel": "self", "href": call.url("/v2.0/")}]
+    return {"versions": [{"id": "v2.0", "status": "CURRENT", "links": links}]}
+
+
+async def get_version(_net: Net, call: Call[None]) -> ResponseBody:
+    """Show what this version of the API has."""
+    shown = [
+        {
+            "name": one.name,
+            "collection": one.plural,
+            "links": [{"rel": "self", "href": call.url(one.url)}],
+        }
+        for one in collections.ALL
+        if one.parent is None
+    ]
+    return {"resources": shown}
+
+
+ROUTES: tuple[Route[Net, Any], ...] = (
+    Route("GET", "/", list_versions, "network:look"),
+    Route("GET", "/v2.0", get_version, "network:look"),
+    *chain.from_iterable(one.routes() for one in collections.ALL),
+    *extensions.ROUTES,
+    *quotas.Quotas("network", DEFAULTS, TABLES).routes("/v2.0/quotas"),
+    *agents.ROUTES,
+    *flavors.ROUTES,
+    *bindings.ROUTES,
+    *topology.ROUTES,
+    *tags.ROUTES,
+    reachability.ROUTE,
+)
+
+
+def error_body(problem: Problem) -> dict[str, object]:
+    """Write an error as Neutron does."""
+    return {"NeutronError": {"type": problem.kind, "message": problem.message, "detail": ""}}
+
+
+@asynccontextmanager
+async def _open(context: ServiceContext) -> AsyncIterator[Net]:
+    """Have the networks of a cloud."""
+    cluster = read_cluster(context.world.disk, context.data)
+    if cluster is None:
+        raise RefusedError(f"{context.data}: there is no cluster")
+    identity = context.service(Identity)
+    net = Net(
+        cluster.cluster_id,
+        bytes.fromhex(cluster.token_secret),
+        context,
+        identity,
+        lack_of_networks(context.data, context.world),
+    )
+    await begin(net, host_name(context.config))
+    yield net
+
+
+async def purge(net: Net, project_id: str) -> None:
+    """Delete all that a project has here."""
+    await net.write(SYSTEM, purge_project, project_id)
+
+
+SERVICE = Service(
+    kind="network",
+    open=_open,
+    routes=ROUTES,
+    permissions=PERMISSIONS,
+    error_body=error_body,
+    schema=SCHEMA,
+    canonical_path=extensions.checked_path,
+    catalog=(CatalogEntry("network", "neutron"),),
+    purge=purge,
+    quotas=DEFAULTS,
+    agents={"net": answer},
+)

@@ -1,0 +1,129 @@
+"""The networks that a cloud has from its first start: one that leads outside, and one for guests.
+
+    public   a range that is free on this machine; packets leave as the machine's own
+    private  of the project `demo`, behind its router; ssh and ping reach guests there
+    web      a port in there for the first server, with a floating IP
+
+They are rows of tables alone until something is plugged in.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+
+from sqlalchemy import select
+
+from atoll.sql.transaction import SYSTEM
+from identity.defaults import DEMO
+from net import model
+from net.defaults.names import FIRST_PORT, PRIVATE, PUBLIC, ROUTER
+from net.facade import Net
+from net.service import floating_ips, groups, networks, ports, routers, subnets
+from net.service.hosts import agents
+from net.service.owners import AWAITED
+from net.service.transaction import Transaction
+
+PRIVATE_RANGE = "10.64.0.0/24"
+_CANDIDATES = IPv4Network("172.24.0.0/13")  # of which containers and laptops seldom have any
+_LENGTH = 24
+_ROUTES = Path("/proc/net/route")
+
+
+async def begin(net: Net, host: str) -> None:
+    """Make the first networks, unless there were any, or cannot be; `host` is this machine."""
+    if not net.lack:
+        await net.write(SYSTEM, make_first, host, free_range(net.cloud, used_ranges()))
+
+
+def make_first(tx: Transaction, host: str, outside: IPv4Network) -> None:
+    """Make the first networks, if nothing was ever made.
+
+    Args:
+        tx: the transaction.
+        host: this machine.
+        outside: range of the external network.
+    """
+    if tx.next_revision() > 1:
+        return
+    agents.enrol(tx, host)  # or the way outside would be on whichever host asks first
+    public = networks.create(
+        tx, {"name": PUBLIC, "project_id": "", "is_external": True, "is_default": True}
+    )
+    subnet = {"project_id": "", "name": PUBLIC, "enable_dhcp": False, "cidr": str(outside)}
+    subnets.create(tx, {**subnet, "network_id": public["id"]})
+    private = networks.create(tx, {"name": PRIVATE, "project_id": DEMO})
+    inner = subnets.create(
+        tx,
+        {
+            "name": PRIVATE,
+            "project_id": DEMO,
+            "network_id": private["id"],
+            "cidr": PRIVATE_RANGE,
+        },
+    )
+    gateway = {"network_id": public["id"]}
+    router = routers.create(
+        tx, {"name": ROUTER, "project_id": DEMO, "external_gateway_info": gateway}
+    )
+    routers.add_interface(tx, router, {"subnet_id": inner["id"]})
+    group = groups.ensure_default(tx, DEMO)
+    for protocol, port in (("icmp", None), ("tcp", 22)):
+        groups.create_rule(
+            tx,
+            {
+                "security_group_id": group,
+                "project_id": DEMO,
+                "direction": "ingress",
+                "protocol": protocol,
+                "port_range_min": port,
+                "port_range_max": port,
+            },
+        )
+    first = {"name": FIRST_PORT, "project_id": DEMO, "device_owner": AWAITED}
+    awaited = ports.create(tx, {**first, "network_id": private["id"]})
+    way = {"project_id": DEMO, "floating_network_id": public["id"], "port_id": awaited["id"]}
+    floating_ips.create(tx, way)
+
+
+async def address_of_first(net: Net) -> str:
+    """Return the floating IP that leads to the first server; empty where somebody removed it."""
+    table, to = model.floating_ips, model.ports
+
+    def find(tx: Transaction) -> str:
+        mine = (to.c.name == FIRST_PORT) & (to.c.project_id == DEMO)
+        statement = select(table.c.floating_ip_address).join(to, to.c.id == table.c.port_id)
+        found = tx.column(statement.where(mine).order_by(to.c.created_at).limit(1))
+        return str(found[0]) if found else ""
+
+    return await net.read(SYSTEM, find)
+
+
+def free_range(cloud: str, used: Iterable[IPv4Network]) -> IPv4Network:
+    """Return a range that nothing on this machine leads to.
+
+    Two clouds on a machine begin to look at places of their own, as neither may be seen yet.
+
+    Args:
+        cloud: its id.
+        used: ranges that are taken.
+    """
+    taken = [range_ for range_ in used if range_.prefixlen]
+    choices = list(_CANDIDATES.subnets(new_prefix=_LENGTH))
+    start = int(cloud, 16) % len(choices)
+    for choice in (*choices[start:], *choices[:start]):
+        if not any(choice.overlaps(range_) for range_ in taken):
+            return choice
+    return choices[start]  # the agent will say so
+
+
+def used_ranges() -> list[IPv4Network]:
+    """Return the ranges that this machine has routes to."""
+    lines = _ROUTES.read_text().splitlines()[1:] if _ROUTES.exists() else []
+    found = []
+    for line in lines:
+        fields = line.split()
+        to, mask = (IPv4Address(bytes.fromhex(fields[index])[::-1]) for index in (1, 7))
+        found.append(IPv4Network((int(to), int(mask).bit_count())))
+    return found

@@ -1,0 +1,74 @@
+"""The networks of a cloud, as its API, its agents and other services use them."""
+
+from __future__ import annotations
+
+import trio
+from sqlalchemy import Connection
+
+from atoll.agent.loop import wake_up
+from atoll.sealer import Sealer
+from atoll.sql import notify
+from atoll.sql.runner import TransactionRunner
+from atoll.sql.transaction import Caller
+from atoll.web import ServiceContext
+from atoll.world import wall_ms
+from identity.facade import Identity
+from net.service.hosts.delivery import commit_changes, is_pending
+from net.service.transaction import Transaction
+
+CHANGED = "net.changed"
+PATIENCE_S, LOOK_S = 5.0, 0.05
+
+
+class _NotifyingWork(Transaction):
+    """Separate from `Transaction`, which `commit_changes` and all that it uses import."""
+
+    def finish(self) -> None:
+        commit_changes(self)
+        if self.woken:
+            notify(self.connection, CHANGED, wake_up(self.woken))
+
+
+class Net(TransactionRunner[Transaction]):
+    """The networks of a cloud.
+
+    Attributes:
+        cloud: its id.
+        database: their tables.
+        epoch: of the tables, which is higher after each restore.
+        identity: knows projects and their quotas.
+        bus: leads to the compute service.
+        lack: why there can be no networks here; empty where there can.
+        store: has the certificates that projects give their load balancers.
+        heard: hosts → when this process last heard of each, by trio's clock.
+    """
+
+    def __init__(
+        self, cloud: str, secret: bytes, context: ServiceContext, identity: Identity, lack: str
+    ) -> None:
+        super().__init__(context.database)
+        self.cloud = cloud
+        self.epoch = context.epoch
+        self.identity = identity
+        self.bus = context.bus
+        self.lack = lack
+        self.store = context.store
+        self.heard: dict[str, float] = {}
+        self._world = context.world
+        self._sealer = Sealer(secret, "atoll load balancer certificates 1", context.world.random)
+
+    def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
+        """Return a transaction on a connection."""
+        return _NotifyingWork(
+            connection=connection,
+            random=self._world.random,
+            now_ms=wall_ms(self._world.clock),
+            caller=caller,
+            epoch=self.epoch,
+            sealer=self._sealer,
+        )
+
+    async def wait_for_hosts(self, id_: str) -> None:
+        """Wait until hosts have a router or network as it is now, but not for one that is late."""
+        with trio.move_on_after(PATIENCE_S):
+            await self.until(lambda tx: not is_pending(tx, id_), about=id_, poll_s=LOOK_S)

@@ -1,0 +1,44 @@
+"""Why there can be no networks on a machine, as far as one sees without being root."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from shutil import which
+
+from atoll.cluster import read_cluster
+from atoll.supervisor.lock import holder
+from atoll.world import World
+from net.protocol.host_names import unit_lock
+
+PROGRAMS = {"dnsmasq": "dnsmasq-base", "ip": "iproute2"}
+"""Program → the Debian package that has it."""
+
+
+def lack_of_networks(data: Path, world: World) -> str:
+    """Return what a cloud's networks lack here and how to get it, or nothing."""
+    if not os.geteuid():
+        return lack_of_programs()
+    if has_agent(data, world):
+        return ""
+    command = shlex.join((str(Path(sys.argv[0]).absolute()), "net", "install", "--data", str(data)))
+    return f"networks need an agent that is root: sudo {command}"
+
+
+def lack_of_programs(programs: Mapping[str, str] = PROGRAMS) -> str:
+    """Return what root's agent lacks and how to get it, or nothing."""
+    for program, package in programs.items():
+        if which(program) is None:
+            return f"networks need {program}: apt-get install {package}"
+    if not Path("/sys/class/misc/tun").exists() and not Path("/dev/net/tun").exists():
+        return "networks need taps, which this kernel has no module for (tun)"
+    return ""
+
+
+def has_agent(data: Path, world: World) -> bool:
+    """Return whether root runs the agent of a cloud apart from its other processes."""
+    cluster = read_cluster(world.disk, data)
+    return cluster is not None and holder(unit_lock(cluster.cluster_id)) is not None

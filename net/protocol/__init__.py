@@ -1,0 +1,1 @@
+"""Messages between the control process, the network agents and the compute agents."""

@@ -1,0 +1,224 @@
+"""Floating IPs: addresses outside that lead to ports inside."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from sqlalchemy import select
+
+from atoll.json_types import Json
+from atoll.times import parse_time_ms
+from atoll.usage import Usage, tell_usage
+from net import model
+from net.errors import (
+    BadRequest,
+    FloatingInUse,
+    FloatingIPNotFound,
+    FloatingTaken,
+    NoWayOut,
+)
+from net.service import addresses
+from net.service.extensions import qos
+from net.service.networks import NETWORKS
+from net.service.owners import FLOATING, INTERFACE
+from net.service.ports import PORTS, discard, make_service_port, subnets_of
+from net.service.resource import Kind, grouped, picked, standard
+from net.service.routers import external_network, first_gateway
+from net.service.transaction import Transaction
+
+_TARGET = ("port_id", "fixed_ip_address")
+FLOATING_IPS = Kind("floating IP", model.floating_ips, lost=FloatingIPNotFound)
+
+
+def create(tx: Transaction, ref: Json) -> Json:
+    """Take an address of an external network, maybe for a port at once."""
+    tx.check_quota("floatingip", model.floating_ips, ref["project_id"])
+    network = external_network(tx, ref["floating_network_id"], "floatingip")
+    tx.reserve("create_floatingip", {}, ref, "floating_ip_address")
+    wanted = {"ip_address": ref.get("floating_ip_address"), "subnet_id": ref.get("subnet_id")}
+    subnets = [one for one in subnets_of(tx, network["id"]) if one["ip_version"] == 4]
+    if not subnets:
+        raise BadRequest("floatingip", f"Network {network['id']} does not contain any IPv4 subnet")
+    qos.check_usable(tx, ref.get("qos_policy_id"))
+    id_ = tx.new_id()
+    port = make_service_port(tx, network["id"], FLOATING, id_)
+    if any(wanted.values()):
+        addresses.assign(tx, port, subnets, [wanted])
+    else:
+        addresses.assign_usual(tx, port, subnets)
+    (fixed,) = addresses.held(tx, port["id"])
+    target = {name: ref.get(name) for name in _TARGET}
+    row = FLOATING_IPS.create(
+        tx,
+        {
+            **ref,
+            **dict.fromkeys(_TARGET),
+            "id": id_,
+            "floating_port_id": port["id"],
+            "floating_ip_address": fixed["ip_address"],
+        },
+    )
+    tell_usage(tx.connection, usage_of(row))
+    return _lead(tx, row, target) if any(target.values()) else row
+
+
+def change(tx: Transaction, row: Json, changes: Json) -> Json:
+    """Change a floating IP, or where it leads; what is not said stays."""
+    if others := changes.keys() - set(_TARGET):
+        qos.check_usable(tx, changes.get("qos_policy_id"))
+        row = FLOATING_IPS.change(tx, row, picked(changes, *others))
+        tx.touch("router", row["router_id"])
+    if "port_id" in changes or changes.get("fixed_ip_address"):
+        return _lead(tx, row, {name: changes.get(name) for name in _TARGET})
+    return row
+
+
+def remove(tx: Transaction, row: Json) -> None:
+    """Give an address back."""
+    tx.touch("router", row["router_id"])
+    FLOATING_IPS.delete(tx, row["id"])
+    tell_usage(tx.connection, usage_of(row, is_gone=True))
+    discard(tx, PORTS.get(tx, row["floating_port_id"]))
+
+
+def pools(tx: Transaction) -> list[Json]:
+    """Return the subnets that the caller can have floating IPs in."""
+    external = select(model.networks.c.id).filter_by(is_external=True).where(NETWORKS.seen(tx))
+    return [
+        picked(row, "network_id", "cidr", "project_id")
+        | {"subnet_id": row["id"], "subnet_name": row["name"], "tenant_id": row["project_id"]}
+        for row in tx.where(model.subnets, model.subnets.c.network_id.in_(external), ip_version=4)
+        if FLOATING in (row["service_types"] or [FLOATING])
+    ]
+
+
+def list_usage(tx: Transaction) -> list[Usage]:
+    """Return what floating IPs use, for metering."""
+    return [usage_of(row) for row in tx.rows(select(model.floating_ips))]
+
+
+def usage_of(row: Json, *, is_gone: bool = False) -> Usage:
+    """Return what a floating IP uses: one address."""
+    return Usage(
+        kind="floating_ip",
+        id=row["id"],
+        project_id=row["project_id"],
+        amounts={} if is_gone else {"ip.floating": 1},
+        since_ms=parse_time_ms(row["created_at"]),
+        about={"display_name": row["floating_ip_address"]},
+    )
+
+
+def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+    """Return floating IPs as Neutron shows them."""
+    names = ("floating_network_id", "floating_ip_address", "router_id", "qos_policy_id", *_TARGET)
+    led, table = tx.by_id(model.ports, (row["port_id"] for row in rows)), model.forwardings
+    forwarded = grouped(
+        tx.where(table, table.c.floatingip_id.in_([row["id"] for row in rows])), "floatingip_id"
+    )
+    return [
+        {
+            **shown,
+            "status": "ACTIVE" if shown["router_id"] else "DOWN",
+            "port_details": _details(led.get(shown["port_id"])),
+            "port_forwardings": show_forwardings(tx, forwarded[shown["id"]]),
+            "dns_name": "",
+            "dns_domain": "",
+        }
+        for shown in standard(tx, rows, *names)
+    ]
+
+
+def show_forwardings(_work: Transaction, rows: Sequence[Json]) -> list[Json]:
+    """Return port forwardings as Neutron shows them."""
+    names = ("id", "description", "protocol", "internal_port_id", "internal_ip_address")
+    return [picked(row, *names) | _span(row, "internal") | _span(row, "external") for row in rows]
+
+
+def way_in(tx: Transaction, row: Json, port_id: str, address: str | None) -> tuple[str, str]:
+    """Return the address of a port that a floating IP would lead to, and the router between."""
+    fixed = _fixed(tx, PORTS.own(tx, port_id), address)
+    router_id = _router_between(tx, row["floating_network_id"], fixed["subnet_id"])
+    if router_id is None:
+        raise NoWayOut(row["floating_network_id"], fixed["subnet_id"], port_id)
+    return fixed["ip_address"], router_id
+
+
+def _span(row: Json, side: str) -> Json:
+    first, last = row[f"{side}_first"], row[f"{side}_last"]
+    return {
+        f"{side}_port": first if first == last else None,
+        f"{side}_port_range": f"{first}:{last}",
+    }
+
+
+def _details(port: Json | None) -> Json | None:
+    """Return what a floating IP tells of the port that it leads to."""
+    names = (
+        "name",
+        "network_id",
+        "mac_address",
+        "admin_state_up",
+        "status",
+        "device_id",
+        "device_owner",
+    )
+    return None if port is None else {name: port[name] for name in names}
+
+
+def _lead(tx: Transaction, row: Json, target: Json) -> Json:
+    """Have a floating IP lead to a port's address, by the router that is between the two."""
+    port_id, address, router_id = target["port_id"], target["fixed_ip_address"] or None, None
+    if address and not port_id:
+        raise BadRequest("floatingip", "fixed_ip_address cannot be specified without a port_id")
+    if tx.count(model.forwardings, floatingip_id=row["id"]):
+        if port_id:
+            raise FloatingInUse(row["id"], "has port forwardings")
+        return row
+    if port_id:
+        address, router_id = way_in(tx, row, port_id, address)
+        network_id = row["floating_network_id"]
+        for other in tx.where(model.floating_ips, port_id=port_id, fixed_ip_address=address):
+            if other["id"] != row["id"] and other["floating_network_id"] == network_id:
+                raise FloatingTaken(
+                    row["floating_ip_address"], row["id"], port_id, address, network_id
+                )
+    tx.touch("router", row["router_id"], router_id)
+    return FLOATING_IPS.change(
+        tx, row, {"port_id": port_id, "fixed_ip_address": address, "router_id": router_id}
+    )
+
+
+def _fixed(tx: Transaction, port: Json, wanted: str | None) -> Json:
+    """Return the address of a port that is meant: the one that is named, or the only one."""
+    held = [one for one in addresses.held(tx, port["id"]) if ":" not in one["ip_address"]]
+    if not held:
+        raise BadRequest(
+            "floatingip",
+            f"Cannot add floating IP to port {port['id']} that has no fixed IPv4 addresses",
+        )
+    if wanted is None:
+        if len(held) > 1:
+            raise BadRequest(
+                "floatingip",
+                f"Port {port['id']} has multiple fixed IPv4 addresses.  Must provide a specific "
+                "IPv4 address when assigning a floating IP",
+            )
+        return held[0]
+    found = [one for one in held if one["ip_address"] == wanted]
+    if not found:
+        raise BadRequest("floatingip", f"Port {port['id']} does not have fixed ip {wanted}")
+    return found[0]
+
+
+def _router_between(tx: Transaction, network_id: str, subnet_id: str) -> str | None:
+    """Return a router from an external network to a subnet: its gateway, if that is one."""
+    (subnet,) = tx.where(model.subnets, id=subnet_id)
+    found = {
+        one["ip_address"]: leg["device_id"]
+        for leg in tx.where(model.ports, network_id=subnet["network_id"], device_owner=INTERFACE)
+        if first_gateway(tx, leg["device_id"]).get("network_id") == network_id
+        for one in addresses.held(tx, leg["id"])
+        if one["subnet_id"] == subnet_id
+    }
+    return found.get(subnet["gateway_ip"]) or next(iter(found.values()), None)

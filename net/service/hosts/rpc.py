@@ -1,0 +1,49 @@
+"""Answers the agents on the bus, and finds out from their heartbeats which host has failed.
+
+A host has failed when its agent is silent and its kernel does not answer another host. Silence
+alone is not enough: the routers of a killed agent go on forwarding, and would be there twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import trio
+
+from atoll.agent import liveness
+from atoll.bus import Body, Message
+from atoll.log import get_logger
+from atoll.sql.transaction import SYSTEM
+from net.facade import Net
+from net.service.hosts import agents, delivery, scheduling
+from net.service.metadata import tell_guest
+
+log = get_logger()
+
+
+async def answer(net: Net, message: Message) -> Body | None:
+    """Answer the agent of a host: what is wanted there, that it was heard, or a guest of it."""
+    body = message.body
+    host = str(body["host"])
+    net.heard[host] = trio.current_time()
+    if "metadata" in body:
+        return await tell_guest(net, body["metadata"])
+    if "beat" in body:
+        if unreachable := body["beat"]["unreachable"]:
+            await _suspect(net, unreachable, host)
+        return None
+    if "report" in body:
+        await net.write(SYSTEM, agents.hear, host, body["report"])
+        return None
+    watch = await net.write(SYSTEM, agents.greet, host, body.get("about") or {})
+    known = int(body["wanted"]["epoch"]), int(body["wanted"]["revision"])
+    return {**await net.read(SYSTEM, delivery.tell, net.cloud, host, *known), "watch": watch}
+
+
+async def _suspect(net: Net, addresses: Sequence[str], witness: str) -> None:
+    now_s = trio.current_time()
+    for name, host in (await net.read(SYSTEM, scheduling.all_hosts)).items():
+        is_suspect = host["address"] in addresses and not host["is_failed"]
+        if is_suspect and now_s - net.heard.setdefault(name, now_s) >= liveness.FAILOVER_S:
+            log.warning("a host has failed; others take its routers", host=name, witness=witness)
+            await net.write(SYSTEM, agents.fail, name)

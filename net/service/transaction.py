@@ -1,0 +1,93 @@
+"""The transaction of the network service."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import partial
+
+from sqlalchemy import (
+    ColumnElement,
+    Table,
+    select,
+    update,
+)
+
+from atoll.json_types import Json
+from atoll.quotas import check_quota
+from atoll.sealer import Sealer
+from atoll.sql import transaction
+from net import model
+from net.errors import NotYours, OverQuota
+
+
+@dataclass(kw_only=True, eq=False)
+class Transaction(transaction.Transaction):
+    """A transaction.
+
+    Attributes:
+        epoch: increases each time the tables are restored from a backup.
+        sealer: encrypts the private keys of load balancers.
+        touched: id → kind of each network, router and load balancer whose desired state changed.
+        woken: names of the hosts to notify.
+        gone_ports: id → network id of each guest port that was deleted.
+    """
+
+    ORDER = ("created_at", "id")
+
+    epoch: int
+    sealer: Sealer
+    touched: dict[str, str] = field(default_factory=dict)
+    woken: set[str] = field(default_factory=set)
+    gone_ports: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def now_s(self) -> float:
+        """The transaction's time, in seconds since 1970."""
+        return self.now_ms / 1000
+
+    @property
+    def project_id(self) -> str:
+        """The caller's project."""
+        return self.caller.project_id
+
+    @property
+    def is_admin(self) -> bool:
+        """Whether the caller is an administrator."""
+        return self.caller.is_admin
+
+    def touch(self, kind: str, *ids: str | None) -> None:
+        """Have hosts look at some networks, routers or load balancers again."""
+        self.touched.update(dict.fromkeys(filter(None, ids), kind))
+
+    def check_admin(self, what: str) -> None:
+        """Refuse what is for administrators alone.
+
+        Raises:
+            NotYours: this is none.
+        """
+        if not self.is_admin:
+            raise NotYours(what)
+
+    def reserve(self, action: str, old: Json, new: Json, *names: str) -> None:
+        """Refuse changes of attributes that only administrators may change."""
+        for name in names:
+            if name in new and (new[name] or None) != (old.get(name) or None):
+                self.check_admin(f"{action}:{model.ALIASES.get(name, name)}")
+
+    def owns(self, row: Json) -> bool:
+        """Return whether the caller may change a resource."""
+        return self.is_admin or row["project_id"] == self.project_id
+
+    def check_quota(self, resource: str, table: Table, project_id: str) -> None:
+        """Raise `OverQuota` unless a project may have one more row in a table."""
+        count = partial(self.count, table, project_id=project_id)
+        check_quota(self.caller.quotas, resource, count, lambda *_: OverQuota([resource]))
+
+    def next_revision(self) -> int:
+        """Return the revision from which on documents include this transaction; at first 1."""
+        return int(self.connection.scalar(select(model.progress.c.revision)) or 0) + 1
+
+    def revise(self, table: Table, which: ColumnElement[bool], **values: object) -> None:
+        """Change resources, which gives each a new revision."""
+        revision = {"updated_at": self.now(), "revision_number": table.c.revision_number + 1}
+        self.execute(update(table).where(which).values(**values, **revision))

@@ -1,0 +1,170 @@
+"""Stacks that are dropped without deleting anything, and stacks that take over what they left."""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from collections.abc import Mapping
+from typing import Any, Final
+
+import trio
+from pydantic import ValidationError
+
+from atoll.json_types import Json
+from atoll.sealer import UnsealError
+from atoll.web import Call, ResponseBody, Route
+from orchestration.api.bodies import NewStack
+from orchestration.api.calls import ONE, concealed, find_stack, stack_of
+from orchestration.engine.planner import Row
+from orchestration.errors import EntityNotFound, StackValidationFailed
+from orchestration.facade import Orchestration
+from orchestration.model import stacks as table
+from orchestration.service import exports, resources, stacks
+from orchestration.service.transaction import Transaction
+from orchestration.service.trusts import give_back
+from orchestration.template.evaluator import pick
+from orchestration.template.reader import read
+from orchestration.template.secrecy import HIDDEN, masked, secrets_in
+
+_SEALED: Final = "hidden_values"
+"""The member of exported data that holds its masked values, encrypted for the project."""
+
+
+def _export(tx: Transaction, stack: Json) -> Json:
+    """Return all that another stack needs to take over the things of one."""
+    given = stacks.given_of(tx, stack)
+    if given is None:
+        raise EntityNotFound("Stack", stack["name"])
+    rows = [row for row in resources.of_stack(tx, stack["id"]) if not row.is_former]
+    given = concealed(given)
+    told = {
+        "name": stack["name"],
+        "id": stack["id"],
+        "action": stack["action"],
+        "status": stack["status"],
+        "project_id": stack["project_id"],
+        "stack_user_project_id": stack["project_id"],
+        "tags": stack["tags"],
+        "template": given.template,
+        "files": given.files,
+        "environment": {
+            "parameters": given.parameters,
+            "parameter_defaults": given.defaults,
+            "resource_registry": {**given.types, "resources": {}},
+        },
+        "resources": {row.name: _told(row) for row in rows},
+    }
+    if not (secrets := list(secrets_in(told))):
+        return told
+    sealed = tx.seal(secrets, f"{_SEALED} {stack['project_id']}")
+    return {**masked(told), _SEALED: b64encode(sealed).decode()}
+
+
+def _unmask(tx: Transaction, project_id: str, told: Json) -> None:
+    """Put the hidden values back into exported data, wherever they are still masked.
+
+    Raises:
+        StackValidationFailed: they were not exported from this project.
+    """
+    try:
+        secrets = tx.open(b64decode(told[_SEALED]), f"{_SEALED} {project_id}")
+    except (ValueError, TypeError, UnsealError) as error:
+        reason = "they are not from this project; remove them and give the hidden parameters again"
+        raise StackValidationFailed(reason, "adopt_stack_data", _SEALED) from error
+    for (*above, key), value in secrets:
+        parent = pick(told, above)
+        if pick(parent, [key]) == HIDDEN:
+            parent[int(key) if isinstance(parent, list) else str(key)] = value
+
+
+def _told(row: Row) -> Json:
+    return {
+        "name": row.name,
+        "type": row.type,
+        "resource_id": row.thing_id,
+        "resource_data": dict(row.state.memory),
+        "action": row.action,
+        "status": row.status,
+        "metadata": {},
+    }
+
+
+async def export_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
+    """Export the data of a stack."""
+    return await state.read(_export, await find_stack(state, call))
+
+
+async def abandon_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
+    """Drop a stack, but keep all that it made."""
+    stack = await find_stack(state, call)
+
+    def run(transaction: Transaction) -> Json:
+        fresh = stack_of(transaction, call)
+        stacks.check_idle(fresh)
+        exports.check_delete(transaction, state.neighbours.region, fresh["project_id"], fresh["id"])
+        told = _export(transaction, fresh)
+        stacks.forget(transaction, table.c.id == fresh["id"])
+        return told
+
+    told = await state.write(run)
+    with trio.CancelScope(shield=True, deadline=trio.current_time() + 5):
+        await give_back(state.neighbours.identity, stacks.rights_of(stack))
+    return told
+
+
+def _check_unmasked(told: Json, parameters: Mapping[str, Any]) -> None:
+    """Refuse to take the mask of a hidden parameter for its value."""
+    for section in ("parameters", "parameter_defaults"):
+        values = pick(told, ["environment", section])
+        for name, value in values.items() if isinstance(values, dict) else ():
+            if value == HIDDEN and name not in parameters:
+                reason = f"the hidden parameter {name} is masked; give its value again"
+                raise StackValidationFailed(reason, "adopt_stack_data")
+
+
+def adopted(
+    tx: Transaction, project_id: str, body: NewStack
+) -> tuple[NewStack, dict[str, Mapping[str, Any]]]:
+    """Return a request for a stack that takes over things, and these things by resource.
+
+    Raises:
+        StackValidationFailed: the data are none of a stack.
+    """
+    written = body.adopt_stack_data
+    if not written:
+        return body, {}
+    told = read(written, {}) if isinstance(written, str) else written
+    if not isinstance(told, dict) or not isinstance(told.get("resources"), dict):
+        raise StackValidationFailed("it must be the data of a stack", "adopt_stack_data")
+    if _SEALED in told:
+        _unmask(tx, project_id, told)
+    things: dict[str, Mapping[str, Any]] = {}
+    for name, one in told["resources"].items():
+        if not isinstance(one, dict):
+            raise StackValidationFailed("it must be a mapping", "adopt_stack_data", name)
+        if one.get("resource_id"):
+            memory = one.get("resource_data") or {}
+            if not isinstance(memory, dict):
+                raise StackValidationFailed(
+                    "resource_data must be a mapping", "adopt_stack_data", name
+                )
+            things[name] = {"id": str(one["resource_id"]), "memory": memory}
+    if not body.environment:
+        _check_unmasked(told, body.parameters or {})
+    changes = {
+        "template": body.template or told.get("template"),
+        "files": body.files or told.get("files"),
+        "environment": body.environment or told.get("environment"),
+        "disable_rollback": True,  # what it took over is not to go if something fails
+    }
+    try:
+        return NewStack.model_validate({**body.model_dump(), **changes}), things
+    except ValidationError as error:
+        member = error.errors(include_input=False)[0]["loc"][0]
+        raise StackValidationFailed("it has the wrong type", "adopt_stack_data", member) from error
+
+
+_GET: Final = "orchestration:get_stack"
+ROUTES: Final = (
+    Route("GET", f"{ONE}/export", export_stack, _GET),
+    Route("DELETE", f"{ONE}/abandon", abandon_stack, "orchestration:delete_stack"),
+)

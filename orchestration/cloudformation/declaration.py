@@ -1,0 +1,43 @@
+"""CloudFormation's API as a service of the cloud. Its stacks are those of orchestration."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Final
+
+import trio
+
+from atoll.web import CatalogEntry, Service, ServiceContext
+from orchestration.cloudformation import actions, change_sets, describe
+from orchestration.cloudformation.dialect import QueryDialect, error_body
+from orchestration.facade import Orchestration
+
+NAME: Final = "cloudformation"
+"""The service's type, its name in URLs, and what clients sign requests for."""
+ROUTES: Final = (*actions.ROUTES, *change_sets.ROUTES, *describe.ROUTES)
+PERMISSIONS: Final = {
+    route.permission: "member@project" if route.is_audited else "reader@project" for route in ROUTES
+}
+
+
+@asynccontextmanager
+async def _open(context: ServiceContext) -> AsyncIterator[Orchestration]:
+    """Find the cloud's stacks.
+
+    Raises:
+        RefusedError: orchestration does not run.
+    """
+    await trio.lowlevel.checkpoint()
+    yield context.service(Orchestration)
+
+
+SERVICE: Final = Service(
+    kind=NAME,
+    open=_open,
+    routes=ROUTES,
+    permissions=PERMISSIONS,
+    error_body=error_body,
+    dialect=QueryDialect(),
+    catalog=(CatalogEntry(NAME, "heat-cfn"),),
+)

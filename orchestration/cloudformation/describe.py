@@ -1,0 +1,302 @@
+"""Actions that show stacks and what belongs to them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any, Final
+
+from sqlalchemy import select
+
+from atoll.json_types import Json
+from atoll.quotas import limit_of
+from orchestration.cloudformation.context import Account, Answer, reads, stack_arn
+from orchestration.cloudformation.errors import CloudFormationError
+from orchestration.cloudformation.forms import (
+    ListStacks,
+    Nothing,
+    OfAnyStack,
+    OfResource,
+    OfStack,
+    Priced,
+    Summarized,
+)
+from orchestration.engine.blueprint import design_or_none
+from orchestration.engine.planner import Action, Row
+from orchestration.model import SUMMARY
+from orchestration.model import events as event_table
+from orchestration.model import stacks as table
+from orchestration.service import resources, stacks
+from orchestration.service.events import STACK_TYPE
+from orchestration.service.transaction import Transaction
+from orchestration.template.parameters import Parameter
+from orchestration.template.secrecy import masked
+from orchestration.template.template import parse
+from orchestration.template.values import as_text
+
+EVENTS_MAX: Final = 1000
+_AWS_STATUS: Final = {
+    (Action.CHECK, ""): "UPDATE",
+    (Action.ADOPT, ""): "IMPORT",
+    (Action.ROLLBACK, Action.UPDATE): "UPDATE_ROLLBACK",
+}
+
+
+def status_of(stack: Json) -> str:
+    """Return the status of a stack in CloudFormation's words."""
+    action = _AWS_STATUS.get((stack["action"], stack["undone"]), stack["action"])
+    return f"{action}_{stack['status']}"
+
+
+def _summary(stack: Json) -> dict[str, Any]:
+    told = {
+        "StackId": stack_arn(stack),
+        "StackName": stack["name"],
+        "StackStatus": status_of(stack),
+        "StackStatusReason": stack["reason"],
+        "CreationTime": stack["created_at"],
+        "LastUpdatedTime": stack["updated_at"] or None,
+        "DeletionTime": stack["deleted_at"] or None,
+    }
+    return {name: value for name, value in told.items() if value is not None}
+
+
+async def _details(account: Account, stack: Json) -> dict[str, Any]:
+    parameters = []
+    outputs: dict[str, tuple[str, str]] = {}
+    design = await design_or_none(account.state, stack)
+    if design is not None:
+        declared = design.template.parameters
+        for name, value in design.values.items():
+            shown = as_text(declared[name].shown(value))
+            parameters.append({"ParameterKey": name, "ParameterValue": shown})
+        outputs = {name: (one.about, design.export(name)) for name, one in design.outputs().items()}
+    told = []
+    values, _ = await account.state.read(stacks.shown_outputs_of, stack)
+    for name, value in values.items():
+        about, export = outputs.get(name, ("", ""))
+        one = {"OutputKey": name, "OutputValue": as_text(value)}
+        one |= {"Description": masked(about)} if about else {}
+        told.append(one | ({"ExportName": export} if export else {}))
+    return {
+        **_summary(stack),
+        "Description": stack["about"],
+        "Parameters": parameters,
+        "Outputs": told,
+        "DisableRollback": bool(stack["keeps_failures"]),
+        "TimeoutInMinutes": stack["timeout_min"],
+        "Capabilities": [],
+        "NotificationARNs": [],
+        "Tags": _tags(stack),
+        "EnableTerminationProtection": False,
+        "DriftInformation": {"StackDriftStatus": "NOT_CHECKED"},
+    }
+
+
+def _tags(stack: Json) -> list[dict[str, str]]:
+    """Return the tags that somebody gave here; Heat's are single words."""
+    pairs = (one.partition("=") for one in stack["tags"])
+    return [{"Key": key, "Value": value} for key, _, value in pairs]
+
+
+async def describe_stacks(account: Account, asked: OfAnyStack) -> Answer:
+    """Show a stack, or all."""
+    if asked.stack_name:
+        return {"Stacks": [await _details(account, await account.find(asked.stack_name))]}
+    mine = (table.c.project_id == account.project_id) & (table.c.deleted_at == "")
+    shown = []
+    for row in await account.state.read(Transaction.rows, select(table.c.id).where(mine)):
+        stack = await account.state.read(stacks.get, row["id"])  # one template at a time
+        if stack is not None:
+            shown.append(await _details(account, stack))
+    return {"Stacks": shown}
+
+
+async def list_stacks(account: Account, asked: ListStacks) -> Answer:
+    """List stacks, also those that were deleted lately."""
+    mine = select(*SUMMARY).where(table.c.project_id == account.project_id)
+    found = await account.state.read(Transaction.rows, mine.order_by(table.c.created_at.desc()))
+    wanted = asked.stack_status_filter
+    shown = [_summary(stack) for stack in found if not wanted or status_of(stack) in wanted]
+    return {"StackSummaries": shown}
+
+
+async def describe_stack_events(account: Account, asked: OfStack) -> Answer:
+    """Show the events of a stack, the newest first."""
+    stack = await account.find(asked.stack_name)
+    mine = select(event_table).where(event_table.c.stack_id == stack["id"])
+    latest = mine.order_by(event_table.c.number.desc()).limit(EVENTS_MAX)
+    shown = [
+        {
+            "StackId": stack_arn(stack),
+            "EventId": row["id"],
+            "StackName": stack["name"],
+            "LogicalResourceId": row["name"],
+            "PhysicalResourceId": stack_arn(stack)
+            if row["type"] == STACK_TYPE
+            else row["thing_id"],
+            "ResourceType": _type(row["type"]),
+            "Timestamp": row["created_at"],
+            "ResourceStatus": f"{row['action']}_{row['status']}",
+            "ResourceStatusReason": row["reason"],
+        }
+        for row in await account.state.read(Transaction.rows, latest)
+    ]
+    return {"StackEvents": shown}
+
+
+def _type(name: str) -> str:
+    return "AWS::CloudFormation::Stack" if name == STACK_TYPE else name
+
+
+async def _rows(account: Account, asked: OfResource) -> tuple[Json, list[Row], dict[str, Json]]:
+    if asked.physical_resource_id:
+        raise CloudFormationError(
+            "ValidationError", "PhysicalResourceId is not supported; give the StackName."
+        )
+    stack = await account.find(asked.stack_name)
+
+    def run(transaction: Transaction) -> tuple[list[Row], dict[str, Json]]:
+        rows = [one for one in resources.of_stack(transaction, stack["id"]) if not one.is_former]
+        kept = {one.id: resources.find(transaction, one.id) or {} for one in rows}
+        return rows, kept
+
+    rows, kept = await account.state.read(run)
+    if asked.logical_resource_id:
+        rows = [row for row in rows if row.name == asked.logical_resource_id]
+        if not rows:
+            name = asked.logical_resource_id
+            told = f"Resource {name} does not exist for stack {stack['name']}"
+            raise CloudFormationError("ValidationError", told)
+    return stack, rows, kept
+
+
+def _resource(row: Row, kept: Mapping[str, Any]) -> dict[str, Any]:
+    return {
+        "LogicalResourceId": row.name,
+        "PhysicalResourceId": row.thing_id,
+        "ResourceType": row.type,
+        "ResourceStatus": f"{row.action}_{row.status}",
+        "ResourceStatusReason": row.reason,
+        "DriftInformation": {"StackResourceDriftStatus": "NOT_CHECKED"},
+        "LastUpdatedTimestamp": kept["updated_at"],
+    }
+
+
+async def describe_stack_resources(account: Account, asked: OfResource) -> Answer:
+    """Show the resources of a stack."""
+    stack, rows, kept = await _rows(account, asked)
+    of = {"StackName": stack["name"], "StackId": stack_arn(stack)}
+    shown = []
+    for row in rows:
+        one = _resource(row, kept[row.id])
+        shown.append({**of, **one, "Timestamp": one.pop("LastUpdatedTimestamp")})
+    for one in shown:
+        one.pop("LastUpdatedTimestamp", None)
+    return {"StackResources": shown}
+
+
+async def describe_stack_resource(account: Account, asked: OfResource) -> Answer:
+    """Show a resource of a stack."""
+    stack, rows, kept = await _rows(account, asked)
+    if not asked.logical_resource_id:
+        raise CloudFormationError("ValidationError", "LogicalResourceId is missing.")
+    (row,) = rows
+    metadata = {"Metadata": json.dumps(kept[row.id]["extra_metadata"])}
+    of = {"StackName": stack["name"], "StackId": stack_arn(stack)}
+    return {"StackResourceDetail": {**of, **_resource(row, kept[row.id]), **metadata}}
+
+
+async def list_stack_resources(account: Account, asked: OfStack) -> Answer:
+    """List the resources of a stack."""
+    _, rows, kept = await _rows(account, OfResource(stack_name=asked.stack_name))
+    return {"StackResourceSummaries": [_resource(row, kept[row.id]) for row in rows]}
+
+
+async def get_template(account: Account, asked: OfStack) -> Answer:
+    """Show the template of a stack."""
+    written = masked((await account.given(await account.find(asked.stack_name))).template)
+    text = written if isinstance(written, str) else json.dumps(written)
+    return {"TemplateBody": text, "StagesAvailable": ["Original"]}
+
+
+def _parameter(one: Parameter) -> dict[str, Any]:
+    told: dict[str, Any] = {"ParameterKey": one.name, "NoEcho": one.is_hidden}
+    if one.has_default and not one.is_hidden:
+        told["DefaultValue"] = as_text(one.shown(one.default))
+    return {**told, "Description": masked(one.about)}
+
+
+async def validate_template(account: Account, asked: Summarized) -> Answer:
+    """See whether a template makes sense, and show its parameters."""
+    written = await account.template(asked)
+    await account.heat("POST", "validate", {"template": written})
+    template = await account.state.compute(account.project_id, parse, written)
+    parameters = [_parameter(one) for one in template.parameters.values()]
+    return {"Parameters": parameters, "Description": template.about, "Capabilities": []}
+
+
+async def get_template_summary(account: Account, asked: Summarized) -> Answer:
+    """Show what a template, or that of a stack, takes and makes."""
+    former = None
+    if asked.stack_name:
+        former = await account.given(await account.find(asked.stack_name))
+    template = await account.state.compute(
+        account.project_id, parse, await account.template(asked, former)
+    )
+    parameters = [
+        {**_parameter(one), "ParameterType": one.type} for one in template.parameters.values()
+    ]
+    types = sorted({one.type for one in template.resources.values()})
+    return {
+        "Parameters": parameters,
+        "Description": masked(template.about),
+        "Capabilities": [],
+        "ResourceTypes": types,
+        "Version": "2010-09-09",
+    }
+
+
+async def estimate_template_cost(account: Account, asked: Priced) -> Answer:
+    """Tell where costs are told: metering has them."""
+    await account.state.compute(account.project_id, parse, await account.template(asked))
+    return {"Url": account.state.url}
+
+
+async def list_exports(account: Account, _asked: Nothing) -> Answer:
+    """List what the project's stacks export."""
+    mine = (table.c.project_id == account.project_id) & (table.c.deleted_at == "")
+
+    def run(transaction: Transaction) -> list[dict[str, str]]:
+        found = []
+        for stack in transaction.rows(select(*SUMMARY, table.c.sealed_outputs).where(mine)):
+            values = stacks.shown_outputs_of(transaction, stack)[0] if stack["exports"] else {}
+            for name, output in stack["exports"].items():
+                value = as_text(values.get(output))
+                found.append({"ExportingStackId": stack_arn(stack), "Name": name, "Value": value})
+        return found
+
+    return {"Exports": await account.state.read(run)}
+
+
+async def describe_account_limits(account: Account, _asked: OfAnyStack) -> Answer:
+    """Show how many stacks the project may have."""
+    identity = account.state.neighbours.identity
+    limits = await identity.quotas("orchestration", account.project_id)
+    return {"AccountLimits": [{"Name": "StackLimit", "Value": limit_of(limits, "stacks")}]}
+
+
+ROUTES: Final = (
+    reads("DescribeStacks", describe_stacks, OfAnyStack),
+    reads("ListStacks", list_stacks, ListStacks),
+    reads("DescribeStackEvents", describe_stack_events, OfStack),
+    reads("DescribeStackResource", describe_stack_resource, OfResource),
+    reads("DescribeStackResources", describe_stack_resources, OfResource),
+    reads("ListStackResources", list_stack_resources, OfStack),
+    reads("GetTemplate", get_template, OfStack),
+    reads("ValidateTemplate", validate_template, Summarized),
+    reads("GetTemplateSummary", get_template_summary, Summarized),
+    reads("EstimateTemplateCost", estimate_template_cost, Priced),
+    reads("ListExports", list_exports, Nothing),
+    reads("DescribeAccountLimits", describe_account_limits, OfAnyStack),
+)

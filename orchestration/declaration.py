@@ -1,0 +1,158 @@
+"""Stacks as a service of the cloud."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from itertools import chain
+from typing import Final
+
+import trio
+from sqlalchemy import and_, select
+
+from atoll.cluster import read_cluster
+from atoll.control.settings import ControlSettings
+from atoll.errors import RefusedError
+from atoll.reconciler import Report
+from atoll.times import format_time_ms
+from atoll.web import (
+    Call,
+    CatalogEntry,
+    Duty,
+    Problem,
+    ResponseBody,
+    Route,
+    Service,
+    ServiceContext,
+)
+from atoll.world import wall_ms
+from identity.bootstrap import region
+from identity.facade import Identity
+from orchestration.api import abandon, events, resources, stacks, templates
+from orchestration.engine.runner import Runner, give_back_former
+from orchestration.facade import Neighbours, Orchestration
+from orchestration.model import SCHEMA
+from orchestration.model import stacks as table
+from orchestration.service import stacks as kept
+from orchestration.service.transaction import Transaction
+
+SERVICE_NAME: Final = "orchestration"
+DELETED_KEPT_S: Final = 24 * 3600
+"""How long a deleted stack can still be looked at."""
+FORGET_INTERVAL_S: Final = 600.0
+
+_READER, _MEMBER = "reader@project", "member@project"
+PERMISSIONS: Final = {
+    "orchestration:look_at_versions": "public",
+    "orchestration:take_signal": "public",
+    "orchestration:look": _READER,
+    "orchestration:list_stacks": _READER,
+    "orchestration:get_stack": _READER,
+    "orchestration:create_stack": _MEMBER,
+    "orchestration:preview_stack": _MEMBER,
+    "orchestration:update_stack": _MEMBER,
+    "orchestration:delete_stack": _MEMBER,
+    "orchestration:signal_resource": _MEMBER,
+}
+
+
+def _version(call: Call[None]) -> dict[str, object]:
+    links = [{"rel": "self", "href": call.url("/v1/")}]
+    return {"id": "v1.0", "status": "CURRENT", "links": links}
+
+
+async def list_versions(_state: Orchestration, call: Call[None]) -> ResponseBody:
+    """List the versions of the API."""
+    return {"versions": [_version(call)]}
+
+
+ROUTES: Final = (
+    Route("GET", "/", list_versions, "orchestration:look_at_versions", status=300),
+    Route("GET", "/v1", list_versions, "orchestration:look_at_versions"),
+    *chain.from_iterable(one.ROUTES for one in (stacks, resources, events, templates, abandon)),
+)
+
+
+def error_body(problem: Problem) -> Mapping[str, object]:
+    """Write an error as Heat does."""
+    return {
+        "code": problem.status,
+        "title": problem.title,
+        "explanation": _EXPLANATIONS.get(problem.status, problem.message),
+        "error": {"message": problem.message, "type": problem.kind, "traceback": None},
+    }
+
+
+_EXPLANATIONS: Final = {
+    400: "The server could not comply with the request since it is either malformed or otherwise "
+    "incorrect.",
+    403: "Access was denied to this resource.",
+    404: "The resource could not be found.",
+    409: "There was a conflict when trying to complete your request.",
+}
+
+
+def stacks_of(context: ServiceContext) -> Orchestration:
+    """Return the stacks of a cloud, on which nobody works yet.
+
+    Raises:
+        RefusedError: there is no cloud, or no identity.
+    """
+    cluster = read_cluster(context.world.disk, context.data)
+    if cluster is None:
+        raise RefusedError(f"{context.data}: there is no cloud here")
+    public_url = context.config[ControlSettings].public_url
+    return Orchestration(
+        context.database,
+        Neighbours(
+            identity=context.service(Identity),
+            operations=context.operations,
+            store_url=context.urls["storage"],
+            region=region(context.config),
+        ),
+        context.world,
+        context.config,
+        bytes.fromhex(cluster.token_secret),
+        f"{public_url}/{SERVICE_NAME}" if public_url else context.urls[SERVICE_NAME],
+    )
+
+
+@asynccontextmanager
+async def _open(context: ServiceContext) -> AsyncIterator[Orchestration]:
+    """Have stacks, and somebody who works on them."""
+    state = stacks_of(context)
+    async with trio.open_nursery() as nursery:
+        runner = Runner(state, f"{os.uname().nodename}:{context.data}")
+        nursery.start_soon(runner.run)
+        yield state
+        nursery.cancel_scope.cancel()
+
+
+async def purge(state: Orchestration, project_id: str) -> None:
+    """Forget the stacks of a project that is deleted."""
+    await state.write(kept.purge, project_id)
+
+
+async def forget_deleted(state: Orchestration) -> Report:
+    """Forget stacks that were deleted a while ago."""
+    deleted = select(table).where(table.c.deleted_at != "")
+    for stack in await state.read(Transaction.rows, deleted):
+        await give_back_former(state, stack)  # which a crash may have prevented
+    before = format_time_ms(wall_ms(state.world.clock) - DELETED_KEPT_S * 1000)
+    is_old = and_(table.c.deleted_at != "", table.c.deleted_at < before)
+    return {"forgotten": await state.write(kept.forget, is_old)}
+
+
+SERVICE: Final = Service(
+    kind="orchestration",
+    open=_open,
+    routes=ROUTES,
+    permissions=PERMISSIONS,
+    error_body=error_body,
+    schema=SCHEMA,
+    catalog=(CatalogEntry("orchestration", "heat", "/v1/$(project_id)s"),),
+    purge=purge,
+    quotas={stacks.STACKS_QUOTA: 100},
+    duties=(Duty("forget_deleted", forget_deleted, FORGET_INTERVAL_S),),
+)

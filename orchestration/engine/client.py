@@ -1,0 +1,94 @@
+"""Asks the cloud's services for a stack, with the rights of its user."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+from urllib.parse import quote
+
+import trio
+
+from atoll.client.internal import InternalClient, ServiceError
+from atoll.web.operations import Operations, Reply
+from identity.facade import Identity
+from identity.service.access_keys import Key
+from orchestration.resources.references import find_id
+from orchestration.resources.resource_type import RefusedError
+from orchestration.service.trusts import Rights, key_of, token_of
+
+TOKEN_LIFE_S: Final = 300.0
+"""How long a token is used. A new one is free, and takes note of rights that were lost."""
+
+
+class Asker:
+    """Asks in the name of one user.
+
+    Attributes:
+        identity: knows the user.
+        rights: the user's.
+    """
+
+    def __init__(
+        self, identity: Identity, operations: Operations, rights: Rights, token: str = ""
+    ) -> None:
+        """Take the rights with which to ask, and a token that has them, if there is one."""
+        self.identity = identity
+        self.rights = rights
+        self._operations = operations
+        self._key: Key | None = None
+        self._key_wanted = trio.Lock()
+        self._token = token
+        self._until_s = identity.now_s() + TOKEN_LIFE_S if token else 0.0
+
+    def token(self) -> str:
+        """Return a token.
+
+        Raises:
+            ForbiddenError: the user has no rights any more.
+        """
+        now_s = self.identity.now_s()
+        if now_s >= self._until_s:
+            self._token = token_of(self.identity, self.rights)
+            self._until_s = now_s + TOKEN_LIFE_S
+        return self._token
+
+    async def key(self) -> Key:
+        """Return an access key, the same each time."""
+        async with self._key_wanted:
+            self._key = self._key or await key_of(self.identity, self.rights)
+            return self._key
+
+    async def ask(
+        self,
+        service: str,
+        method: str,
+        path: str,
+        body: object = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Any:
+        """Send a request to a service, and return the JSON body of its response."""
+        path = quote(path, safe=_SAFE)
+
+        async def send() -> Reply:
+            client = InternalClient(self._operations, self.token(), not self.rights.is_withheld)
+            return await client.request(service, method, path, body=body, headers=headers)
+
+        try:
+            try:
+                return (await send()).json
+            except ServiceError as error:
+                if error.status != 401:
+                    raise
+            self._until_s = 0.0  # a token ends with what it was made from
+            return (await send()).json
+        except ServiceError as error:
+            message = " ".join(str(error).split()) or f"It answered {error.status}."
+            raise RefusedError(error.status, message) from error
+
+    async def find_id(self, kind: str, named: str) -> str:
+        """Return the id of a thing, given its id or name; see `references.find_id`."""
+        return await find_id(self.ask, self.rights.project_id, kind, named)
+
+
+_SAFE: Final = "/?&=%:@!$'()*+,;~#[]"
+"""Paths come encoded; what is left to encode are characters that no path can have."""

@@ -1,0 +1,257 @@
+"""Makes, changes, looks at and deletes one resource, as its row says, and notes how that went.
+
+1. The properties are noted with ids in place of names.
+2. The thing is made. If the process died meanwhile, it is looked for by its mark first.
+3. Its id is noted.
+4. It is waited for, with a deadline.
+5. Its attributes are noted, and that it is complete.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final, TypeVar
+
+import trio
+
+from atoll.failures import Failure, InvalidError, UnavailableError, wire_name_of
+from atoll.json_types import Json
+from atoll.log import get_logger
+from atoll.sql import DatabaseError
+from orchestration.engine.client import Asker
+from orchestration.engine.job import ResourceJob, job_for
+from orchestration.engine.planner import Action, Row, Status, before_update
+from orchestration.engine.store import StoreClient
+from orchestration.errors import StackValidationFailed
+from orchestration.facade import Orchestration
+from orchestration.resources.properties import with_ids
+from orchestration.resources.resource_type import Kind, RefusedError
+from orchestration.service import resources, stacks
+from orchestration.service.transaction import Transaction
+from orchestration.template.design import Given
+from orchestration.template.secrecy import redact
+from orchestration.template.values import has_secret
+
+PATIENCE_S: Final = 60.0
+"""How long a request is repeated that a service cannot answer now."""
+LOOK_S, LOOK_S_MAX = 0.1, 2.0
+"""How soon a thing is looked at again; the pauses grow."""
+_LATER: Final = frozenset((429, 503))
+_INVALID, _CONFLICT, _GONE = 400, 409, 404
+
+T = TypeVar("T")
+
+log = get_logger()
+
+
+class LostError(Exception):
+    """The stack is not ours to work on any more, or something else is to be done to it."""
+
+
+class Maker:
+    """Works on the resources of one stack, for one action."""
+
+    def __init__(
+        self, orchestration: Orchestration, holder: str, stack: Json, given: Given
+    ) -> None:
+        """Take the stack as it was when the action began."""
+        self._orchestration = orchestration
+        self._holder = holder
+        self._stack = stack
+        self._given = given
+        neighbours = orchestration.neighbours
+        rights = stacks.rights_of(stack)
+        self.asker = Asker(neighbours.identity, neighbours.operations, rights)
+        self._store = StoreClient(
+            orchestration.world,
+            orchestration.config,
+            neighbours.store_url,
+            neighbours.region,
+            self.asker,
+        )
+
+    def job(self, row: Row) -> ResourceJob:
+        """Return the job for a resource."""
+        return job_for(self._orchestration, self._stack, self._given, row, self.asker, self._store)
+
+    async def work_on(self, row: Row, *, is_new: bool) -> None:
+        """Do what a row says, and note how it went.
+
+        On cancel: whoever comes next goes on from what is noted.
+
+        Args:
+            row: with the status IN_PROGRESS.
+            is_new: whether nobody has begun with it.
+
+        Raises:
+            LostError: the stack has something else to do.
+            DatabaseError: nobody can note how it went.
+        """
+        verbs = {
+            Action.CREATE: self._create,
+            Action.UPDATE: self._update,
+            Action.DELETE: self._delete,
+            Action.CHECK: self._check,
+        }
+        try:
+            await verbs[Action(row.action)](row.kind, row, is_new)
+        except Failure as failure:
+            await self._fail(row, f"{_word(failure)}: resources.{row.name}: {failure}")
+        except (LostError, DatabaseError):  # it is not the resource that failed
+            raise
+        except Exception as error:  # a type of resources may be anybody's
+            properties = dict(row.state.properties)
+            chain = None if has_secret(properties) else error  # any link may quote a secret
+            reason = redact(f"{wire_name_of(error)}: {error}", properties)
+            log.error("a resource failed", chain, type=row.type, resource=row.name, reason=reason)
+            reason = f"{wire_name_of(error)}: resources.{row.name}: {error}"
+            await self._fail(row, f"{reason} (the log of the cloud has more)")
+
+    async def _create(self, kind: Kind, row: Row, is_new: bool) -> None:
+        job = self.job(row)
+        if row.state.resolved is None:
+            job.properties = await self._resolve(kind, row.state.properties)
+            await self._note(row, {}, resolved=job.properties)
+            is_new = True
+        if not job.id:
+            job.id = await self._make(kind, job, is_new=is_new)
+            await self._note(row, {"thing_id": job.id})
+        await self._complete(kind, job, row)
+
+    async def _make(self, kind: Kind, job: ResourceJob, *, is_new: bool) -> str:
+        """Return the id of the thing; look for it before it is made a second time."""
+        is_first = is_new
+
+        async def make() -> str:
+            nonlocal is_first
+            found = "" if is_first else await kind.find(job)
+            is_first = False
+            return found or await kind.create(job)
+
+        return await self._persist(make, _LATER)
+
+    async def _update(self, kind: Kind, row: Row, _is_new: bool) -> None:
+        job = self.job(row)
+        job.properties = await self._resolve(kind, row.state.properties)
+        job.former = before_update(row)
+        await self._note(row, {}, resolved=job.properties, former=job.former)
+        await self._persist(lambda: kind.update(job), _LATER)
+        await self._complete(kind, job, row)
+
+    async def _check(self, kind: Kind, row: Row, _is_new: bool) -> None:
+        attributes = await self._persist(lambda: kind.show(self.job(row)), _LATER)
+        await self._end(row, attributes=dict(attributes))
+
+    async def _delete(self, kind: Kind, row: Row, _is_new: bool) -> None:
+        job = self.job(row)
+        if not job.id and row.state.resolved is not None:
+            job.id = await self._find_leftover(kind, job)
+        try:
+            if job.id:
+                await self._until(lambda: kind.delete(job), {*_LATER, _CONFLICT})
+        except RefusedError as error:
+            if error.status != _GONE:
+                raise
+        await self._end(row)
+
+    async def _find_leftover(self, kind: Kind, job: ResourceJob) -> str:
+        """Return the id of what a failed creation left; invalid properties created nothing."""
+        try:
+            return await self._persist(lambda: kind.find(job), _LATER)
+        except InvalidError:
+            return ""
+        except RefusedError as error:
+            if error.status not in (_INVALID, _GONE):
+                raise
+            return ""
+
+    async def _complete(self, kind: Kind, job: ResourceJob, row: Row) -> None:
+        await self._until(lambda: kind.settle(job), _LATER)
+        attributes = await self._persist(lambda: kind.show(job), _LATER)
+        await self._end(row, attributes=dict(attributes), former={})
+
+    async def _resolve(self, kind: Kind, properties: Mapping[str, Any]) -> dict[str, Any]:
+        schema = kind.schema(self._given)
+        return await self._persist(lambda: with_ids(schema, properties, self.asker.find_id), _LATER)
+
+    async def _until(self, look: Callable[[], Awaitable[bool]], later: Any) -> None:
+        """Look at a thing until it is as it is to be."""
+        pause_s = LOOK_S
+        while not await self._persist(look, later):
+            await trio.sleep(pause_s)
+            pause_s = min(pause_s * 1.5, LOOK_S_MAX)
+
+    async def _persist(self, work: Callable[[], Awaitable[T]], later: Any) -> T:
+        """Return the result of requests, which are repeated while a service cannot answer.
+
+        Raises:
+            Failure: it refuses, or could not answer for too long.
+        """
+        until_s, pause_s = trio.current_time() + PATIENCE_S, LOOK_S
+        while True:
+            try:
+                return await work()
+            except (RefusedError, UnavailableError) as error:
+                is_later = isinstance(error, UnavailableError) or error.status in later
+                if not is_later or trio.current_time() > until_s:
+                    raise
+            await trio.sleep(pause_s)
+            pause_s = min(pause_s * 1.5, LOOK_S_MAX)
+
+    async def _note(self, row: Row, changes: Mapping[str, Any], **state: Any) -> None:
+        def run(transaction: Transaction) -> None:
+            self._check_held(transaction)
+            resources.update_silently(transaction, row.id, changes, **state)
+
+        await self._orchestration.write(run)
+
+    async def _end(self, row: Row, **state: Any) -> None:
+        """Note that a resource is as it is to be."""
+
+        def run(transaction: Transaction) -> None:
+            self._check_held(transaction)
+            done = {"status": Status.COMPLETE, "reason": ""}
+            resources.change(transaction, row.id, done, **state)
+            if row.action == Action.DELETE:
+                resources.forget(transaction, row.id)
+
+        await self._orchestration.write(run)
+
+    async def _fail(self, row: Row, reason: str) -> None:
+        def run(transaction: Transaction) -> None:
+            self._check_held(transaction)
+            failed = {"status": Status.FAILED, "reason": reason}
+            resources.change(transaction, row.id, failed)
+
+        await self._orchestration.write(run)
+
+    def _check_held(self, tx: Transaction) -> None:
+        """See that the stack is still ours, and has nothing else to do.
+
+        Raises:
+            LostError: it is not, or it has.
+        """
+        stack = stacks.get(tx, self._stack["id"])
+        if stack is None or (stack["holder"], stack["revision"]) != (
+            self._holder,
+            self._stack["revision"],
+        ):
+            raise LostError
+
+
+def _word(failure: Failure) -> str:
+    """Return what Heat's clients know an error by."""
+    if isinstance(failure, RefusedError):
+        return _WORDS.get(failure.status, "Error")
+    return "Property error" if isinstance(failure, StackValidationFailed) else wire_name_of(failure)
+
+
+_WORDS: Final = {
+    400: "BadRequest",
+    401: "Unauthorized",
+    403: "Forbidden",
+    404: "NotFound",
+    409: "Conflict",
+    413: "OverLimit",
+    503: "ServiceUnavailable",
+}

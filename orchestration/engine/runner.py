@@ -1,0 +1,137 @@
+"""Works on all stacks that have something to do, each in one process at a time.
+
+A process holds a stack by a lease in the tables. When it dies, the next one goes on with what the
+tables say. Whoever begins a new action on a stack ends the work for the old one.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import trio
+from sqlalchemy import select
+
+from atoll.failures import Failure, InvalidError
+from atoll.json_types import Json
+from atoll.log import get_logger
+from atoll.saga import LeaseQueue
+from atoll.sql import DatabaseError
+from orchestration.engine import completion
+from orchestration.engine.blueprint import design_for
+from orchestration.engine.planner import Status
+from orchestration.engine.resource_action import LostError
+from orchestration.engine.stack_action import Act, is_ours, stack_leases
+from orchestration.facade import Orchestration
+from orchestration.model import stacks as table
+from orchestration.service import stacks
+from orchestration.service.transaction import Transaction
+from orchestration.service.trusts import give_back, read_rights
+from orchestration.template.design import Design
+
+LOOK_S: Final = 10.0
+"""How soon a stack is found whose process has died, once its lease is over."""
+_IS_IN_PROGRESS: Final = (table.c.status == Status.IN_PROGRESS) & (table.c.deleted_at == "")
+
+log = get_logger()
+
+
+class Runner:
+    """Works on stacks until it is cancelled. On cancel: others go on."""
+
+    def __init__(self, orchestration: Orchestration, holder: str) -> None:
+        """Take the stacks.
+
+        Args:
+            orchestration: the stacks.
+            holder: identifies this process, and stays the same after a restart.
+        """
+        self._orchestration = orchestration
+        self._holder = holder
+        self._leases = stack_leases(holder)
+        self._acts: dict[str, Act] = {}
+        self._queue = LeaseQueue(
+            "stack",
+            poll=self._poll,
+            take=self._take,
+            advance=self._advance,
+            on_idle=orchestration.wake,
+        )
+
+    async def run(self) -> None:
+        """Work on every stack that has something to do."""
+        async with trio.open_nursery() as nursery:
+            while True:
+                try:
+                    await self._queue.resume(nursery)
+                except DatabaseError as error:  # perhaps it is busy; the next look is soon
+                    log.warning("stacks wait for the database", reason=str(error))
+                for stack_id in await self._orchestration.next_stale(LOOK_S):
+                    if act := self._acts.get(stack_id):
+                        act.news.set()
+
+    async def _poll(self) -> list[str]:
+        def find(tx: Transaction) -> list[str]:
+            is_available = self._leases.is_available(tx.connection)
+            return tx.column(select(table.c.id).where(_IS_IN_PROGRESS, is_available))
+
+        return await self._orchestration.read(find)
+
+    async def _take(self, stack_id: str) -> str | None:
+        def acquire(tx: Transaction) -> bool:
+            return self._leases.acquire(tx.connection, _IS_IN_PROGRESS & (table.c.id == stack_id))
+
+        return stack_id if await self._orchestration.write(acquire) else None
+
+    async def _advance(self, stack_id: str) -> str | None:
+        """Do one action of a stack. After an error, pause: the queue takes it again at once."""
+        try:
+            return stack_id if await self._act(stack_id) else None
+        except Failure as failure:
+            log.warning("a stack waits", stack=stack_id, reason=str(failure))
+        except Exception as error:
+            log.error("a stack waits", error, stack=stack_id)
+        await trio.sleep(LOOK_S)
+        return None
+
+    async def _act(self, stack_id: str) -> bool:
+        """Do one action; return whether there may be another."""
+        stack = await self._orchestration.read(stacks.get, stack_id)
+        if stack is None or stack["holder"] != self._holder:
+            return False
+        await give_back_former(self._orchestration, stack)
+        if not is_ours(stack, stack, self._holder):
+            return False
+        design = await self._design(stack)
+        if design is not None:
+            act = Act(self._orchestration, self._holder, stack, design, trio.Event())
+            self._acts[stack_id] = act
+            try:
+                await act.run()
+            except LostError:
+                log.debug("a stack has something else to do", stack=stack_id)
+            finally:
+                del self._acts[stack_id]
+        return True
+
+    async def _design(self, stack: Json) -> Design | None:
+        """Return what a stack is to be; if that makes no sense, its action has failed."""
+
+        def fail(tx: Transaction, reason: str) -> None:
+            fresh = stacks.get(tx, stack["id"])
+            if fresh is not None and is_ours(fresh, stack, self._holder):
+                completion.fail(tx, fresh, reason)
+
+        try:
+            return await design_for(self._orchestration, stack)
+        except InvalidError as failure:
+            await self._orchestration.write(fail, str(failure))
+            return None
+
+
+async def give_back_former(orchestration: Orchestration, stack: Json) -> None:
+    """Give back the rights that a stack had for earlier actions."""
+    if not stack["former_rights"]:
+        return
+    for stored in stack["former_rights"]:
+        await give_back(orchestration.neighbours.identity, read_rights(stored))
+    await orchestration.write(stacks.update_silently, stack["id"], {"former_rights": []})

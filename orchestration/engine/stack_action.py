@@ -1,0 +1,231 @@
+"""Carries out one action on one stack: looks, decides, has resources worked on, and looks again."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Final
+
+import trio
+
+from atoll.failures import Failure, InvalidError
+from atoll.json_types import Json
+from atoll.log import get_logger
+from atoll.saga import Leases
+from atoll.sql.clock import now_ms
+from orchestration.engine import completion, planner
+from orchestration.engine.planner import Action, Board, Do, Row, Status
+from orchestration.engine.resource_action import LostError, Maker
+from orchestration.errors import StackValidationFailed
+from orchestration.facade import Orchestration
+from orchestration.model import stacks as table
+from orchestration.resources.registry import kind_of
+from orchestration.service import resources, stacks, tree
+from orchestration.service.transaction import Transaction
+from orchestration.template.design import Design
+from orchestration.template.secrecy import mark_echoes, redact
+
+HOLD_S: Final = 60.0
+RENEW_S: Final = 10.0
+GRACE_S: Final = 60.0
+"""How long other resources may still take when one has failed."""
+_WORKED: Final = frozenset((Do.CREATE, Do.UPDATE, Do.DELETE, Do.CHECK))
+
+log = get_logger()
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Look:
+    """What came of a look at a stack.
+
+    Attributes:
+        board: the stack, with all steps taken.
+        fresh: ids of the resources whose steps were taken now.
+        is_late: whether the action has taken too long.
+    """
+
+    board: Board
+    fresh: frozenset[str]
+    is_late: bool
+
+
+class Act:
+    """One action on one stack."""
+
+    def __init__(
+        self,
+        orchestration: Orchestration,
+        holder: str,
+        stack: Json,
+        design: Design,
+        news: trio.Event,
+    ) -> None:
+        """Take the action.
+
+        Args:
+            orchestration: the stacks.
+            holder: identifies this process.
+            stack: as it was when the action began.
+            design: what it is to be.
+            news: set when there may be something else to do.
+        """
+        self._orchestration = orchestration
+        self._holder = holder
+        self._stack = stack
+        self._design = design
+        self._maker = Maker(orchestration, holder, stack, design.given)
+        self._working: dict[str, trio.CancelScope] = {}
+        self.news = news
+
+    async def run(self) -> None:
+        """Carry the action out, to a good end or a bad one.
+
+        Raises:
+            LostError: something else is to be done to the stack, or another process does it.
+        """
+        stop, failing_s = "", 0.0
+        async with trio.open_nursery() as nursery:
+            while True:
+                self.news = trio.Event()
+                working = frozenset(self._working)
+                try:
+                    look = await self._orchestration.write(self._look, working, stop)
+                except InvalidError as failure:  # its steps were rolled back
+                    stop = str(failure)
+                    look = await self._orchestration.write(self._look, working, stop)
+                if look is None:
+                    nursery.cancel_scope.cancel()
+                    break
+                board, now_s = look.board, trio.current_time()
+                for row in board.rows:
+                    if _is_open(board, row) and row.id not in self._working:
+                        self._working[row.id] = trio.CancelScope()
+                        nursery.start_soon(self._make, row, row.id in look.fresh)
+                if not self._working and not board.is_working:
+                    await self._end(board, stop)
+                    return
+                if board.failures and not failing_s:
+                    failing_s = now_s
+                if look.is_late:
+                    stop = f"Timed out: the stack was to be done within {self._minutes} min."
+                elif failing_s and now_s - failing_s > GRACE_S:
+                    stop = f"Stopped, because {board.failures[0].name} failed."
+                if stop:
+                    for scope in self._working.values():
+                        scope.cancel()
+                with trio.move_on_after(RENEW_S):
+                    await self.news.wait()
+        raise LostError
+
+    @property
+    def _minutes(self) -> int:
+        return int(self._stack["timeout_min"])
+
+    async def _make(self, row: Row, is_new: bool) -> None:
+        try:
+            with self._working[row.id]:
+                await self._maker.work_on(row, is_new=is_new)
+        except LostError:
+            log.debug("a resource is left to others", resource=row.name)
+        finally:
+            del self._working[row.id]
+            self.news.set()
+
+    def _look(self, tx: Transaction, working: frozenset[str], stop: str) -> _Look | None:
+        """Take all steps that can be taken; None if the stack is not ours any more.
+
+        Args:
+            tx: the transaction.
+            working: the resources that are being worked on.
+            stop: why nothing more is to be begun; empty if that is not so.
+        """
+        stack = stacks.get(tx, self._stack["id"])
+        if stack is None or not is_ours(stack, self._stack, self._holder):
+            return None
+        stack_leases(self._holder).renew(tx.connection, table.c.id == stack["id"])
+        board = self._board(tx, stack)
+        before = frozenset(row.id for row in board.rows if _is_open(board, row))
+        if stop:
+            for id_ in before - working:
+                resources.change(tx, id_, {"status": Status.FAILED, "reason": stop})
+            board = self._board(tx, stack)
+        while not stop and (steps := planner.decide(board)):
+            for step in steps:
+                resources.apply(tx, stack, self._design, step)
+            if any(step.do in (Do.CREATE, Do.UPDATE) for step in steps):
+                tree.check(tx, stack["id"])
+            board = self._board(tx, stack)
+            if all(step.do in _WORKED for step in steps):
+                break
+        opened = frozenset(row.id for row in board.rows if _is_open(board, row))
+        is_late = now_ms(tx.connection) > stack["deadline_ms"]
+        return _Look(board=board, fresh=opened - before, is_late=is_late)
+
+    def _board(self, tx: Transaction, stack: Json) -> Board:
+        given = self._design.given
+        return Board(
+            design=self._design,
+            revision=stack["revision"],
+            is_check=stack["action"] == Action.CHECK,
+            is_rollback=stack["action"] == Action.ROLLBACK,
+            rows=resources.of_stack(tx, stack["id"]),
+            kind_of=lambda type_: kind_of(type_, given),
+        )
+
+    async def _end(self, board: Board, stop: str) -> None:
+        """Note how the action ended."""
+        if planner.is_over(board) and not board.failures:
+            board = await self._refreshed(board)
+        await self._orchestration.write(self._settle, board, stop)
+
+    def _settle(self, tx: Transaction, board: Board, stop: str) -> None:
+        stack = stacks.get(tx, self._stack["id"])
+        if stack is None or not is_ours(stack, self._stack, self._holder):
+            return
+        if planner.is_over(board) and not board.failures:
+            completion.succeed(tx, stack, board)
+        else:
+            completion.fail(tx, stack, completion.reason_of(stack, board, stop))
+
+    async def _refreshed(self, board: Board) -> Board:
+        """Return the stack with new attributes wherever an output tells of them.
+
+        What came later may have changed them, as a floating IP does a server's addresses.
+        """
+        project_id = self._stack["project_id"]
+        asked = await self._orchestration.compute(project_id, _asked_by_outputs, board.design)
+        rows = []
+        for row in board.rows:
+            if row.name in asked and not row.is_former:
+                try:
+                    attributes = await row.kind.show(self._maker.job(row))
+                    marked = mark_echoes(dict(attributes), row.state.properties)
+                    row = replace(row, state=replace(row.state, attributes=marked))
+                except Failure as failure:
+                    reason = redact(str(failure), row.state.properties)
+                    log.info("an output may be old", resource=row.name, reason=reason)
+            rows.append(row)
+        return replace(board, rows=rows)
+
+
+def _asked_by_outputs(design: Design) -> set[str]:
+    asked: set[str] = set()
+    for output in design.outputs():
+        with suppress(StackValidationFailed):  # the output will show its error
+            asked |= design.asked(output)
+    return asked
+
+
+def _is_open(board: Board, row: Row) -> bool:
+    return board.is_now(row) and row.status == Status.IN_PROGRESS
+
+
+def is_ours(stack: Json, begun: Json, holder: str) -> bool:
+    """Return whether a process still holds a stack, for the same action."""
+    is_same = stack["revision"] == begun["revision"] and stack["status"] == Status.IN_PROGRESS
+    return bool(is_same and stack["holder"] == holder)
+
+
+def stack_leases(holder: str) -> Leases:
+    """Return a process's leases on stacks."""
+    return Leases(table, holder, int(HOLD_S * 1000))

@@ -1,0 +1,161 @@
+"""The stacks of a cloud, as its API and those who work on them use them."""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Concatenate, Final, ParamSpec, TypeVar
+from weakref import WeakValueDictionary
+
+import trio
+from blake3 import blake3
+from sqlalchemy import Connection
+
+from atoll.config import Config
+from atoll.gil import yielding
+from atoll.sealer import Sealer
+from atoll.sql import Database
+from atoll.sql.runner import TransactionRunner
+from atoll.sql.transaction import SYSTEM, Caller
+from atoll.web.operations import Operations
+from atoll.world import World, wall_ms
+from identity.facade import Identity
+from orchestration.service.transaction import SEALED_CONTEXT, Transaction
+
+_SIGNAL_CONTEXT: Final = "atoll 2026 addresses at which stacks take signals"
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Neighbours:
+    """What stacks are made with.
+
+    Attributes:
+        identity: knows users, and gives tokens for their rights.
+        operations: those of the cloud's services.
+        store_url: the address of the object store.
+    """
+
+    identity: Identity
+    operations: Operations
+    store_url: str
+    region: str
+
+
+class _Runner(TransactionRunner[Transaction]):
+    def __init__(
+        self, database: Database, world: World, secret: bytes, wake: Callable[..., None]
+    ) -> None:
+        super().__init__(database)
+        self._world = world
+        self._sealer = Sealer(secret, SEALED_CONTEXT, world.random)
+        self._wake = wake
+
+    def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
+        return Transaction(
+            connection=connection,
+            random=self._world.random,
+            now_ms=wall_ms(self._world.clock),
+            caller=caller,
+            sealer=self._sealer,
+        )
+
+    def committed(self, tx: Transaction) -> None:
+        if tx.stale:
+            self._wake(*tx.stale)
+
+
+class Orchestration:
+    """The stacks of a cloud.
+
+    Attributes:
+        neighbours: what stacks are made with.
+        world: clock, network and random numbers.
+        config: the settings of the cloud.
+        url: of this service, for those who signal.
+    """
+
+    def __init__(
+        self,
+        database: Database,
+        neighbours: Neighbours,
+        world: World,
+        config: Config,
+        secret: bytes,
+        url: str,
+    ) -> None:
+        """Take the tables, and what stands around them.
+
+        Args:
+            database: the tables.
+            neighbours: what stacks are made with.
+            world: clock, network and random numbers.
+            config: the settings of the cloud.
+            url: of this service, for those who signal.
+        """
+        self.neighbours = neighbours
+        self.world = world
+        self.config = config
+        self.url = url
+        self._runner = _Runner(database, world, secret, self.wake)
+        self._signal_key = blake3(secret, derive_key_context=_SIGNAL_CONTEXT).digest()
+        self._stale: set[str] = set()
+        self._wanted = trio.Event()
+        # More threads would only compete with the event loop for the GIL.
+        self._threads = world.threads.limited(1)
+        self._turns: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
+
+    async def read(
+        self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """Run a function as `SYSTEM`, because the API authorizes access to stacks itself."""
+        with yielding():  # some transactions plan steps, and so evaluate a template
+            return await self._runner.read(SYSTEM, function, *args, **kwargs)
+
+    async def write(
+        self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """Run a function as `SYSTEM`, commit its changes, and return its result.
+
+        On cancel: the changes may have been committed.
+        """
+        with yielding():
+            return await self._runner.write(SYSTEM, function, *args, **kwargs)
+
+    async def compute(self, project_id: str, function: Callable[..., T], *arguments: object) -> T:
+        """Parse or evaluate something off the event loop.
+
+        Projects take turns, so one with many expensive requests delays mostly itself.
+
+        On cancel: work that has begun finishes first.
+        """
+        turn = self._turns.setdefault(project_id, trio.Lock())
+        async with turn:
+            with yielding():
+                return await self._threads.run(function, *arguments)
+
+    def wake(self, *stack_ids: str) -> None:
+        """Have somebody look soon whether a stack has something to do."""
+        self._stale.update(stack_ids)
+        self._wanted.set()
+
+    async def next_stale(self, patience_s: float) -> set[str]:
+        """Wait until a stack is to be looked at; return all such, or none after a while."""
+        with trio.move_on_after(patience_s):
+            await self._wanted.wait()
+        stale, self._stale, self._wanted = self._stale, set(), trio.Event()
+        return stale
+
+    def signal_url(self, resource_id: str) -> str:
+        """Return the URL at which whoever knows it can signal a resource."""
+        return f"{self.url}/v1/signals/{resource_id}/{self._code(resource_id)}"
+
+    def is_signal_code(self, resource_id: str, code: str) -> bool:
+        """Return whether a URL's code belongs to its resource."""
+        return hmac.compare_digest(code.encode(), self._code(resource_id).encode())
+
+    def _code(self, resource_id: str) -> str:
+        return blake3(resource_id.encode(), key=self._signal_key).hexdigest(16)

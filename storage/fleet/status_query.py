@@ -1,0 +1,62 @@
+"""Reads the status of all nodes for a command, through one node and without opening a device."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from atoll.cluster import read_cluster
+from atoll.config import Config
+from atoll.data_folder import DataFolder
+from atoll.errors import RefusedError
+from atoll.node_tls import NodesSettings
+from atoll.world import World
+from storage.data_folder import StorageFolder
+from storage.fleet.status import fleet_status
+from storage.node.peers import Peers
+from storage.node.report import ask_nodes, ask_supervisor
+from storage.placement.epochs import Epochs
+from storage.placement.node_file import read_node
+from storage.placement.rings import read_rings
+from storage.rpc.settings import RpcSettings
+
+
+async def look_at_fleet(world: World, data: Path, config: Config) -> dict[str, Any]:
+    """Return the status of the fleet; see `storage.fleet.status`.
+
+    Args:
+        world: the real one.
+        data: folder of a running node.
+
+    Raises:
+        RefusedError: the files of the node contradict each other.
+    """
+    cluster = read_cluster(world.disk, data)
+    if cluster is None:
+        raise RefusedError(f"{data}: there is no cluster")
+    identity = read_node(world.disk, data)
+    rings = read_rings(world.disk, StorageFolder(data).rings)
+    epochs = Epochs()
+    epochs.enter(rings.file.epoch, rings.file.floor)
+    peers = Peers(
+        world,
+        cluster,
+        identity,
+        {},
+        RpcSettings(),
+        epochs,
+        config[NodesSettings].client(world.clock),
+    )
+    peers.follow(rings)
+    async with trio.open_nursery() as nursery:
+        if identity.address:
+            nursery.start_soon(peers.run)
+            await peers.meet_all()
+        ask = ask_supervisor(world, DataFolder(data))
+        reports = await ask_nodes(identity, rings, peers, ask)
+        clocks = {at: known.clock_ahead_s for at, known in peers.known.items()}
+        status = fleet_status(rings, reports, {identity.address: 0.0, **clocks})
+        nursery.cancel_scope.cancel()
+    return {**status, "cluster": cluster.cluster_id}

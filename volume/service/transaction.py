@@ -1,0 +1,42 @@
+"""The transaction of the volume service."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from sqlalchemy import Table
+
+from atoll.agent.loop import wake_up
+from atoll.json_types import Json
+from atoll.sql import notify, transaction
+from atoll.times import TimeFormat
+from volume.errors import MissingError
+from volume.protocol import CHANGED
+
+
+@dataclass(kw_only=True, eq=False)
+class Transaction(transaction.Transaction):
+    """A transaction.
+
+    Attributes:
+        client_deadline_ms: the deadline, since 1970, of a state that starts to wait for a client.
+        woken: names of the back ends whose tasks changed.
+    """
+
+    TIME_FORMAT = TimeFormat.MICROSECONDS_NO_ZONE
+
+    client_deadline_ms: int
+    woken: set[str] = field(default_factory=set)
+
+    def not_found(self, kind: str, id_: str) -> MissingError:
+        """Return the error in Cinder's wording."""
+        return MissingError(kind, id_)
+
+    def late(self, table: Table) -> list[Json]:
+        """Return the rows whose deadline has passed."""
+        return self.where(table, table.c.deadline_ms.between(1, self.now_ms))
+
+    def finish(self) -> None:
+        """Notify the back ends whose tasks changed."""
+        if self.woken:
+            notify(self.connection, CHANGED, wake_up(self.woken))
