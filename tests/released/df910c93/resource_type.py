@@ -10,10 +10,8 @@ import trio
 
 from atoll.failures import ConflictError
 from atoll.sql import BusyError
-from orchestration.engine.running import Runner
 from orchestration.resources.kind import Job, Kind, RefusedError
 from orchestration.resources.properties import ANY, TRUTH, WHOLE, Property
-from orchestration.service.orchestration import Orchestration
 
 
 class Death(BaseException):
