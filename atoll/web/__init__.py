@@ -3,7 +3,7 @@
 A service declares each operation once, as a `Route`. Its handler receives the service's state and a
 `Call` with the validated body. It returns JSON or a Starlette `Response`:
 
-    async def create_user(identity: Identity, call: Call[NewUser]) -> Json:
+    async def create_user(identity: Identity, call: Call[NewUser]) -> ResponseBody:
         '''Create a user.'''
         call.allow(domain=call.body.user.domain_id)
         user = await identity.create_user(call.body.user)

@@ -133,7 +133,12 @@ BANS = (
     Ban(
         "threading",
         "trio.to_thread.run_sync with a limiter",
-        ("atoll/world/direct.py", "atoll/world/early_sync.py", "net/agent/netns.py"),
+        (
+            "atoll/gil.py",
+            "atoll/world/direct.py",
+            "atoll/world/early_sync.py",
+            "net/agent/netns.py",
+        ),
     ),
     Ban("concurrent", "trio.to_thread.run_sync with a limiter"),
     Ban("pickle", "msgpack with a magic and a version"),

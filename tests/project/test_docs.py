@@ -49,7 +49,9 @@ def test_every_named_path_exists(page: Path) -> None:
     ("name", "fresh"), [("config.md", config_reference), ("metrics.md", metrics_reference)]
 )
 def test_generated_pages_are_fresh(name: str, fresh) -> None:  # type: ignore[no-untyped-def]
-    assert (ROOT / "docs/reference" / name).read_text(encoding="utf-8") == fresh(), "run `make docs`"
+    assert (ROOT / "docs/reference" / name).read_text(encoding="utf-8") == fresh(), (
+        "run `make docs`"
+    )
 
 
 def test_the_pages_of_all_operations_are_fresh() -> None:

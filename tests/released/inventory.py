@@ -5,7 +5,8 @@ from http.client import HTTPConnection
 
 import boto3
 from botocore.config import Config
-from real_user import GLANCE, NEUTRON, NOVA, User, until
+
+from tests.compute.real_user import GLANCE, NEUTRON, NOVA, User, until
 
 IMAGE = bytes(range(256)) * 4096
 OCTAVIA = "/load-balancer/v2/lbaas"

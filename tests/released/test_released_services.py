@@ -4,12 +4,12 @@ import json
 from pathlib import Path
 
 import pytest
-from real_cloud import FLAGS, end
-from real_user import BOOT, GLANCE, NOVA
-from running_cloud import ATOLL, RunningCloud
-from simulated_hosts import simulated_cloud
-from volume_commands import qemu_io, volume
 
+from tests.cloud.running_cloud import ATOLL, RunningCloud
+from tests.cloud.volume_commands import qemu_io, volume
+from tests.compute.real_cloud import FLAGS, end
+from tests.compute.real_user import BOOT, GLANCE, NOVA
+from tests.compute.simulated_hosts import simulated_cloud
 from tests.released import inventory, stored
 
 HERE = Path(__file__).parent

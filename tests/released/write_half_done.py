@@ -15,10 +15,10 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from real_cloud import FLAGS
-from real_user import GLANCE, NOVA, until
-from running_cloud import RunningCloud
 
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import FLAGS
+from tests.compute.real_user import GLANCE, NOVA, until
 from tests.released import inventory, stored
 
 HERE = Path(__file__).parent
