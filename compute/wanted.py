@@ -1,6 +1,8 @@
 """The released path of `compute.protocol.desired_state`; this module only forwards."""
 
 from compute.protocol.desired_state import (
+    CHANGED,
+    CONTROL,
     DEVICES_MAX,
     DRIVES,
     FENCE_S,
@@ -18,6 +20,8 @@ from compute.protocol.desired_state import (
 )
 
 __all__ = [
+    "CHANGED",
+    "CONTROL",
     "DEVICES_MAX",
     "DRIVES",
     "FENCE_S",

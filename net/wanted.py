@@ -1,14 +1,20 @@
 """The released path of `net.protocol.networks`; this module only forwards."""
 
 from net.protocol.networks import (
+    FIREWALL_RULES_MAX,
+    FIREWALLS_MAX,
     GATEWAYS_MAX,
     HELPERS_MAX,
+    ICMP,
+    ICMP6,
     LOCAL_IPS_MAX,
     METERS_MAX,
     OPTION_NAME,
     OPTION_VALUE,
     PHYSICAL_NAME,
     PORTS_MAX,
+    TCP,
+    UDP,
     WITH_PORTS,
     Document,
     Firewall,
@@ -43,14 +49,20 @@ from net.protocol.networks import (
 )
 
 __all__ = [
+    "FIREWALLS_MAX",
+    "FIREWALL_RULES_MAX",
     "GATEWAYS_MAX",
     "HELPERS_MAX",
+    "ICMP",
+    "ICMP6",
     "LOCAL_IPS_MAX",
     "METERS_MAX",
     "OPTION_NAME",
     "OPTION_VALUE",
     "PHYSICAL_NAME",
     "PORTS_MAX",
+    "TCP",
+    "UDP",
     "WITH_PORTS",
     "Document",
     "Firewall",
