@@ -27,6 +27,7 @@ from identity.api import (
     users,
     versions,
 )
+from identity.api.answers import QUERY_STYLE
 from identity.api.permissions import PERMISSIONS
 from identity.bootstrap import first_passwords, region, secret_of
 from identity.credentials.signers import find_signer
@@ -132,6 +133,7 @@ SERVICE: Service[Identity] = Service(
     routes=ROUTES,
     permissions=PERMISSIONS,
     error_body=error_body,
+    query_style=QUERY_STYLE,
     schema=SCHEMA,
     catalog=(CatalogEntry("identity", "keystone", "/v3"),),
     duties=(

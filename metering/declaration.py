@@ -24,11 +24,12 @@ from atoll.web import (
     Route,
     Service,
     ServiceContext,
+    version_document,
 )
 from metering import model
 from metering.api import aggregates, alarms, measures, metrics, policies, resources
 from metering.api import types as type_routes
-from metering.api.calls import caller_of
+from metering.api.calls import QUERY_STYLE, caller_of
 from metering.facade import QUOTAS, Metering
 from metering.measures.rollup import METHODS
 from metering.service import types
@@ -67,9 +68,7 @@ PERMISSIONS = {
 
 async def get_versions(_metering: Metering, call: Call[None]) -> ResponseBody:
     """List the versions of the API, and tell the version of the program."""
-    link = {"rel": "self", "href": call.url("/v1/")}
-    version = {"id": "v1.0", "status": "CURRENT", "links": [link]}
-    return {"versions": [version], "build": __version__}
+    return {"versions": [version_document("v1.0", call.url("/v1/"))], "build": __version__}
 
 
 async def get_entries(_metering: Metering, call: Call[None]) -> ResponseBody:
@@ -159,6 +158,7 @@ SERVICE: Service[Metering] = Service(
     routes=ROUTES,
     permissions=PERMISSIONS,
     error_body=error_body,
+    query_style=QUERY_STYLE,
     schema=model.SCHEMA,
     catalog=(CatalogEntry(KIND, "gnocchi"), CatalogEntry("alarming", "aodh")),
     purge=purge,

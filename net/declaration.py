@@ -11,7 +11,16 @@ from atoll.cluster import read_cluster
 from atoll.control.agents import host_name
 from atoll.errors import RefusedError
 from atoll.sql.transaction import SYSTEM
-from atoll.web import Call, CatalogEntry, Problem, ResponseBody, Route, Service, ServiceContext
+from atoll.web import (
+    Call,
+    CatalogEntry,
+    Problem,
+    ResponseBody,
+    Route,
+    Service,
+    ServiceContext,
+    version_document,
+)
 from identity.facade import Identity
 from net.api import (
     agents,
@@ -25,6 +34,7 @@ from net.api import (
     topology,
 )
 from net.api.collection import ADMIN, ANY_READER, MEMBER, READER
+from net.api.queries import QUERY_STYLE
 from net.defaults.first_start import begin
 from net.facade import Net
 from net.model import SCHEMA
@@ -35,7 +45,7 @@ from net.service.quotas import DEFAULTS, TABLES
 
 PERMISSIONS = {
     "network:look": "public",
-    **{name: rule for one in collections.ALL for name, rule in one.permissions().items()},
+    **{name: rule for one in collections.ALL for name, rule in one.rules().items()},
     "network:get_quota": READER,
     "network:update_quota": ADMIN,
     "network:list_agents": READER,
@@ -54,8 +64,7 @@ PERMISSIONS = {
 
 async def list_versions(_net: Net, call: Call[None]) -> ResponseBody:
     """List the versions of the API."""
-    links = [{"rel": "self", "href": call.url("/v2.0/")}]
-    return {"versions": [{"id": "v2.0", "status": "CURRENT", "links": links}]}
+    return {"versions": [version_document("v2.0", call.url("/v2.0/"))]}
 
 
 async def get_version(_net: Net, call: Call[None]) -> ResponseBody:
@@ -64,7 +73,7 @@ async def get_version(_net: Net, call: Call[None]) -> ResponseBody:
         {
             "name": one.name,
             "collection": one.plural,
-            "links": [{"rel": "self", "href": call.url(one.url)}],
+            "links": [{"rel": "self", "href": call.url(one.path)}],
         }
         for one in collections.ALL
         if one.parent is None
@@ -121,6 +130,7 @@ SERVICE = Service(
     routes=ROUTES,
     permissions=PERMISSIONS,
     error_body=error_body,
+    query_style=QUERY_STYLE,
     schema=SCHEMA,
     canonical_path=extensions.checked_path,
     catalog=(CatalogEntry("network", "neutron"),),

@@ -25,11 +25,13 @@ from atoll.web import (
     Route,
     Service,
     ServiceContext,
+    version_document,
 )
 from atoll.world import wall_ms
 from identity.bootstrap import region
 from identity.facade import Identity
 from orchestration.api import abandon, events, resources, stacks, templates
+from orchestration.api.calls import QUERY_STYLE
 from orchestration.engine.runner import Runner, give_back_former
 from orchestration.facade import Neighbours, Orchestration
 from orchestration.model import SCHEMA
@@ -57,14 +59,9 @@ PERMISSIONS: Final = {
 }
 
 
-def _version(call: Call[None]) -> dict[str, object]:
-    links = [{"rel": "self", "href": call.url("/v1/")}]
-    return {"id": "v1.0", "status": "CURRENT", "links": links}
-
-
 async def list_versions(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the versions of the API."""
-    return {"versions": [_version(call)]}
+    return {"versions": [version_document("v1.0", call.url("/v1/"))]}
 
 
 ROUTES: Final = (
@@ -150,6 +147,7 @@ SERVICE: Final = Service(
     routes=ROUTES,
     permissions=PERMISSIONS,
     error_body=error_body,
+    query_style=QUERY_STYLE,
     schema=SCHEMA,
     catalog=(CatalogEntry("orchestration", "heat", "/v1/$(project_id)s"),),
     purge=purge,

@@ -31,6 +31,7 @@ from volume.api import (
     volumes,
 )
 from volume.api.backends import manage, pools, services
+from volume.api.calls import QUERY_STYLE
 from volume.api.groups import consistency, groups
 from volume.api.types import access, encryption, qos, types
 from volume.facade import Volumes
@@ -172,6 +173,7 @@ SERVICE: Service[Volumes] = Service(
     routes=ROUTES,
     permissions=PERMISSIONS,
     error_body=fault_body,
+    query_style=QUERY_STYLE,
     schema=SCHEMA,
     microversions=versions.MICROVERSIONS,
     catalog=(CatalogEntry(quotas.KIND, "cinder", "/v3/$(project_id)s", aliases=("volumev3",)),),

@@ -21,7 +21,7 @@ and the audit log are handled before and after the handler (`atoll.web.app`).
 from atoll.catalog import CatalogEntry
 from atoll.listing import Listing, Page
 from atoll.sql import Ref
-from atoll.web.call import Call, Json, ResponseBody
+from atoll.web.call import Call, Json, ResponseBody, caller_of
 from atoll.web.context import ServiceContext
 from atoll.web.errors import HttpError, Problem
 from atoll.web.links import next_links
@@ -29,6 +29,7 @@ from atoll.web.microversion import Microversion, Microversions, Versions, versio
 from atoll.web.query import Query, QueryStyle
 from atoll.web.resource import (
     OF_PROJECT,
+    Action,
     Owner,
     Resource,
     attributes,
@@ -43,6 +44,7 @@ Ground = ServiceContext
 
 __all__ = [
     "OF_PROJECT",
+    "Action",
     "Call",
     "CatalogEntry",
     "Duty",
@@ -66,6 +68,7 @@ __all__ = [
     "ServiceContext",
     "Versions",
     "attributes",
+    "caller_of",
     "enclosed",
     "new_attributes",
     "next_links",

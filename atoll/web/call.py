@@ -11,6 +11,7 @@ from starlette.requests import Request
 from atoll.failures import ForbiddenError
 from atoll.listing import FIRST, Page
 from atoll.policy import Caller, Rule, permits, require
+from atoll.sql import transaction
 from atoll.web.microversion import Microversion
 from atoll.web.query import Query
 from atoll.world import Random
@@ -54,6 +55,11 @@ class Call(Generic[B]):
     version: Microversion
     page: Page = FIRST
     is_judged: bool = field(default=False)
+
+    @property
+    def is_read(self) -> bool:
+        """Whether the method is GET or HEAD."""
+        return self.request.method in ("GET", "HEAD")
 
     def allow(self, **owners: str) -> None:
         """Check that the caller has the permission for a resource with these owners.
@@ -137,6 +143,20 @@ class Call(Generic[B]):
             path: from the service's root, such as "/v3/users/17".
         """
         return f"{origin(self.request)}{self.request.scope.get('root_path', '')}{path}"
+
+
+def caller_of(call: Call[Any]) -> transaction.Caller:
+    """Check the permission in the caller's own project, and return the caller for transactions.
+
+    A caller whom the route's rule permits regardless of the project is an administrator.
+    """
+    call.allow(project=call.caller.project_id)
+    return transaction.Caller(
+        user_id=call.caller.user_id,
+        project_id=call.caller.project_id,
+        is_admin=permits(call.rule, call.caller, {}),
+        request_id=call.request_id,
+    )
 
 
 def origin(request: Request) -> str:

@@ -17,7 +17,8 @@
     ROUTES = (*POLICIES.routes(), Route("GET", "/v3/policies/{policy_id}/uses", list_uses, …))
 
 Each function runs within one transaction. An operation without a function has no route. If an
-operation differs from the usual behaviour, the service writes a handler for it.
+operation differs from the usual behaviour, the service writes a handler for it. If all of an API's
+resources differ in the same way, it subclasses `Resource`, as identity and net do.
 """
 
 from __future__ import annotations
@@ -25,16 +26,19 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Protocol, TypeAlias
-from uuid import UUID
+from typing import Any, ClassVar, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from pydantic import BaseModel, ConfigDict, create_model
 
 from atoll.failures import InvalidError
+from atoll.ids import new_uuid
 from atoll.listing import Filter, Listing, Page
 from atoll.sql import Ref
 from atoll.web.call import Call, ResponseBody
+from atoll.web.links import next_links
 from atoll.web.route import Route
+
+T = TypeVar("T")
 
 Work: TypeAlias = Callable[..., Any]
 """A function that runs within a transaction, which is its first argument."""
@@ -92,6 +96,22 @@ class _Project(Owner):
 NOBODY, OF_PROJECT, BY_ID = Owner(), _Project(), Listing()
 
 
+def _unchanged(_tx: Any, rows: Sequence[Ref]) -> Sequence[Ref]:
+    return rows
+
+
+class Action(NamedTuple):
+    """A further operation below a resource's path: a PUT, or without a body a GET.
+
+    `run` receives the transaction, the resource and the request's attributes, and returns the whole
+    response. Its docstring describes the operation in the reference.
+    """
+
+    name: str
+    run: Callable[[Any, Ref, Ref], Ref]
+    body: type[BaseModel] | None = None
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Resource:
     """A kind of resource.
@@ -110,7 +130,10 @@ class Resource:
         create: creates a resource from its attributes, including its new id, and returns it.
         change: changes attributes of the resource with an id, and returns it.
         delete: deletes the resource with an id.
+        view: converts the results of these functions to what clients see, in the same transaction.
     """
+
+    UPDATE_METHOD: ClassVar[str] = "PATCH"
 
     service: str
     name: str
@@ -123,50 +146,83 @@ class Resource:
     get: Callable[[Any, str], Ref]
     find: Callable[[Any, Page], Sequence[Ref]] | None = None
     create: Callable[[Any, Ref], Ref] | None = None
-    change: Callable[[Any, str, Ref], Ref] | None = None
-    delete: Callable[[Any, str], None] | None = None
+    change: Callable[[Any, Any, Ref], Ref] | None = None
+    delete: Callable[[Any, Any], None] | None = None
+    view: Callable[[Any, Sequence[Ref]], Sequence[Ref]] = _unchanged
+    actions: Sequence[Action] = ()
 
     def routes(self) -> Iterator[Route[Any, Any]]:
         """Yield the routes of the available operations."""
         one = f"{self.path}/{{{self.name}_id}}"
         if self.find:
-            work = partial(self._list, self.find)
-            yield self._route("GET", self.path, work, "list", listing=self.listing)
+            handle = partial(self.handle_list, self.find)
+            yield self._route("GET", self.path, handle, "list", listing=self.listing)
         if self.create:
-            body, work = enclosed(self.name, self.new), partial(self._create, self.create)
-            yield self._route("POST", self.path, work, "create", body=body, status=201)
-        yield self._route("GET", one, self._get, "get")
+            handle, body = partial(self.handle_create, self.create), self.create_body()
+            yield self._route("POST", self.path, handle, "create", body=body, status=201)
+        yield self._route("GET", one, self.handle_get, "get")
         if self.change:
-            body, work = enclosed(self.name, self.changes), partial(self._update, self.change)
-            yield self._route("PATCH", one, work, "update", body=body)
+            handle, body = partial(self.handle_update, self.change), self.update_body()
+            yield self._route(self.UPDATE_METHOD, one, handle, "update", body=body)
         if self.delete:
-            yield self._route(
-                "DELETE", one, partial(self._delete, self.delete), "delete", status=204
-            )
+            handle = partial(self.handle_delete, self.delete)
+            yield self._route("DELETE", one, handle, "delete", status=204)
+        for action in self.actions:
+            method, verb = ("PUT", "update") if action.body else ("GET", "get")
+            handle = partial(self.handle_action, action)
+            route = self._route(method, f"{one}/{action.name}", handle, verb, body=action.body)
+            route.handler.__name__ = f"{self.name}_{action.name}"
+            route.handler.__doc__ = action.run.__doc__
+            yield route
+
+    def permissions(self, readers: str, writers: str) -> dict[str, str]:
+        """Return the rules of all five operations, given one for reading and one for writing."""
+        return {
+            f"{self.service}:{self._operation(verb)}": readers
+            if verb in ("list", "get")
+            else writers
+            for verb in _WORDS
+        }
+
+    def _operation(self, verb: str) -> str:
+        return f"{verb}_{self.plural if verb == 'list' else self.name}"
 
     def _route(
         self,
         method: str,
         path: str,
-        work: Callable[[Tables, Call[Any]], Awaitable[ResponseBody]],
+        handle: Callable[[Any, Call[Any]], Awaitable[ResponseBody]],
         verb: str,
         **more: Any,
     ) -> Route[Any, Any]:
-        """Return an operation whose handler has a name and a description, for the reference."""
+        """Return a route whose handler has a name and a description, for the reference."""
 
-        async def handler(tables: Tables, call: Call[Any]) -> ResponseBody:
-            return await work(tables, call)
+        async def handler(state: Any, call: Call[Any]) -> ResponseBody:
+            return await handle(state, call)
 
-        name = self.plural if verb == "list" else self.name
-        words = name.replace("_", " ")
-        article = "" if verb == "list" else "an " if name[0] in "aeio" else "a "
-        handler.__name__ = f"{verb}_{name}"
-        handler.__doc__ = f"{_WORDS[verb]} {article}{words}."
-        return Route(method, path, handler, f"{self.service}:{verb}_{name}", **more)
+        article = "an" if self.name[0] in "aeio" else "a"
+        subject = self.plural if verb == "list" else f"{article} {self.name}"
+        handler.__name__ = self._operation(verb)
+        handler.__doc__ = f"{_WORDS[verb]} {subject.replace('_', ' ')}."
+        return Route(method, path, handler, f"{self.service}:{handler.__name__}", **more)
+
+    def create_body(self) -> type[BaseModel]:
+        """Return the model of a request that creates a resource."""
+        return enclosed(self.name, self.new)
+
+    def update_body(self) -> type[BaseModel]:
+        """Return the model of a request that changes a resource."""
+        return enclosed(self.name, self.changes)
+
+    async def transact(self, state: Any, call: Call[Any], function: Callable[[Any], T]) -> T:
+        """Run a function in a transaction, which is read-only for GET and HEAD."""
+        tables: Tables = state
+        result: T = await (tables.read if call.is_read else tables.write)(function)
+        return result
 
     def new_id(self, call: Call[Any]) -> str:
         """Return an id that nothing has, as OpenStack's services write them."""
-        return str(UUID(bytes=call.random.randbytes(16), version=4))
+        return new_uuid(call.random)
 
     def show(self, _call: Call[Any], ref: Ref) -> ResponseBody:
         """Return the answer that is one resource."""
@@ -174,10 +230,7 @@ class Resource:
 
     def show_all(self, call: Call[Any], refs: Sequence[Ref]) -> ResponseBody:
         """Return the answer that is a page of resources, and the way to the next one."""
-        is_full = bool(refs) and len(refs) >= call.page.limit
-        url = call.next_url(refs[-1]["id"]) if is_full else None
-        links = {f"{self.plural}_links": [{"rel": "next", "href": url}]} if url else {}
-        return {self.plural: refs, **links}
+        return {self.plural: refs, **next_links(call, self.plural, refs)}
 
     def admitted(self, work: Any, call: Call[Any]) -> Ref:
         """Return the resource that a request is about, if the caller may do it."""
@@ -185,33 +238,51 @@ class Resource:
         self.owner.judge(call, found)
         return found
 
-    async def _list(self, find: Work, tables: Tables, call: Call[Any]) -> ResponseBody:
-        return self.show_all(call, await tables.read(find, self.owner.visible(call)))
+    async def handle_list(self, find: Work, state: Any, call: Call[Any]) -> ResponseBody:
+        """List the page of resources that the caller may see."""
+        page = self.owner.visible(call)
+        views = await self.transact(state, call, lambda tx: self.view(tx, find(tx, page)))
+        return self.show_all(call, views)
 
-    async def _create(self, create: Work, tables: Tables, call: Call[Any]) -> ResponseBody:
+    async def handle_create(self, create: Work, state: Any, call: Call[Any]) -> ResponseBody:
+        """Create a resource with a new id."""
         ref = self.owner.named(call, {"id": self.new_id(call), **new_attributes(call)})
         self.owner.judge(call, ref)
-        return self.show(call, await tables.write(create, ref))
+        return await self._respond(state, call, lambda tx: create(tx, ref))
 
-    async def _get(self, tables: Tables, call: Call[Any]) -> ResponseBody:
-        return self.show(call, await tables.read(self.admitted, call))
+    async def handle_get(self, state: Any, call: Call[Any]) -> ResponseBody:
+        """Show the resource that the path names."""
+        return await self._respond(state, call, lambda tx: self.admitted(tx, call))
 
-    async def _update(self, change: Work, tables: Tables, call: Call[Any]) -> ResponseBody:
-        def work(transaction: Any) -> Ref:
-            resource_id, changes = self.admitted(transaction, call)["id"], attributes(call)
+    async def handle_update(self, change: Work, state: Any, call: Call[Any]) -> ResponseBody:
+        """Change the resource that the path names."""
+
+        def run(tx: Any) -> Any:
+            resource_id, changes = self.admitted(tx, call)["id"], attributes(call)
             if changes.pop("id", resource_id) != resource_id:
                 raise InvalidError(f"Cannot change the id of {self.name} {resource_id}.")
-            changed: Ref = change(transaction, resource_id, changes)
-            return changed
+            return change(tx, resource_id, changes)
 
-        return self.show(call, await tables.write(work))
+        return await self._respond(state, call, run)
 
-    async def _delete(self, delete: Work, tables: Tables, call: Call[Any]) -> ResponseBody:
-        def work(transaction: Any) -> None:
-            delete(transaction, self.admitted(transaction, call)["id"])
-
-        await tables.write(work)
+    async def handle_delete(self, delete: Work, state: Any, call: Call[Any]) -> ResponseBody:
+        """Delete the resource that the path names."""
+        await self.transact(state, call, lambda tx: delete(tx, self.admitted(tx, call)["id"]))
         return None
+
+    async def handle_action(self, action: Action, state: Any, call: Call[Any]) -> ResponseBody:
+        """Run an action on the resource that the path names."""
+        params = call.body.model_dump(exclude_unset=True) if action.body else {}
+        return await self.transact(
+            state, call, lambda tx: action.run(tx, self.admitted(tx, call), params)
+        )
+
+    async def _respond(
+        self, state: Any, call: Call[Any], run: Callable[[Any], Ref]
+    ) -> ResponseBody:
+        """Return the response for the resource that a function returns."""
+        (view,) = await self.transact(state, call, lambda tx: self.view(tx, [run(tx)]))
+        return self.show(call, view)
 
 
 _WORDS = {"list": "List", "create": "Create", "get": "Show", "update": "Change", "delete": "Delete"}

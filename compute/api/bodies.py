@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import unicodedata
-from dataclasses import dataclass
 from typing import Annotated
 from uuid import UUID
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
-
-from atoll.failures import InvalidError
 
 
 def _printable(text: str) -> str:
@@ -57,35 +54,3 @@ class MetadataItem(Body):
     """One item of metadata."""
 
     meta: Annotated[Metadata, Field(min_length=1, max_length=1)]
-
-
-@dataclass(frozen=True, slots=True)
-class Versions:
-    """Marks a member that only some microversions have, by their minor parts."""
-
-    since: int = 1
-    until: int = 9999
-
-
-def check_version(body: object, minor: int) -> None:
-    """See that a body has only members of its microversion.
-
-    Raises:
-        InvalidError: it has another.
-    """
-    if isinstance(body, list):
-        for one in body:
-            check_version(one, minor)
-    elif isinstance(body, BaseModel):
-        fields = type(body).model_fields
-        for name in body.model_fields_set & fields.keys():
-            for mark in fields[name].metadata:
-                if isinstance(mark, Versions) and not mark.since <= minor <= mark.until:
-                    edge = (
-                        f"from 2.{mark.since} on" if minor < mark.since else f"until 2.{mark.until}"
-                    )
-                    raise InvalidError(
-                        f"Additional properties are not allowed ('{name}' was unexpected): "
-                        f"it is known {edge}."
-                    )
-            check_version(getattr(body, name), minor)

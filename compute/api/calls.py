@@ -1,8 +1,8 @@
-"""What all of Nova's operations share: microversions, callers, queries, links and times."""
+"""What all of Nova's operations share: routes, queries, links and times."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import wraps
@@ -10,21 +10,37 @@ from typing import Annotated, Any, TypeAlias
 
 from starlette.responses import Response
 
-from atoll.booleans import parse_boolean
+from atoll.booleans import LENIENT
 from atoll.failures import InvalidError
 from atoll.json_types import Json
-from atoll.policy import permits
 from atoll.sql.transaction import Caller
 from atoll.sql.typed_table import RowT
 from atoll.times import TimeFormat, format_time_ms, parse_datetime
-from atoll.web import Call, Listing, Microversion, Page, ResponseBody, Route, enclosed
+from atoll.web import (
+    Call,
+    Listing,
+    Microversion,
+    Page,
+    QueryStyle,
+    ResponseBody,
+    Route,
+    caller_of,
+    enclosed,
+)
 from atoll.web.dialect import JSON
-from compute.api.bodies import check_version
+from atoll.web.links import Links, resource_links
 from compute.facade import Compute
 from compute.service import servers
 
 VERSION = "/v2.1"
 SERVER = "servers/{server_id}"
+QUERY_STYLE = QueryStyle(
+    booleans=LENIENT,
+    empty_flag=True,
+    invalid_flag="Invalid {name} filter [{value}]",
+    invalid_number="Invalid {name} filter [{value}]",
+    digits_max=9,
+)
 _PAGING = ("limit", "marker", "sort_key", "sort_dir")
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
@@ -33,7 +49,7 @@ NOTHING = dict[str, Any] | str | None
 """What clients send with an action that takes no arguments."""
 
 
-class Query(Listing):
+class NovaListing(Listing):
     """A listing whose unknown parameters are refused only from 2.75 on, as in Nova."""
 
     def read(self, query: Iterable[tuple[str, str]]) -> Page:
@@ -56,9 +72,8 @@ def route(
 
     @wraps(handler)
     async def handle(compute: Compute, call: Call[Any]) -> Response:
-        check_version(call.body, call.version.minor)
-        if made.listing and call.version.minor >= 75:
-            Listing.read(made.listing, call.request.query_params.multi_items())
+        if made.listing and call.at_least(75):
+            Listing.read(made.listing, call.query.multi_items())
         result = await handler(compute, call)
         response = result if isinstance(result, Response) else answer(result, status)
         response.headers["x-compute-request-id"] = call.request_id
@@ -114,27 +129,6 @@ def item_of(call: Call[Any], told: Json) -> Json:
     return told
 
 
-def since(call: Call[Any], minor: int, /, **members: object) -> Json:
-    """Return members of an answer from a microversion on, and none before."""
-    return members if call.version.minor >= minor else {}
-
-
-def until(call: Call[Any], minor: int, /, **members: object) -> Json:
-    """Return members of an answer up to a microversion, and none after."""
-    return members if call.version.minor <= minor else {}
-
-
-def caller_of(call: Call[Any]) -> Caller:
-    """Return for whom a request is done, if they may do it to what is theirs."""
-    call.allow(project=call.caller.project_id)
-    return Caller(
-        user_id=call.caller.user_id,
-        project_id=call.caller.project_id,
-        is_admin=permits(call.rule, call.caller, {}),
-        request_id=call.request_id,
-    )
-
-
 async def with_quotas(compute: Compute, caller: Caller) -> Caller:
     """Return a caller whose quotas are held."""
     return replace(caller, quotas=await compute.quotas(caller.project_id))
@@ -151,52 +145,18 @@ async def with_owners_quotas(compute: Compute, call: Call[Any]) -> Caller:
     return replace(caller_of(call), quotas=await compute.quotas(server["project_id"]))
 
 
-def links(call: Call[Any], path: str) -> list[Json]:
+def links(call: Call[Any], path: str) -> Links:
     """Return the addresses of something: of this version of the API, and for good."""
-    return links_below(call.url(""), path)
-
-
-def links_below(root: str, path: str) -> list[Json]:
-    """Return `links` for one of many things, given the URL of the service."""
-    return [
-        {"rel": "self", "href": f"{root}{VERSION}/{path}"},
-        {"rel": "bookmark", "href": f"{root}/{path}"},
-    ]
-
-
-def next_links(
-    call: Call[Any], name: str, rows: Sequence[Mapping[str, object]], key: str = "id"
-) -> Json:
-    """Return the way to the next page of a listing, if this one is full."""
-    if len(rows) < call.page.limit:
-        return {}
-    return {
-        f"{name}_links".lstrip("_"): [{"rel": "next", "href": call.next_url(str(rows[-1][key]))}]
-    }
+    return resource_links(call.url(""), VERSION, path)
 
 
 def page_of(call: Call[Any], rows: Sequence[RowT], key: str = "id") -> Sequence[RowT]:
     """Return the part of a short list that `marker`, `offset` and `limit` ask for."""
-    start, marker, keys = number(call, "offset"), call.page.marker, [str(row[key]) for row in rows]
+    start, marker = call.query.number("offset"), call.page.marker
+    keys = [str(row[key]) for row in rows]
     if marker and marker not in keys:
         raise InvalidError(f"Marker {marker[:64]} could not be found.")
     return rows[keys.index(marker) + 1 if marker else start :][: call.page.limit]
-
-
-def flag(call: Call[Any], name: str) -> bool:
-    """Return a boolean query parameter. A name without a value is true."""
-    text = call.request.query_params.get(name, "0").lower()
-    if (value := parse_boolean(text, empty=True)) is None:
-        raise InvalidError(f"Invalid {name} filter [{text[:50]}]")
-    return value
-
-
-def number(call: Call[Any], name: str) -> int:
-    """Return a number of the query, or 0."""
-    text = call.request.query_params.get(name, "0")
-    if not text.isdecimal() or len(text) > 9:
-        raise InvalidError(f"Invalid {name} filter [{text[:50]}]")
-    return int(text)
 
 
 def parse_ms(text: str) -> int:
@@ -210,7 +170,7 @@ def parse_ms(text: str) -> int:
 
 def changes_ms(call: Call[Any]) -> tuple[int, int]:
     """Return the period that `changes-since` and `changes-before` ask for."""
-    query = call.request.query_params
+    query = call.query
     first_ms = parse_ms(query.get("changes-since", "1970-01-01"))
     last_ms = parse_ms(query.get("changes-before", "9999-12-31"))
     if first_ms > last_ms:

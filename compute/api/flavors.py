@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Annotated, Any
 
 from pydantic import AfterValidator, Field, RootModel
@@ -13,21 +12,9 @@ from sqlalchemy import ColumnElement
 from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.sql.transaction import Caller
-from atoll.web import Call, ResponseBody, enclosed
-from compute.api.bodies import EMPTY_IS_NULL, Amount, Body, Count, Key, Name, Text, Versions
-from compute.api.calls import (
-    Query,
-    action,
-    asked,
-    caller_of,
-    flag,
-    item_of,
-    links,
-    next_links,
-    number,
-    route,
-    since,
-)
+from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed, next_links
+from compute.api.bodies import EMPTY_IS_NULL, Amount, Body, Count, Key, Name, Text
+from compute.api.calls import NovaListing, action, asked, item_of, links, route
 from compute.facade import Compute
 from compute.service import flavors
 from compute.service.flavors import FLAVORS
@@ -40,7 +27,7 @@ _SORT = {
     "ephemeral_gb": "ephemeral_gib",
     "swap": "swap_mib",
 }
-LISTING = Query(also=("is_public", "minRam", "minDisk"), sort=tuple(_SORT))
+LISTING = NovaListing(also=("is_public", "minRam", "minDisk"), sort=tuple(_SORT), columns=_SORT)
 _SPECS = {
     "hw:live_resize": "(?i)true|false|yes|no",
     "hw:qemu_guest_agent": "(?i)true|false|yes|no",
@@ -88,7 +75,7 @@ class ProjectAccess(Body):
 
 def _summary(call: Call[Any], row: Json) -> Json:
     shown = {"id": row["id"], "name": row["name"], "links": links(call, f"flavors/{row['id']}")}
-    return shown | since(call, 55, description=row["description"] or None)
+    return shown | call.since(55, description=row["description"] or None)
 
 
 def show(call: Call[Any], row: Json) -> Json:
@@ -103,8 +90,8 @@ def show(call: Call[Any], row: Json) -> Json:
         "OS-FLV-EXT-DATA:ephemeral": row["ephemeral_gib"],
         "OS-FLV-DISABLED:disabled": False,
         "os-flavor-access:is_public": row["is_public"],
-        **since(call, 61, extra_specs=row["extra_specs"]),
-        **since(call, 75, swap=row["swap_mib"]),
+        **call.since(61, extra_specs=row["extra_specs"]),
+        **call.since(75, swap=row["swap_mib"]),
     }
 
 
@@ -123,17 +110,16 @@ async def list_details(compute: Compute, call: Call[None]) -> ResponseBody:
 
 async def _find(compute: Compute, call: Call[None]) -> list[Json]:
     caller = caller_of(call)
-    page = replace(call.page, sort=tuple((_SORT[name], way) for name, way in call.page.sort))
-    return await compute.read(caller, flavors.list_flavors, page, *_conditions(call, caller))
+    return await compute.read(caller, flavors.list_flavors, call.page, *_conditions(call, caller))
 
 
 def _conditions(call: Call[None], caller: Caller) -> Iterator[ColumnElement[bool]]:
     """Yield what a query asks for; only administrators see others than those they can use."""
-    is_public = call.request.query_params.get("is_public")
+    is_public = call.query.get("is_public")
     if caller.is_admin and (is_public or "").lower() != "none":
-        yield FLAVORS.c.is_public.is_(is_public is None or flag(call, "is_public"))
-    yield FLAVORS.c.memory_mib >= number(call, "minRam")
-    yield FLAVORS.c.disk_gib >= number(call, "minDisk")
+        yield FLAVORS.c.is_public.is_(is_public is None or call.query.flag("is_public"))
+    yield FLAVORS.c.memory_mib >= call.query.number("minRam")
+    yield FLAVORS.c.disk_gib >= call.query.number("minDisk")
 
 
 async def get_flavor(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -187,7 +173,7 @@ async def get_spec(compute: Compute, call: Call[None]) -> ResponseBody:
 async def set_specs(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Add extra specs to a flavor, or set the one that the path names."""
     specs = item_of(call, asked(call)) if "key" in call.path else asked(call)
-    for key in specs.keys() & since(call, 86, **_SPECS):
+    for key in specs.keys() & call.since(86, **_SPECS):
         if not re.fullmatch(_SPECS[key], specs[key]):
             raise InvalidError(
                 f"Validation failed; '{specs[key]}' is no value of extra spec {key}."

@@ -9,19 +9,9 @@ from pydantic import Field
 from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.listing import ALL
-from atoll.web import Call, ResponseBody, enclosed
-from compute.api.bodies import Body, Count, Name, Versions
-from compute.api.calls import (
-    Query,
-    asked,
-    caller_of,
-    flag,
-    page_of,
-    route,
-    since,
-    until,
-    with_quotas,
-)
+from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed
+from compute.api.bodies import Body, Count, Name
+from compute.api.calls import NovaListing, asked, page_of, route, with_quotas
 from compute.facade import Compute
 from compute.service import groups
 from compute.service.transaction import Transaction
@@ -50,9 +40,9 @@ def _show(tx: Transaction, call: Call[Any], row: Json) -> Json:
         "id": row["id"],
         "name": row["name"],
         "members": groups.members(tx, row["id"]),
-        **since(call, 13, project_id=row["project_id"], user_id=row["user_id"]),
-        **until(call, 63, policies=[row["policy"]], metadata={}),
-        **since(call, 64, policy=row["policy"], rules=rules),
+        **call.since(13, project_id=row["project_id"], user_id=row["user_id"]),
+        **call.until(63, policies=[row["policy"]], metadata={}),
+        **call.since(64, policy=row["policy"], rules=rules),
     }
 
 
@@ -62,7 +52,7 @@ async def list_groups(compute: Compute, call: Call[None]) -> ResponseBody:
 
     def run(transaction: Transaction) -> list[Json]:
         rows = groups.list_groups(
-            transaction, ALL, of_all=caller.is_admin and flag(call, "all_projects")
+            transaction, ALL, of_all=caller.is_admin and call.query.flag("all_projects")
         )
         return [_show(transaction, call, row) for row in page_of(call, rows)]
 
@@ -99,7 +89,7 @@ async def delete_group(compute: Compute, call: Call[None]) -> None:
 
 
 _ALL, _ONE = "os-server-groups", "os-server-groups/{server_group_id}"
-_LISTING, _NEW = Query(also=("all_projects", "offset")), enclosed("server_group", NewGroup)
+_LISTING, _NEW = NovaListing(also=("all_projects", "offset")), enclosed("server_group", NewGroup)
 ROUTES = (
     route("GET", _ALL, list_groups, "list_server_groups", listing=_LISTING),
     route("POST", _ALL, create_group, "create_server_group", body=_NEW),

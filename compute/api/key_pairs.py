@@ -12,19 +12,16 @@ from starlette.responses import Response
 from atoll.failures import ForbiddenError, InvalidError
 from atoll.json_types import Json
 from atoll.listing import ALL
-from atoll.web import Call, ResponseBody, enclosed
-from compute.api.bodies import Body, Name, Versions
+from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed, next_links
+from compute.api.bodies import Body, Name
 from compute.api.calls import (
-    Query,
+    NovaListing,
     answer,
     asked,
-    caller_of,
     moment,
-    next_links,
     page_of,
     parse_ms,
     route,
-    since,
     with_quotas,
 )
 from compute.facade import Compute
@@ -45,7 +42,7 @@ class NewKeyPair(Body):
 def _owner(call: Call[Any], named: str = "") -> str:
     """Return the user whose key pairs are meant; administrators may name another."""
     caller = caller_of(call)
-    user_id = named or call.request.query_params.get("user_id") or caller.user_id
+    user_id = named or call.query.get("user_id") or caller.user_id
     if user_id != caller.user_id and not caller.is_admin:
         raise ForbiddenError("Only administrators see and change the key pairs of others.")
     return user_id
@@ -53,14 +50,14 @@ def _owner(call: Call[Any], named: str = "") -> str:
 
 def _show(call: Call[Any], row: KeyPairRow, **more: str) -> Json:
     shown = {"name": row["name"], "public_key": row["public_key"]}
-    return shown | {"fingerprint": row["fingerprint"], **more} | since(call, 2, type=row["kind"])
+    return shown | {"fingerprint": row["fingerprint"], **more} | call.since(2, type=row["kind"])
 
 
 async def list_key_pairs(compute: Compute, call: Call[None]) -> ResponseBody:
     """List key pairs."""
     every = await compute.read(caller_of(call), key_pairs.list_keys, _owner(call), ALL)
     rows = page_of(call, sorted(every, key=lambda row: str(row["name"])), "name")
-    more = since(call, 35, **next_links(call, "keypairs", rows, "name"))
+    more = call.since(35, **next_links(call, "keypairs", rows, "name"))
     return {"keypairs": [{"keypair": _show(call, row)} for row in rows], **more}
 
 
@@ -68,7 +65,7 @@ async def create_key_pair(compute: Compute, call: Call[Any]) -> Response:
     """Create a key pair, or keep a public key or a certificate."""
     caller, told = await with_quotas(compute, caller_of(call)), asked(call)
     user_id, private, public = _owner(call, told.user_id), "", told.public_key
-    if public is None and call.version.minor >= 92:
+    if public is None and call.at_least(92):
         raise InvalidError("Invalid input for keypair: 'public_key' is a required property")
     if public is None and told.type == "x509":
         authority = Authority(compute.cloud, compute.authority_key)
@@ -77,7 +74,7 @@ async def create_key_pair(compute: Compute, call: Call[Any]) -> Response:
         private, public = await trio.to_thread.run_sync(key_pairs.generate)
     row = await compute.write(caller, key_pairs.create, user_id, told.name, public, told.type)
     shown = _show(call, row, user_id=row["user_id"]) | ({"private_key": private} if private else {})
-    return answer({"keypair": shown}, 201 if call.version.minor >= 2 else 200)
+    return answer({"keypair": shown}, 201 if call.at_least(2) else 200)
 
 
 async def get_key_pair(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -104,7 +101,7 @@ async def get_key_pair(compute: Compute, call: Call[None]) -> ResponseBody:
 async def delete_key_pair(compute: Compute, call: Call[None]) -> Response:
     """Delete a key pair."""
     await compute.write(caller_of(call), key_pairs.remove, _owner(call), call.path["keypair_name"])
-    return answer(None, 204 if call.version.minor >= 2 else 202)
+    return answer(None, 204 if call.at_least(2) else 202)
 
 
 async def get_authority(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -124,7 +121,7 @@ async def get_bundle_certificate(compute: Compute, call: Call[None]) -> Response
 
 _ALL, _ONE, _NEW = "os-keypairs", "os-keypairs/{keypair_name}", enclosed("keypair", NewKeyPair)
 ROUTES = (
-    route("GET", _ALL, list_key_pairs, "list_key_pairs", listing=Query(also=("user_id",))),
+    route("GET", _ALL, list_key_pairs, "list_key_pairs", listing=NovaListing(also=("user_id",))),
     route("POST", _ALL, create_key_pair, "create_key_pair", 201, body=_NEW),
     route("GET", _ONE, get_key_pair, "get_key_pair"),
     route("DELETE", _ONE, delete_key_pair, "delete_key_pair", 204),

@@ -12,7 +12,7 @@ from atoll.quotas import below_usage, quota_details
 from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import Body
-from compute.api.calls import Query, asked, route, until
+from compute.api.calls import NovaListing, asked, route
 from compute.errors import MissingError
 from compute.facade import Compute
 from compute.service import quotas
@@ -57,17 +57,17 @@ Quotas = create_model(
 
 def _names(call: Call[Any]) -> list[str]:
     """Return the quotas that a microversion has."""
-    minor, last_with_networks = call.version.minor, 49 if "class_id" in call.path else 35
-    gone = ("fixed_ips", *_OF_NETWORKS) if minor > last_with_networks else ()
+    has_networks = not call.at_least(50 if "class_id" in call.path else 36)
+    gone = () if has_networks else ("fixed_ips", *_OF_NETWORKS)
     return [
         name
         for name in _FIELDS
-        if name not in gone and (minor < 57 or not name.startswith("injected"))
+        if name not in gone and not (call.at_least(57) and name.startswith("injected"))
     ]
 
 
 def _user(call: Call[Any]) -> str:
-    return call.request.query_params.get("user_id", "")
+    return call.query.get("user_id", "")
 
 
 async def _limits(
@@ -89,27 +89,22 @@ async def _used(compute: Compute, call: Call[Any], project_id: str) -> Mapping[s
     return found
 
 
-def _project(call: Call[Any]) -> str:
-    call.allow(project=call.path["project_id"])
-    return call.path["project_id"]
-
-
 async def get_limits(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show what the project may have, and has."""
-    project_id = call.request.query_params.get("tenant_id", call.caller.project_id)
+    project_id = call.query.get("tenant_id", call.caller.project_id)
     call.allow(project=project_id)
     limit, has = await _limits(compute, call, project_id), await _used(compute, call, project_id)
     absolute = {
         **{told: limit[name] for name, told in _ABSOLUTE.items() if name in limit},
         **{told: has[name] for name, told in _USED.items() if name in limit},
-        **until(call, 38, maxImageMeta=limit["metadata_items"]),
+        **call.until(38, maxImageMeta=limit["metadata_items"]),
     }
     return {"limits": {"rate": [], "absolute": absolute}}
 
 
 async def get_quotas(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the quotas of a project, or of a user in it."""
-    project_id = _project(call)
+    project_id = call.project_in_path()
     return {
         "quota_set": {"id": project_id, **await _limits(compute, call, project_id, _user(call))}
     }
@@ -117,12 +112,12 @@ async def get_quotas(compute: Compute, call: Call[None]) -> ResponseBody:
 
 async def get_default_quotas(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the quotas of projects that have none of their own."""
-    return {"quota_set": {"id": _project(call), **await _limits(compute, call, "")}}
+    return {"quota_set": {"id": call.project_in_path(), **await _limits(compute, call, "")}}
 
 
 async def get_quota_details(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the quotas of a project, and what of them is used."""
-    project_id = _project(call)
+    project_id = call.project_in_path()
     limit, has = (
         await _limits(compute, call, project_id, _user(call)),
         await _used(compute, call, project_id),
@@ -145,7 +140,7 @@ def _by_service(wanted: Mapping[str, int]) -> dict[str, dict[str, int]]:
 
 async def set_quotas(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Set quotas of a project, or of a user in it; below what is used only with `force`."""
-    project_id, user_id, wanted = _project(call), _user(call), _wanted(call)
+    project_id, user_id, wanted = call.project_in_path(), _user(call), _wanted(call)
     has = await _used(compute, call, project_id)
     too_low = [] if asked(call).force else below_usage(wanted, has)
     for name, limit in wanted.items():
@@ -166,9 +161,11 @@ async def set_quotas(compute: Compute, call: Call[Any]) -> ResponseBody:
 
 async def reset_quotas(compute: Compute, call: Call[None]) -> None:
     """Give a project the default quotas, or a user those of the project."""
-    await compute.write(SYSTEM, quotas.reset_users, _project(call), _user(call))
+    await compute.write(SYSTEM, quotas.reset_users, call.project_in_path(), _user(call))
     if not _user(call):
-        await compute.neighbours.identity.write(limits.reset_project, "compute", _project(call))
+        await compute.neighbours.identity.write(
+            limits.reset_project, "compute", call.project_in_path()
+        )
 
 
 async def get_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
@@ -188,9 +185,15 @@ async def set_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
 
 
 _SET, _CLASS = "os-quota-sets/{project_id}", "os-quota-class-sets/{class_id}"
-_OF_USER = Query(also=("user_id",))
+_OF_USER = NovaListing(also=("user_id",))
 ROUTES = (
-    route("GET", "limits", get_limits, "get_limits", listing=Query(also=("tenant_id", "reserved"))),
+    route(
+        "GET",
+        "limits",
+        get_limits,
+        "get_limits",
+        listing=NovaListing(also=("tenant_id", "reserved")),
+    ),
     route("GET", _SET, get_quotas, "get_quotas", listing=_OF_USER),
     route("GET", f"{_SET}/defaults", get_default_quotas, "get_quotas"),
     route("GET", f"{_SET}/detail", get_quota_details, "get_quotas", listing=_OF_USER),

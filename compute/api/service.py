@@ -17,7 +17,7 @@ from atoll.sql.transaction import SYSTEM
 from atoll.web import CatalogEntry, Duty, Service, ServiceContext
 from atoll.web.errors import FAULT_NAMES, fault_body
 from compute.api import flavors, fleet, groups, key_pairs, limits, proxies, servers, usage, versions
-from compute.api.calls import VERSION
+from compute.api.calls import QUERY_STYLE, VERSION
 from compute.api.permissions import PERMISSIONS
 from compute.facade import Compute, Neighbours
 from compute.metadata.handler import AGENTS
@@ -108,6 +108,7 @@ def service(
         routes=ROUTES,
         permissions=PERMISSIONS,
         error_body=partial(fault_body, names=_FAULT_NAMES),
+        query_style=QUERY_STYLE,
         schema=SCHEMA,
         microversions=versions.MICROVERSIONS,
         canonical_path=versions.canonical_path,

@@ -14,8 +14,8 @@ from atoll.json_types import Json
 from atoll.listing import ALL
 from atoll.sql.transaction import SYSTEM
 from atoll.times import format_time_ms
-from atoll.web import Call, ResponseBody
-from compute.api.calls import Query, caller_of, flag, moment, next_links, parse_ms, route, since
+from atoll.web import Call, ResponseBody, caller_of, next_links
+from compute.api.calls import NovaListing, moment, parse_ms, route
 from compute.errors import MissingError
 from compute.facade import Compute
 from compute.service import servers
@@ -30,17 +30,17 @@ async def list_usage(compute: Compute, call: Call[None]) -> ResponseBody:
     """List how long projects had servers."""
     call.allow()
     usages, rows = await _find(compute, call)
-    if not flag(call, "detailed"):
+    if not call.query.flag("detailed"):
         for usage in usages:
             del usage["server_usages"]
-    return {"tenant_usages": usages, **since(call, 40, **next_links(call, "tenant_usages", rows))}
+    return {"tenant_usages": usages, **call.since(40, **next_links(call, "tenant_usages", rows))}
 
 
 async def get_usage(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show how long a project had servers."""
     call.allow(project=call.path["project_id"])
     usages, rows = await _find(compute, call, SERVERS.c.project_id == call.path["project_id"])
-    more = since(call, 40, **next_links(call, "tenant_usage", rows))
+    more = call.since(40, **next_links(call, "tenant_usage", rows))
     return {"tenant_usage": usages[0] if usages else {}, **more}
 
 
@@ -48,7 +48,7 @@ async def _find(
     compute: Compute, call: Call[None], *conditions: ColumnElement[bool]
 ) -> tuple[list[Json], list[Json]]:
     """Return the usage of projects, by default in the last thirty days, and their servers."""
-    query, now_ms = call.request.query_params, compute.now_ms()
+    query, now_ms = call.query, compute.now_ms()
     if call.request.url.path.endswith("/"):
         raise MissingError("The resource could not be found.")
     end_ms = parse_ms(query["end"]) if "end" in query else now_ms
@@ -61,7 +61,7 @@ async def _find(
         SERVERS.c.launched_at <= format_time_ms(end_ms),
         or_(SERVERS.c.deleted_at == "", SERVERS.c.deleted_at > format_time_ms(begin_ms)),
     )
-    page = replace(call.page if call.version.minor >= 40 else ALL, sort=(("project_id", False),))
+    page = replace(call.page if call.at_least(40) else ALL, sort=(("project_id", False),))
     wanted = select(SERVERS).where(*overlaps, *conditions)
     rows = await compute.read(SYSTEM, servers.list_servers, page, wanted)
     shown = (_server(row, begin_ms, end_ms) for row in rows)
@@ -122,7 +122,7 @@ async def get_audit_log(compute: Compute, call: Call[None]) -> ResponseBody:
     return {"instance_usage_audit_log" if call.path else "instance_usage_audit_logs": shown}
 
 
-_PERIOD, _USAGE = Query(also=("start", "end", "detailed")), "os-simple-tenant-usage"
+_PERIOD, _USAGE = NovaListing(also=("start", "end", "detailed")), "os-simple-tenant-usage"
 ROUTES = (
     route("GET", _USAGE, list_usage, "list_usage", listing=_PERIOD),
     route("GET", f"{_USAGE}/{{project_id}}", get_usage, "get_usage", listing=_PERIOD),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from atoll.json_types import Json
-from atoll.web import Call, Microversion, Microversions, ResponseBody, Route
+from atoll.web import Call, Microversion, Microversions, ResponseBody, Route, version_document
 from compute.api.calls import VERSION
 from compute.errors import MissingError
 from compute.facade import Compute
@@ -16,6 +16,7 @@ MICROVERSIONS = Microversions(
 _LEGACY = "/v2"
 _ROOT = re.compile(r"^/v2(\.1)?(/[0-9a-f]{32}(?=/|$)|(?=/.))")
 _UPDATED = "2013-07-23T11:33:21Z"
+_MEDIA_TYPE = "application/vnd.openstack.compute+json"
 EXTENSIONS = {
     "NMN": "Multinic",
     "OS-DCF": "DiskConfig",
@@ -64,20 +65,17 @@ def canonical_path(path: str) -> str:
     return _ROOT.sub(VERSION, path)
 
 
-def _legacy_version(call: Call[None]) -> Json:
-    own = {"id": "v2.0", "status": "DEPRECATED", "version": "", "min_version": ""}
-    return _version(call) | own | {"links": [{"rel": "self", "href": call.url(f"{_LEGACY}/")}]}
+def _version(call: Call[None], media_type: str = "") -> Json:
+    url = call.url(f"{VERSION}/")
+    return version_document(
+        "v2.1", url, microversions=MICROVERSIONS, updated=_UPDATED, media_type=media_type
+    )
 
 
-def _version(call: Call[None]) -> Json:
-    return {
-        "id": "v2.1",
-        "status": "CURRENT",
-        "version": str(MICROVERSIONS.highest),
-        "min_version": str(MICROVERSIONS.lowest),
-        "updated": _UPDATED,
-        "links": [{"rel": "self", "href": call.url(f"{VERSION}/")}],
-    }
+def _legacy_version(call: Call[None], media_type: str = "") -> Json:
+    url = call.url(f"{_LEGACY}/")
+    document = version_document("v2.0", url, "DEPRECATED", updated=_UPDATED, media_type=media_type)
+    return document | {"version": "", "min_version": ""}
 
 
 async def list_versions(_compute: Compute, call: Call[None]) -> ResponseBody:
@@ -87,17 +85,12 @@ async def list_versions(_compute: Compute, call: Call[None]) -> ResponseBody:
 
 async def get_version(_compute: Compute, call: Call[None]) -> ResponseBody:
     """Show this version of the API."""
-    return _in_full(_version(call), "2.1")
+    return {"version": _version(call, f"{_MEDIA_TYPE};version=2.1")}
 
 
 async def get_legacy_version(_compute: Compute, call: Call[None]) -> ResponseBody:
     """Show v2.0, which is another name of microversion 2.1."""
-    return _in_full(_legacy_version(call), "2")
-
-
-def _in_full(version: Json, number: str) -> Json:
-    kind = f"application/vnd.openstack.compute+json;version={number}"
-    return {"version": {**version, "media-types": [{"base": "application/json", "type": kind}]}}
+    return {"version": _legacy_version(call, f"{_MEDIA_TYPE};version=2")}
 
 
 async def list_extensions(_compute: Compute, call: Call[None]) -> ResponseBody:

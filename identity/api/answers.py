@@ -6,10 +6,14 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from atoll.json_types import Json
-from atoll.listing import next_query
-from atoll.web import Call, Resource, ResponseBody
+from atoll.web import Call, QueryStyle, Resource, ResponseBody
 from identity.driver.query import Cut, select
 from identity.service.transaction import ID_SIZE_BYTES
+
+QUERY_STYLE = QueryStyle(
+    booleans={"0": False}, empty_flag=True, unknown_flag=True, joins_tags=False
+)
+"""In Keystone, a flag is set by any value but 0."""
 
 
 class Plain(Resource):
@@ -56,8 +60,7 @@ def collection(call: Call[Any], name: str, path: str, refs: Sequence[Json]) -> R
     answer: dict[str, object] = {name: shown, "links": own_links(call)}
     is_full = bool(refs) and len(refs) >= call.page.limit
     if is_full:
-        query = next_query(call.request.query_params.multi_items(), refs[-1]["id"])
-        answer["links"] = own_links(call, f"{_here(call)}?{query}")
+        answer["links"] = own_links(call, call.next_url(refs[-1]["id"]))
     if is_full or isinstance(refs, Cut):
         answer["truncated"] = True
     return answer
@@ -76,16 +79,5 @@ def with_link(call: Call[Any], path: str, ref: Json) -> Json:
 def own_links(call: Call[Any], next_url: str | None = None) -> dict[str, str | None]:
     """Return the links of what was asked for."""
     query = call.request.url.query
-    here = _here(call)
+    here = call.own_url()
     return {"next": next_url, "self": f"{here}?{query}" if query else here, "previous": None}
-
-
-def _here(call: Call[Any]) -> str:
-    scope = call.request.scope
-    return call.url(scope["path"].removeprefix(scope.get("root_path", "")))
-
-
-def flag(call: Call[Any], name: str) -> bool:
-    """Tell whether a query has a flag: with any value but 0, or none."""
-    values = call.request.query_params.getlist(name)
-    return bool(values) and values[-1] != "0"

@@ -135,7 +135,7 @@ def _rules_path(call: Call[Any]) -> str:
 
 async def list_trusts(identity: Identity, call: Call[None]) -> ResponseBody:
     """List trusts: those from a user, those for a user, or all."""
-    query = call.request.query_params
+    query = call.query
     trustor_id, trustee_id = query.get("trustor_user_id"), query.get("trustee_user_id")
     call.allow(user=trustor_id or trustee_id or "")
     condition = None

@@ -8,7 +8,7 @@ from typing import Any
 
 from atoll.json_types import Json
 from atoll.web import Call, Listing, ResponseBody, Route
-from identity.api.answers import flag, own_links, selection
+from identity.api.answers import own_links, selection
 from identity.api.assignment_entries import Names, entry
 from identity.api.views import ROLES as ROLE_FILTERS
 from identity.api.views import listing
@@ -99,7 +99,7 @@ def _entries(tx: Transaction, call: Call[None], wanted: Wanted) -> list[Json]:
     if call.caller.domain_id:
         own = {DOMAIN + domain_id, *projects.targets_below(tx, DOMAIN + domain_id)}
         found = [one for one in found if one.target in own]
-    names = Names(tx) if flag(call, "include_names") else None
+    names = Names(tx) if call.query.flag("include_names") else None
     return [entry(one, call.url("/v3"), names) for one in found]
 
 
@@ -109,12 +109,12 @@ def _wanted(call: Call[None]) -> Wanted:
     Raises:
         InvalidError: it contradicts itself.
     """
-    query = call.request.query_params
+    query = call.query
     project_id, domain_id = query.get("scope.project.id", ""), query.get("scope.domain.id", "")
     is_system = query.get("scope.system", "")
     user_id, group_id = query.get("user.id", ""), query.get("group.id", "")
     inherited = query.get("scope.OS-INHERIT:inherited_to")
-    is_effective = flag(call, "effective")
+    is_effective = call.query.flag("effective")
     for is_wrong, why in (
         (project_id and domain_id, "Specify a domain or project, not both"),
         (is_system and domain_id, "Specify system or domain, not both"),
@@ -129,7 +129,7 @@ def _wanted(call: Call[None]) -> Wanted:
             "Combining effective, domain and inherited filters gives an empty list.",
         ),
         (
-            flag(call, "include_subtree") and not project_id,
+            call.query.flag("include_subtree") and not project_id,
             "scope.project.id must be specified if include_subtree is also specified",
         ),
     ):
@@ -141,7 +141,7 @@ def _wanted(call: Call[None]) -> Wanted:
         group_id,
         query.get("role.id", ""),
         SYSTEM if is_system == "all" else target,
-        flag(call, "include_subtree"),
+        call.query.flag("include_subtree"),
         None if inherited is None else inherited == "projects",
         is_effective,
     )

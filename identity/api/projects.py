@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 from atoll.json_types import Json
-from atoll.listing import Page
+from atoll.listing import TAG_FILTERS, Page
 from atoll.web import Call, ResponseBody, Route, attributes, enclosed, new_attributes
-from identity.api.answers import collection, flag, member, own_links, selection, with_link
+from identity.api.answers import collection, member, own_links, selection, with_link
 from identity.api.bodies import (
     DomainChanges,
     NewDomain,
@@ -25,28 +24,17 @@ from identity.service import deletion, projects, role_assignments
 from identity.service.transaction import Transaction
 
 _PROJECTS, _DOMAINS = "/v3/projects", "/v3/domains"
-_TAG_FILTERS = ("tags", "tags-any", "not-tags", "not-tags-any")
 
 
 async def list_projects(identity: Identity, call: Call[None]) -> ResponseBody:
     """List projects."""
-    page, query = own_domain(call), call.request.query_params
-    wanted = {name: query[name].split(",") for name in _TAG_FILTERS if name in query}
-    if not wanted:
+    page, tag_filters = own_domain(call), call.query.tag_filters()
+    if not tag_filters:
         found = await identity.read(projects.list_all, page)
         return collection(call, "projects", _PROJECTS, found)
     found = await identity.read(projects.list_all, Page(page.filters, limit=ALL.limit))
-    tagged = [one for one in found if _has_tags(set(one["tags"]), wanted)]
+    tagged = [one for one in found if all(tags.matches(one["tags"]) for tags in tag_filters)]
     return selection(call, "projects", _PROJECTS, tagged)
-
-
-def _has_tags(held: set[str], wanted: dict[str, list[str]]) -> bool:
-    return (
-        held.issuperset(wanted.get("tags", ()))
-        and ("tags-any" not in wanted or not held.isdisjoint(wanted["tags-any"]))
-        and ("not-tags" not in wanted or not held.issuperset(wanted["not-tags"]))
-        and held.isdisjoint(wanted.get("not-tags-any", ()))
-    )
 
 
 async def create_project(identity: Identity, call: Call[Any]) -> ResponseBody:
@@ -72,12 +60,9 @@ def _domain_of(tx: Transaction, project_id: str) -> str:
 async def show_project(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show a project."""
     ref = await identity.read(_admitted, call)
-    asks = partial(flag, call)
     names = ("parents_as_list", "subtree_as_list", "parents_as_ids", "subtree_as_ids")
-    if any(map(asks, names)):
-        ref = await identity.read(
-            _with_relatives, ref, call, [name for name in names if asks(name)]
-        )
+    if relatives := [name for name in names if call.query.flag(name)]:
+        ref = await identity.read(_with_relatives, ref, call, relatives)
     return member(call, "project", _PROJECTS, ref)
 
 
@@ -216,7 +201,7 @@ async def delete_domain(identity: Identity, call: Call[None]) -> ResponseBody:
     return None
 
 
-_FILTERS = listing(*PROJECTS, also=_TAG_FILTERS)
+_FILTERS = listing(*PROJECTS, also=TAG_FILTERS)
 _ONE, _ONE_DOMAIN = _PROJECTS + "/{project_id}", _DOMAINS + "/{domain_id}"
 _TAGS, _TAG = _ONE + "/tags", _ONE + "/tags/{tag}"
 _NEW, _CHANGED = enclosed("project", NewProject), enclosed("project", ProjectChanges)

@@ -10,7 +10,7 @@ from starlette.responses import Response
 from atoll.json_types import Json
 from atoll.policy import Caller
 from atoll.web import Call, ResponseBody, Route
-from identity.api.answers import flag, own_links, selection
+from identity.api.answers import own_links, selection
 from identity.api.bodies import Login
 from identity.api.views import DOMAINS, PROJECTS, listing
 from identity.errors import ForbiddenError, MissingError, MoreMethodsError
@@ -53,7 +53,7 @@ def _receipt(identity: Identity, error: MoreMethodsError) -> Response:
 
 async def show_token(identity: Identity, call: Call[None]) -> Response:
     """Check a token and show what it carries."""
-    token, claim, bearer = _subject(identity, call, may_be_expired=flag(call, "allow_expired"))
+    token, claim, bearer = _subject(identity, call, may_be_expired=call.query.flag("allow_expired"))
     call.allow(user=claim.user_id)
     if bearer.delegation is not None and bearer.delegation.access_rules:
         _check_understands_rules(call)
@@ -138,9 +138,7 @@ def _token(
     identity: Identity, call: Call[Any], token: str, claim: Claim, bearer: Bearer, status: int
 ) -> Response:
     with identity.roster.view() as view:
-        shown = token_body(
-            view, claim, bearer, with_catalog="nocatalog" not in call.request.query_params
-        )
+        shown = token_body(view, claim, bearer, with_catalog="nocatalog" not in call.query)
     headers = {"X-Subject-Token": token, "Vary": "X-Auth-Token"}
     return Response(to_json({"token": shown}), status, headers, "application/json")
 

@@ -7,7 +7,7 @@ from typing import Any
 from pydantic_core import to_json
 from starlette.responses import Response
 
-from atoll.web import Call, ResponseBody, Route
+from atoll.web import Call, ResponseBody, Route, version_document
 from identity.facade import Identity
 
 LATEST = "v3.14"
@@ -16,13 +16,7 @@ _TYPE = "application/vnd.openstack.identity-v3+json"
 
 
 def _version(call: Call[Any]) -> dict[str, object]:
-    return {
-        "id": LATEST,
-        "status": "stable",
-        "updated": UPDATED,
-        "links": [{"rel": "self", "href": call.url("/v3/")}],
-        "media-types": [{"base": "application/json", "type": _TYPE}],
-    }
+    return version_document(LATEST, call.url("/v3/"), "stable", updated=UPDATED, media_type=_TYPE)
 
 
 async def list_versions(_identity: Identity, call: Call[None]) -> Response:

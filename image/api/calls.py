@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Any, Final
-from urllib.parse import urlencode
 
 from atoll.failures import InvalidError
 from atoll.json_types import Json
-from atoll.listing import next_query
 from atoll.policy.caller import ADMIN
 from atoll.sql.transaction import Caller
 from atoll.web import Call, HttpError
@@ -53,8 +51,8 @@ def stores_of(images: Images, call: Call[Any], named: Sequence[str] = ()) -> lis
 
 def page_links(call: Call[Any], path: str, found: Sequence[Json], limit: int) -> dict[str, str]:
     """Return the links to the first page of a listing, and to the next if this one is full."""
-    query = [one for one in call.request.query_params.multi_items() if one[0] != "marker"]
-    links = {"first": f"{path}?{urlencode(query)}" if query else path}
+    first = call.query.replacing(marker=None)
+    links = {"first": f"{path}?{first}" if first else path}
     if len(found) == limit:
-        links["next"] = f"{path}?{next_query(query, found[-1]['id'])}"
+        links["next"] = f"{path}?{call.query.replacing(marker=found[-1]['id'])}"
     return links

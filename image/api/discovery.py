@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from atoll.json_types import Json
 from atoll.quotas import limit_of
-from atoll.web import Call, ResponseBody, Route
+from atoll.web import Call, ResponseBody, Route, version_document
 from image.facade import Images
 from image.service import quotas, tasks
 
@@ -16,10 +16,9 @@ MINOR_VERSION: Final = 17
 
 async def list_versions(_images: Images, call: Call[None]) -> ResponseBody:
     """List the versions of the API."""
-    links = [{"rel": "self", "href": call.url("/v2/")}]
     older = reversed(range(MINOR_VERSION))
     statuses = {MINOR_VERSION: "CURRENT"} | dict.fromkeys(older, "SUPPORTED")
-    versions = [{"id": f"v2.{n}", "status": one, "links": links} for n, one in statuses.items()]
+    versions = [version_document(f"v2.{n}", call.url("/v2/"), statuses[n]) for n in statuses]
     return {"versions": versions}
 
 

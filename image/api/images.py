@@ -74,7 +74,7 @@ async def list_images(images: Images, call: Call[None]) -> ResponseBody:
     """List the images that the caller sees."""
     if call.request.scope["path"].endswith("/"):
         await refuse_empty_id(images, call)
-    asker, (page, query) = asker_of(call), read_query(call.request.query_params)
+    asker, (page, query) = asker_of(call), read_query(call.query)
     for name in query.properties:
         protections_of(images, call).check("read", name)
 

@@ -199,7 +199,7 @@ async def create_task(images: Images, call: Call[NewTask]) -> ResponseBody:
 
 async def list_tasks(images: Images, call: Call[None]) -> ResponseBody:
     """List the tasks of the caller's project; for administrators, all."""
-    asker, query = asker_of(call), call.request.query_params
+    asker, query = asker_of(call), call.query
     filters = {name: query[name] for name in ("type", "status") if name in query}
     for name, value in filters.items():
         if value not in (TYPES if name == "type" else tasks.STATUSES):

@@ -27,17 +27,10 @@ _VISIBILITIES: Final = ("", "all", "public", "community", "shared", "private")
 
 def read_page(query: QueryParams, *keys: str) -> Page:
     """Return order, limit and marker, given the keys to sort by besides the times."""
-    names, ways = query.getlist("sort_key") or ["created_at"], query.getlist("sort_dir") or ["desc"]
-    if "sort" in query:
-        if "sort_key" in query or "sort_dir" in query:
-            raise InvalidError("Use either sort, or sort_key and sort_dir.")
-        parts = [one.partition(":") for one in query["sort"].replace(" ", "").split(",")]
-        names, ways = [one[0] for one in parts], [one[2] or "desc" for one in parts]
-    if len(ways) not in (1, len(names)):
-        raise InvalidError("Give one sort_dir, or one for each sort_key.")
-    sort = ",".join(f"{name}:{ways[at % len(ways)]}" for at, name in enumerate(names))
-    plain = [(name, query.get(name, "")) for name in ("limit", "marker")]
-    return Listing(sort=(*_TIMES, *keys)).read([*plain, ("sort", sort)])
+    listing = Listing(
+        sort=(*_TIMES, *keys), columns={"namespace": "id"}, descending=True, strict_sort=True
+    )
+    return listing.read(pair for pair in query.multi_items() if pair[0] in _PAGING)
 
 
 def read_query(query: QueryParams) -> tuple[Page, Query]:

@@ -33,7 +33,7 @@ def _without(entry: Json, *names: str) -> Json:
 
 def _prefix(namespace: Json, call: Call[Any]) -> str:
     """Return what keys begin with for the type of resource that a query names."""
-    asked = call.request.query_params.get("resource_type")
+    asked = call.query.get("resource_type")
     return "".join(one.get("prefix", "") for one in namespace[TYPES] if one["name"] == asked)
 
 
@@ -60,10 +60,9 @@ async def _get(images: Images, call: Call[Any]) -> Json:
 
 async def list_namespaces(images: Images, call: Call[None]) -> ResponseBody:
     """List the namespaces of metadata definitions."""
-    query = call.request.query_params
+    query = call.query
     page = read_page(query, "namespace")
-    sort = tuple((key.replace("namespace", "id"), descends) for key, descends in page.sort)
-    whole = replace(page, sort=sort, limit=ALL.limit)
+    whole = replace(page, limit=ALL.limit)
     if "visibility" in query:
         whole = where(whole, visibility=query["visibility"])
     found = await images.database.read(metadefs.find, asker_of(call), whole)
@@ -132,12 +131,12 @@ class _Kind:
         namespace = await _get(images, call)
         if self.name == PROPERTIES:
             return {PROPERTIES: {one["name"]: self._show(one) for one in namespace[PROPERTIES]}}
-        page, found = read_page(call.request.query_params, "name"), namespace[self.name]
+        page, found = read_page(call.query, "name"), namespace[self.name]
         for key, descends in reversed(page.sort):
             found = sorted(found, key=lambda one: one[key], reverse=descends)
         if page.marker:
             found = found[found.index(definition(namespace, self.name, page.marker)) + 1 :]
-        return {self.name: found[: page.limit] if "limit" in call.request.query_params else found}
+        return {self.name: found[: page.limit] if "limit" in call.query else found}
 
     async def get(self, images: Images, call: Call[None]) -> ResponseBody:
         """Show a definition."""

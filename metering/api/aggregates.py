@@ -41,7 +41,7 @@ async def compute_aggregates(metering: Metering, call: Call[Aggregates]) -> Resp
     asked = references_of(tree)
     if not asked:
         raise InvalidError("Invalid operations: they name no metric.")
-    is_detailed = call.request.query_params.get("details", "").lower() == "true"
+    is_detailed = call.query.flag("details")
     budget = Budget()
 
     def told(tx: Transaction, named: Sequence[Named]) -> Json:
@@ -65,7 +65,7 @@ async def compute_aggregates(metering: Metering, call: Call[Aggregates]) -> Resp
 
 async def aggregate_metrics(metering: Metering, call: Call[None]) -> Response:
     """Aggregate metrics that are named by id (older form)."""
-    ids = call.request.query_params.getlist("metric")
+    ids = call.query.getlist("metric")
     if not ids:
         raise InvalidError("At least one metric must be given.")
     method, tree = _older(call, ids)
@@ -98,7 +98,7 @@ async def aggregate_resources(metering: Metering, call: Call[None]) -> Response:
 
 def _older(call: Call[None], names: Sequence[str]) -> tuple[str, Any]:
     """Return the aggregation method that a query asks for, and the expression that it means."""
-    query = call.request.query_params
+    query = call.query
     method = query.get("aggregation") or "mean"
     pairs = [[name, method] for name in names]
     return method, ["aggregate", query.get("reaggregation") or method, ["metric", *pairs]]
@@ -129,7 +129,7 @@ def _groups(
 
 
 def _group_names(call: Call[Any]) -> list[str]:
-    return list(dict.fromkeys(call.request.query_params.getlist("groupby")))
+    return list(dict.fromkeys(call.query.getlist("groupby")))
 
 
 def _attribute(row: Json, name: str) -> Any:
@@ -146,7 +146,7 @@ def _filling(call: Call[Any]) -> Filling:
     Raises:
         InvalidError: the query says something else than numbers, or null.
     """
-    query = call.request.query_params
+    query = call.query
     fill, overlap = query.get("fill"), query.get("needed_overlap")
     try:
         value = None if not fill else math.nan if fill == "null" else float(fill)

@@ -28,9 +28,13 @@ ONE: Final = f"{PATH}/{{alarm_id}}"
 _COLUMNS: Final = ("name", "type", "severity", "state", "enabled", "project_id", "user_id")
 _QUERY: Final = ("q.field", "q.op", "q.value", "q.type")
 LISTING: Final = Listing(
-    also=(*_QUERY, "all_projects"), sort=("timestamp", "id", *_COLUMNS, "state_timestamp")
+    also=(*_QUERY, "all_projects"),
+    sort=("timestamp", "id", *_COLUMNS, "state_timestamp"),
+    aliases={"alarm_id": "id"},
 )
-HISTORY: Final = Listing(also=_QUERY, sort=("timestamp", "id", "type", "alarm_id"))
+HISTORY: Final = Listing(
+    also=_QUERY, sort=("timestamp", "id", "type", "alarm_id"), aliases={"event_id": "id"}
+)
 
 
 class AlarmBody(BaseModel):
@@ -90,7 +94,7 @@ async def list_alarms(metering: Metering, call: Call[None]) -> Response:
     filters = _filters(call)
     is_all = filters.pop("all_projects", "").lower() == "true"
     caller = caller_of(call)
-    page = page_of(call, LISTING, id_name="alarm_id")
+    page = page_of(call, LISTING)
 
     def run(transaction: Transaction) -> list[Json]:
         wanted = [_equals(ALARMS, name, value) for name, value in filters.items()]
@@ -146,8 +150,8 @@ async def set_state(metering: Metering, call: Call[State]) -> Response:
 
 async def get_history(metering: Metering, call: Call[None]) -> Response:
     """List what became of an alarm, newest first."""
-    page = page_of(call, HISTORY, id_name="event_id")
-    if not call.request.query_params.get("sort"):
+    page = page_of(call, HISTORY)
+    if not call.query.get("sort"):
         page = replace(page, sort=(("timestamp", True),))
 
     def run(transaction: Transaction) -> list[Json]:
@@ -175,7 +179,7 @@ async def get_capabilities(_metering: Metering, call: Call[None]) -> ResponseBod
 
 async def get_quotas(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show how many alarms the caller's project may have, or another one."""
-    project_id = call.request.query_params.get("project_id") or call.caller.project_id
+    project_id = call.query.get("project_id") or call.caller.project_id
     call.allow(project=project_id)
     limit = limit_of(await metering.quotas(project_id), "alarms")
     return {"project_id": project_id, "quotas": [{"resource": "alarms", "limit": limit}]}
@@ -238,7 +242,7 @@ def _filters(call: Call[Any]) -> dict[str, str]:
     Raises:
         InvalidError: one of them is no equality.
     """
-    query = call.request.query_params
+    query = call.query
     fields, values = query.getlist("q.field"), query.getlist("q.value")
     if len(fields) != len(values) or any(one != "eq" for one in query.getlist("q.op")):
         raise InvalidError("A simple query has a q.field and a q.value each, and q.op is eq.")

@@ -12,8 +12,10 @@ from atoll.failures import ForbiddenError
 from atoll.listing import Listing, Page
 from atoll.policy.caller import ADMIN
 from atoll.sql.transaction import Caller
-from atoll.web import Call
+from atoll.web import Call, QueryStyle
 from metering.facade import Metering
+
+QUERY_STYLE = QueryStyle(booleans={"true": True}, unknown_flag=False)
 
 
 def caller_of(call: Call[Any], quotas: Mapping[str, int] | None = None) -> Caller:
@@ -47,24 +49,13 @@ async def maker_of(metering: Metering, call: Call[Any]) -> Caller:
     return caller_of(call, await metering.quotas(caller.project_id))
 
 
-def page_of(call: Call[Any], listing: Listing, *, id_name: str = "id") -> Page:
-    """Return the page that a query asks for.
+def page_of(call: Call[Any], listing: Listing) -> Page:
+    """Return the requested page.
 
     Gnocchi and Aodh sort by `sort=name:asc`, which may be repeated, and may say where nulls go.
-
-    Args:
-        call: the request.
-        listing: what it can ask for.
-        id_name: what clients call the column `id`.
     """
-    pairs, sorts = [], []
-    for name, value in call.request.query_params.multi_items():
-        if name == "sort":
-            key, colon, direction = value.partition("-nulls")[0].partition(":")
-            sorts.append(f"{'id' if key == id_name else key}{colon}{direction}")
-        else:
-            pairs.append((name, value))
-    return listing.read([*pairs, *([("sort", ",".join(sorts))] if sorts else [])])
+    keys = [value.partition("-nulls")[0] for value in call.query.getlist("sort")]
+    return listing.read([*call.query.multi_items(), *([("sort", ",".join(keys))] if keys else [])])
 
 
 def json(value: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:

@@ -113,7 +113,7 @@ async def post_measures_of_resources(
     metering: Metering, call: Call[MeasuresOfResources]
 ) -> ResponseBody:
     """Post measures to metrics of many resources, which can be made with it (`create_metrics`)."""
-    is_creating = call.request.query_params.get("create_metrics", "").lower() == "true"
+    is_creating = call.query.flag("create_metrics")
 
     def run(transaction: Transaction) -> None:
         added = []
@@ -173,7 +173,7 @@ async def get_measures_of_resource(metering: Metering, call: Call[None]) -> Resp
 async def _get(
     metering: Metering, call: Call[None], find: Callable[[Transaction], Json]
 ) -> Response:
-    method = call.request.query_params.get("aggregation") or "mean"
+    method = call.query.get("aggregation") or "mean"
 
     def run(transaction: Transaction) -> list[tuple[str, float, float]]:
         found = series.read(transaction, find(transaction), method, period_of(transaction, call))
@@ -188,7 +188,7 @@ def period_of(transaction: Transaction, call: Call[Any]) -> Period:
     Raises:
         InvalidError: a time or duration cannot be.
     """
-    query = call.request.query_params
+    query = call.query
     now_s = transaction.moment.wall_ms / 1000
     resample_s = read_duration_s(query["resample"]) if query.get("resample") else None
     if resample_s is not None and (resample_s < 1 or resample_s != int(resample_s)):

@@ -43,7 +43,7 @@ async def list_kinds(metering: Metering, call: Call[None]) -> ResponseBody:
 
 async def list_resources(metering: Metering, call: Call[None]) -> Response:
     """List resources of a type; `generic` is all."""
-    return await _find(metering, call, call.request.query_params.get("filter"))
+    return await _find(metering, call, call.query.get("filter"))
 
 
 async def search_resources(metering: Metering, call: Call[None]) -> Response:
@@ -57,14 +57,13 @@ async def _find(metering: Metering, call: Call[None], expression: object) -> Res
     if page.marker:
         page = replace(page, marker=resource_id_of(page.marker, creator_of(caller)))
 
-    asked = call.request.query_params
-    shown_type = "" if asked.get("details", "").lower() == "true" else type_
+    shown_type = "" if call.query.flag("details") else type_
 
     def run(transaction: Transaction) -> tuple[list[Json], str]:
         wanted = search.condition(transaction, expression)
         rows = resources.find(transaction, type_, page, wanted)
         entries = [dict(row) for row in rows.entries]
-        if asked.get("history", "").lower() == "true":
+        if call.query.flag("history"):
             found = [one for row in entries for one in resources.history(transaction, row)]
         else:
             found = resources.show(transaction, entries, shown_type)
@@ -75,7 +74,7 @@ async def _find(metering: Metering, call: Call[None], expression: object) -> Res
 
 async def expression_of(call: Call[None]) -> object:
     """Return the expression of a search: in the query in words, or in the body as JSON."""
-    if words := call.request.query_params.get("filter"):
+    if words := call.query.get("filter"):
         return words
     return parse_json(await read_body(call.request, SEARCH_BYTES_MAX) or b"{}", "The search")
 

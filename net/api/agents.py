@@ -9,11 +9,11 @@ from sqlalchemy import select
 
 from atoll.json_types import Json
 from atoll.listing import ALL, Listing
-from atoll.web import Call, ResponseBody, Route
+from atoll.web import Call, ResponseBody, Route, caller_of
 from net import model
 from net.api import queries
 from net.api.bodies import Body, Id, Text
-from net.api.collection import Collection, caller_of
+from net.api.collection import Collection
 from net.api.collections import NETWORKS, ROUTERS
 from net.api.extension_bodies import OfNetwork
 from net.facade import Net
@@ -63,7 +63,7 @@ async def list_agents(net: Net, call: Call[None]) -> ResponseBody:
 
     shown = queries.filtered(call, _FILTERS, await net.read(caller_of(call), run))
     first = next((at for at, one in enumerate(shown, 1) if one["id"] == call.page.marker), 0)
-    return {"agents": [queries.chosen(call, one) for one in shown[first:][: call.page.limit]]}
+    return {"agents": [call.query.select_fields(one) for one in shown[first:][: call.page.limit]]}
 
 
 async def get_agent(net: Net, call: Call[None]) -> ResponseBody:
@@ -154,7 +154,7 @@ def _host(tx: Transaction, call: Call[Any]) -> Json:
 
 def _hosted(tx: Transaction, call: Call[None], of: Collection) -> ResponseBody:
     ids = select(model.deliveries.c.id).filter_by(host=_host(tx, call)["name"], is_gone=False)
-    return {of.plural: of.show(tx, tx.where(of.kind.table, of.kind.table.c.id.in_(ids)))}
+    return {of.plural: of.view(tx, tx.where(of.kind.table, of.kind.table.c.id.in_(ids)))}
 
 
 def _hosting(tx: Transaction, call: Call[None], of: Collection) -> ResponseBody:

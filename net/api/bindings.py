@@ -7,9 +7,8 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from atoll.json_types import Json
-from atoll.web import Call, ResponseBody, Route
+from atoll.web import Call, ResponseBody, Route, caller_of
 from net.api.bodies import Body, Text
-from net.api.collection import caller_of
 from net.errors import BadRequest, BindingActive, BindingExists, BindingNotFound
 from net.facade import Net
 from net.service.hosts import bindings

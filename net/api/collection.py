@@ -7,19 +7,28 @@ condition that nobody did so since: `If-Match: revision_number=3`.
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, ClassVar, NamedTuple, TypeVar
 
 from pydantic import BaseModel, create_model
 from sqlalchemy import JSON
 
 from atoll.failures import InvalidError
 from atoll.json_types import Json
-from atoll.policy import permits
+from atoll.listing import Page
 from atoll.sql.transaction import Caller
-from atoll.web import Call, HttpError, ResponseBody, Route
+from atoll.web import (
+    Call,
+    HttpError,
+    Listing,
+    Owner,
+    Resource,
+    ResponseBody,
+    attributes,
+    caller_of,
+)
+from atoll.web.resource import NOBODY, Work
 from net.api import queries
 from net.api.bodies import Body
 from net.facade import Net
@@ -30,16 +39,9 @@ READER, MEMBER, ADMIN = "admin or reader@project", "admin or member@project", "a
 ANY_READER = "admin or reader"
 BULK_MAX = 1000
 
+T = TypeVar("T")
+
 _REVISION = re.compile(r"revision_number=(\d{1,9})")
-_WORDS = {"list": "List", "create": "Create", "get": "Show", "update": "Change", "delete": "Delete"}
-
-
-class Action(NamedTuple):
-    """One more operation on a resource: a PUT that changes it, or without a body a GET."""
-
-    name: str
-    run: Callable[[Transaction, Json, Json], Json]
-    body: type[BaseModel] | None = None
 
 
 class Parent(NamedTuple):
@@ -51,46 +53,35 @@ class Parent(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Collection:
-    """A kind of resource as Neutron and Octavia have it.
+class Collection(Resource):
+    """A resource of Neutron or Octavia. `change` and `delete` receive the row instead of its id.
 
     Attributes:
-        name: of one, as JSON and permissions have it.
-        plural: of many.
-        kind: its table, and who sees what of it.
-        show: makes rows the API's.
-        new: attributes of a new one; listings are filtered and sorted by those that are columns.
-        changes: attributes that change.
-        create: makes one.
-        change: changes one.
-        remove: deletes one.
-        remove_all: deletes one with what hangs on it, for `?cascade=true`.
-        filters: more columns to filter and sort by.
-        narrow: filters that are no column's.
-        path: of the collection, unless it follows from `plural`.
-        key: the column that paths name one by, within a parent.
-        fixed: values that tell its rows from others of the table.
-        readers: the rule for looking.
-        writers: the rule for changing.
+        kind: the table, and which rows a caller may see.
+        path: by default derived from `plural`.
+        delete_cascade: deletes a resource with its dependents, for `?cascade=true`.
+        filters: columns to filter and sort by, besides those among the fields of `new`.
+        narrow: filters that are not columns.
+        key: the column by which paths name a resource within its parent.
+        fixed: column values that set this collection's rows apart from others in the table.
+        readers: the rule for list and show.
+        writers: the rule for create, update and delete.
         prepare: runs before the transaction of a listing or a change, and may add attributes.
-        settle: runs between a change and its answer, given the row as it was.
+        settle: runs between an update and its response, given the row before the update.
     """
 
-    name: str
-    plural: str
+    UPDATE_METHOD: ClassVar[str] = "PUT"
+
     kind: Kind
-    show: Callable[[Transaction, Sequence[Json]], list[Json]]
-    new: type[BaseModel] | None = None
-    changes: type[BaseModel] | None = None
-    create: Callable[[Transaction, Json], Json] | None = None
-    change: Callable[[Transaction, Json, Json], Json] | None = None
-    remove: Callable[[Transaction, Json], None] | None = None
-    remove_all: Callable[[Transaction, Json], None] | None = None
-    filters: tuple[str, ...] = ()
-    narrow: Mapping[str, queries.Narrow] = field(default_factory=dict)
-    actions: Sequence[Action] = ()
     service: str = "network"
     path: str = ""
+    view: Callable[[Transaction, Sequence[Json]], Sequence[Json]]
+    create: Callable[[Transaction, Json], Json] | None = None
+    change: Callable[[Transaction, Json, Json], Json] | None = None
+    delete: Callable[[Transaction, Json], None] | None = None
+    delete_cascade: Callable[[Transaction, Json], None] | None = None
+    filters: tuple[str, ...] = ()
+    narrow: Mapping[str, queries.Narrow] = field(default_factory=dict)
     parent: Parent | None = None
     key: str = "id"
     fixed: Mapping[str, str] = field(default_factory=dict)
@@ -99,99 +90,68 @@ class Collection:
     prepare: Callable[[Net, Caller, Json], Awaitable[None]] | None = None
     settle: Callable[[Net, Json], Awaitable[None]] | None = None
 
-    @property
-    def url(self) -> str:
-        """The path of the collection."""
-        return self.path or f"/v2.0/{self.plural.replace('_', '-')}"
+    # These follow from `kind` and the fields above.
+    owner: Owner = field(init=False, default=NOBODY)
+    listing: Listing = field(init=False)
+    get: Callable[[Transaction, str], Json] = field(init=False)
+    find: Callable[[Transaction, Page], Sequence[Json]] = field(init=False)
 
-    def permissions(self) -> dict[str, str]:
-        """Return who may use its operations."""
-        return {
-            f"{self.service}:{self._operation(verb)}": self.readers
-            if verb in ("list", "get")
-            else self.writers
-            for verb in _WORDS
+    def __post_init__(self) -> None:
+        """Set the derived fields."""
+        columns = self.kind.table.c
+        fields = [name for name in (self.new.model_fields if self.new else ()) if name in columns]
+        scalars = [name for name in fields if not isinstance(columns[name].type, JSON)]
+        derived = {
+            "path": self.path or f"/v2.0/{self.plural.replace('_', '-')}",
+            "listing": queries.listing((*scalars, *self.filters), self.narrow),
+            "get": self.kind.see,
+            "find": self.kind.list,
         }
+        for name, value in derived.items():
+            object.__setattr__(self, name, value)
 
-    def routes(self) -> Iterator[Route[Net, Any]]:
-        """Yield the operations that there are."""
-        one, columns = f"{self.url}/{{{self.name}_id}}", self.kind.table.c
-        said = [name for name in (self.new.model_fields if self.new else ()) if name in columns]
-        plain = [name for name in said if not isinstance(columns[name].type, JSON)]
-        listing = queries.listing((*plain, *self.filters), self.narrow)
-        yield self._route("GET", self.url, self._list, "list", listing=listing)
-        if self.create:
-            tx = partial(self._create, self.create)
-            yield self._route("POST", self.url, tx, "create", body=self._new_body(), status=201)
-        yield self._route("GET", one, self._get, "get")
-        if self.change:
-            body = _body(self.name, {self.name: (self.changes, ...)})
-            yield self._route("PUT", one, partial(self._update, self.change), "update", body=body)
-        if self.remove:
-            yield self._route(
-                "DELETE", one, partial(self._delete, self.remove), "delete", status=204
-            )
-        for action in self.actions:
-            method, verb = ("PUT", "update") if action.body else ("GET", "get")
-            route = self._route(
-                method, f"{one}/{action.name}", partial(self._act, action), verb, body=action.body
-            )
-            route.handler.__name__ = f"{self.name}_{action.name}"
-            route.handler.__doc__ = action.run.__doc__
-            yield route
+    def rules(self) -> dict[str, str]:
+        """Return the rules of the collection's permissions."""
+        return self.permissions(self.readers, self.writers)
 
-    def _operation(self, verb: str) -> str:
-        return f"{verb}_{self.plural if verb == 'list' else self.name}"
-
-    def _route(
-        self,
-        method: str,
-        path: str,
-        work: Callable[[Net, Call[Any]], Awaitable[ResponseBody]],
-        verb: str,
-        **more: Any,
-    ) -> Route[Net, Any]:
-        """Return an operation whose handler has a name and a description, for the reference."""
-
-        async def handler(net: Net, call: Call[Any]) -> ResponseBody:
-            return await work(net, call)
-
-        words = (
-            self.plural if verb == "list" else f"{'an' if self.name[0] == 'a' else 'a'} {self.name}"
-        )
-        handler.__name__ = self._operation(verb)
-        handler.__doc__ = f"{_WORDS[verb]} {words.replace('_', ' ')}."
-        return Route(method, path, handler, f"{self.service}:{handler.__name__}", **more)
-
-    def _new_body(self) -> type[BaseModel]:
-        """Return the form of a request that makes one, or many."""
+    def create_body(self) -> type[BaseModel]:
+        """Return the model of a request that creates one resource, or many."""
         new: Any = self.new
-        return _body(
-            f"new_{self.name}",
-            {self.name: (new | None, None), self.plural: (list[new] | None, None)},
-        )
+        fields = {self.name: (new | None, None), self.plural: (list[new] | None, None)}
+        return _body(f"new_{self.name}", fields)
 
-    async def _list(self, net: Net, call: Call[None]) -> ResponseBody:
-        caller = caller_of(call)
-        await self._prepare(net, caller, {})
+    def update_body(self) -> type[BaseModel]:
+        """Return the model of a request that changes a resource."""
+        return _body(self.name, {self.name: (self.changes, ...)})
 
-        def run(transaction: Transaction) -> ResponseBody:
-            place, kind = self._place(transaction, call), self.kind
+    async def transact(self, net: Net, call: Call[Any], function: Callable[[Transaction], T]) -> T:
+        """Run a function in a transaction on the caller's behalf."""
+        return await (net.read if call.is_read else net.write)(caller_of(call), function)
+
+    def show(self, call: Call[Any], ref: Json) -> ResponseBody:
+        """Return the response for one resource, with the requested fields."""
+        return {self.name: call.query.select_fields(ref)}
+
+    async def handle_list(self, _find: Work, net: Net, call: Call[None]) -> ResponseBody:
+        """List a page, forwards or backwards, with links to the adjacent pages."""
+        await self._prepare(net, caller_of(call), {})
+
+        def run(tx: Transaction) -> ResponseBody:
+            place, kind = self._place(tx, call), self.kind
             conditions = [kind.table.c[name] == value for name, value in place.items()]
-            conditions += [] if self.parent else [kind.seen(transaction)]
-            conditions += queries.conditions(transaction, call, kind.table, self.narrow)
-            rows, links = queries.page(transaction, call, kind.table, conditions)
-            shown = queries.filtered(call, self.narrow, self.show(transaction, rows))
+            conditions += [] if self.parent else [kind.seen(tx)]
+            conditions += queries.conditions(tx, call, kind.table, self.narrow)
+            rows, links = queries.page(tx, call, kind.table, conditions)
+            views = queries.filtered(call, self.narrow, list(self.view(tx, rows)))
             return {
-                self.plural: [queries.chosen(call, one) for one in shown],
+                self.plural: [call.query.select_fields(view) for view in views],
                 **({f"{self.plural}_links": links} if links else {}),
             }
 
-        return await net.read(caller, run)
+        return await self.transact(net, call, run)
 
-    async def _create(
-        self, create: Callable[[Transaction, Json], Json], net: Net, call: Call[Any]
-    ) -> ResponseBody:
+    async def handle_create(self, create: Work, net: Net, call: Call[Any]) -> ResponseBody:
+        """Create one resource, or many in one transaction, within their projects' quotas."""
         caller = caller_of(call)
         single, many = getattr(call.body, self.name), getattr(call.body, self.plural)
         if bool(single) == bool(many) or len(many or ()) > BULK_MAX:
@@ -204,60 +164,37 @@ class Collection:
         for ref in refs:
             await self._prepare(net, caller, ref)
 
-        def run(transaction: Transaction) -> list[Json]:
-            place, rows = self._place(transaction, call), []
+        def run(tx: Transaction) -> Sequence[Json]:
+            place, rows = self._place(tx, call), []
             for ref in refs:
-                if not transaction.owns(ref):
-                    transaction.check_admin(f"create_{self.name}:project_id")
-                rows.append(
-                    create(transaction.with_caller(quotas=quotas[ref["project_id"]]), ref | place)
-                )
-            return self.show(transaction, rows)
+                if not tx.owns(ref):
+                    tx.check_admin(f"create_{self.name}:project_id")
+                rows.append(create(tx.with_caller(quotas=quotas[ref["project_id"]]), ref | place))
+            return self.view(tx, rows)
 
-        made = await net.write(caller, run)
-        return {self.plural: made} if single is None else {self.name: made[0]}
+        views = await net.write(caller, run)
+        return {self.plural: views} if single is None else {self.name: views[0]}
 
-    async def _get(self, net: Net, call: Call[None]) -> ResponseBody:
-        def run(transaction: Transaction) -> Json:
-            return self.show(transaction, [self._row(transaction, call)])[0]
+    async def handle_update(self, change: Work, net: Net, call: Call[Any]) -> ResponseBody:
+        """Change a resource."""
+        changes = attributes(call)
+        await self._prepare(net, caller_of(call), changes)
 
-        return {self.name: queries.chosen(call, await net.read(caller_of(call), run))}
+        def run(tx: Transaction) -> tuple[Json, Json]:
+            old = self.admitted(tx, call)
+            return old, self.view(tx, [change(tx, old, changes)])[0]
 
-    async def _update(
-        self, change: Callable[[Transaction, Json, Json], Json], net: Net, call: Call[Any]
-    ) -> ResponseBody:
-        caller, changes = (
-            caller_of(call),
-            getattr(call.body, self.name).model_dump(exclude_unset=True),
-        )
-        await self._prepare(net, caller, changes)
-
-        def run(transaction: Transaction) -> tuple[Json, Json]:
-            old = self._row(transaction, call)
-            return old, self.show(transaction, [change(transaction, old, changes)])[0]
-
-        old, shown = await net.write(caller, run)
+        old, view = await self.transact(net, call, run)
         if self.settle:
             await self.settle(net, old)
-        return {self.name: shown}
+        return {self.name: view}
 
-    async def _delete(
-        self, remove: Callable[[Transaction, Json], None], net: Net, call: Call[Any]
-    ) -> ResponseBody:
-        if self.remove_all and queries.flag(call, "cascade"):
-            remove = self.remove_all
-        await net.write(caller_of(call), lambda tx: remove(tx, self._row(tx, call)))
+    async def handle_delete(self, delete: Work, net: Net, call: Call[Any]) -> ResponseBody:
+        """Delete a resource, and with `?cascade=true` its dependents."""
+        if self.delete_cascade and call.query.flag("cascade"):
+            delete = self.delete_cascade
+        await self.transact(net, call, lambda tx: delete(tx, self.admitted(tx, call)))
         return None
-
-    async def _act(self, action: Action, net: Net, call: Call[Any]) -> ResponseBody:
-        ref = call.body.model_dump(exclude_unset=True) if action.body else {}
-
-        def run(transaction: Transaction) -> Json:
-            return action.run(transaction, self._row(transaction, call), ref)
-
-        if action.body:
-            return await net.write(caller_of(call), run)
-        return await net.read(caller_of(call), run)
 
     async def _prepare(self, net: Net, caller: Caller, ref: Json) -> None:
         if self.prepare:
@@ -270,7 +207,7 @@ class Collection:
         above = accessed(tx, call, self.parent.kind, call.path[self.parent.parameter])
         return {**self.fixed, self.parent.column: above["id"], "project_id": above["project_id"]}
 
-    def _row(self, tx: Transaction, call: Call[Any]) -> Json:
+    def admitted(self, tx: Transaction, call: Call[Any]) -> Json:
         """Return the resource that a request is about, if it is as the caller believes."""
         id_, place = call.path[f"{self.name}_id"], self._place(tx, call)
         if self.parent is None:
@@ -293,13 +230,7 @@ class Collection:
 
 def accessed(tx: Transaction, call: Call[Any], kind: Kind, id_: str) -> Json:
     """Return a resource that the caller sees, and for a change one that is theirs."""
-    return (kind.see if call.request.method in ("GET", "HEAD") else kind.own)(tx, id_)
-
-
-def caller_of(call: Call[Any]) -> Caller:
-    """Return for whom a request is done, if they may do it to what is theirs."""
-    call.allow(project=call.caller.project_id)
-    return Caller(project_id=call.caller.project_id, is_admin=permits(call.rule, call.caller, {}))
+    return (kind.see if call.is_read else kind.own)(tx, id_)
 
 
 def _owned(ref: Json, caller: Caller) -> Json:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from atoll.failures import NotFoundError
-from atoll.web import Call, ResponseBody, Route
-from net.api.collection import caller_of
+from atoll.web import Call, ResponseBody, Route, caller_of
 from net.errors import ExtensionNotFound
 from net.facade import Net
 from net.service import floating_ips

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from sqlalchemy import ColumnElement, String, cast, or_, select
 
 from net import model
-from net.api.queries import Narrow, truth
+from net.api.queries import QUERY_STYLE, Narrow
 from net.errors import InvalidInput
 from net.service.ip import parse_address
 from net.service.sharing import SHARED, granted
@@ -24,7 +24,8 @@ def by_sharing(column: ColumnElement[str], object_type: str) -> Narrow:
 
     def narrow(tx: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
         is_shared = column.in_(granted(tx.project_id, object_type, SHARED))
-        return or_(*(is_shared if truth(text) else ~is_shared for text in set(texts)))
+        values = {QUERY_STYLE.parse_flag("shared", text) for text in texts}
+        return or_(*(is_shared if value else ~is_shared for value in values))
 
     return narrow
 

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from pydantic import BeforeValidator, Field
 
+from atoll.web import Action
 from net import model
 from net.api import filters
 from net.api.bodies import (
@@ -20,7 +21,7 @@ from net.api.bodies import (
     blank_as_null,
     lowered,
 )
-from net.api.collection import Action, Collection
+from net.api.collection import Collection
 from net.api.extension_bodies import PortRange
 from net.protocol.networks import FirewallAction
 from net.service.firewalls import groups, parts, policies, rules
@@ -104,12 +105,12 @@ COLLECTIONS = (
         plural="firewall_rules",
         path="/v2.0/fwaas/firewall_rules",
         kind=parts.RULES,
-        show=rules.show,
+        view=rules.show,
         new=NewFirewallRule,
         changes=FirewallRuleChanges,
         create=rules.create,
         change=rules.change,
-        remove=rules.remove,
+        delete=rules.remove,
         narrow={
             "protocol": None,
             "action": None,
@@ -121,12 +122,12 @@ COLLECTIONS = (
         plural="firewall_policies",
         path="/v2.0/fwaas/firewall_policies",
         kind=parts.POLICIES,
-        show=policies.show,
+        view=policies.show,
         new=NewFirewallPolicy,
         changes=FirewallPolicyChanges,
         create=policies.create,
         change=policies.change,
-        remove=policies.remove,
+        delete=policies.remove,
         narrow={"firewall_rules": filters.by_link(_ENTRIES.policy_id, _ENTRIES.rule_id)},
         actions=[
             Action("insert_rule", policies.insert_rule, NewFirewallEntry),
@@ -138,12 +139,12 @@ COLLECTIONS = (
         plural="firewall_groups",
         path="/v2.0/fwaas/firewall_groups",
         kind=parts.GROUPS,
-        show=groups.show,
+        view=groups.show,
         new=NewFirewallGroup,
         changes=FirewallGroupChanges,
         create=groups.create,
         change=groups.change,
-        remove=groups.remove,
+        delete=groups.remove,
         narrow={"status": None, "ports": filters.by_link(_GUARDED.group_id, _GUARDED.port_id)},
     ),
 )

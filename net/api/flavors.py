@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
-from atoll.web import Call, ResponseBody, Route
+from atoll.web import Call, ResponseBody, Route, caller_of
 from net.api.bodies import Body, Changes, Id, Owned, Text
-from net.api.collection import ADMIN, ANY_READER, Collection, caller_of
+from net.api.collection import ADMIN, ANY_READER, Collection
 from net.facade import Net
 from net.service.extensions import flavors
 from net.service.extensions.flavors import FLAVORS, PROFILES
@@ -65,12 +65,12 @@ COLLECTIONS = (
         name="flavor",
         plural="flavors",
         kind=FLAVORS,
-        show=FLAVORS.show,
+        view=FLAVORS.show,
         new=NewFlavor,
         changes=FlavorChanges,
         create=FLAVORS.create,
         change=FLAVORS.change,
-        remove=flavors.remove,
+        delete=flavors.remove,
         readers=ANY_READER,
         writers=ADMIN,
     ),
@@ -79,12 +79,12 @@ COLLECTIONS = (
         plural="service_profiles",
         path="/v2.0/service_profiles",
         kind=PROFILES,
-        show=PROFILES.show,
+        view=PROFILES.show,
         new=NewServiceProfile,
         changes=ServiceProfileChanges,
         create=PROFILES.create,
         change=PROFILES.change,
-        remove=flavors.remove_profile,
+        delete=flavors.remove_profile,
         readers=ADMIN,
         writers=ADMIN,
     ),

@@ -69,21 +69,22 @@ class Quotas:
 
     async def get_quota(self, net: Net, call: Call[Any]) -> ResponseBody:
         """Show a project's quotas."""
-        return {"quota": await self._limits(net, _project(call))}
+        return {"quota": await self._limits(net, call.project_in_path())}
 
     async def get_default_quota(self, net: Net, call: Call[None]) -> ResponseBody:
         """Show the quotas of projects that have none of their own."""
-        _project(call)
+        call.project_in_path()
         return {"quota": await self._limits(net, "")}
 
     async def get_quota_details(self, net: Net, call: Call[None]) -> ResponseBody:
         """Show a project's quotas, and what of them is used."""
-        used, limit = await self._used(net, _project(call)), await self._limits(net, _project(call))
+        project_id = call.project_in_path()
+        used, limit = await self._used(net, project_id), await self._limits(net, project_id)
         return {"quota": quota_details({name: limit[name] for name in used}, used, "used")}
 
     async def set_quota(self, net: Net, call: Call[Any]) -> ResponseBody:
         """Set quotas of a project; with `check_limit`, none below what it uses."""
-        project_id, said = _project(call), call.body.quota
+        project_id, said = call.project_in_path(), call.body.quota
         wanted = said.model_dump(exclude_none=True, include=set(self.defaults))
         if said.check_limit and not said.force:
             used = await self._used(net, project_id)
@@ -95,7 +96,7 @@ class Quotas:
 
     async def reset_quota(self, net: Net, call: Call[None]) -> ResponseBody:
         """Give a project the quotas of all others."""
-        await net.identity.write(limits.reset_project, self.service, _project(call))
+        await net.identity.write(limits.reset_project, self.service, call.project_in_path())
         return None
 
     async def _limits(self, net: Net, project_id: str) -> dict[str, int]:
@@ -118,9 +119,3 @@ class Quotas:
             "Quota", __base__=Body, force=(bool, False), check_limit=(bool, False), **fields
         )
         return create_model("QuotaBody", __base__=Body, quota=(quota, ...))
-
-
-def _project(call: Call[Any]) -> str:
-    project_id = call.path.get("project_id", call.caller.project_id)
-    call.allow(project=project_id)
-    return project_id

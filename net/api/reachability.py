@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Literal
 
-from atoll.web import Call, ResponseBody, Route
+from atoll.web import Call, ResponseBody, Route, caller_of
 from net.api.bodies import Body, OptionalId
-from net.api.collection import caller_of
 from net.facade import Net
 from net.protocol.values import PortNumber
 from net.service.reachability.question import ask

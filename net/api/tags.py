@@ -6,9 +6,9 @@ from collections.abc import Callable
 from typing import Any
 
 from atoll.failures import NotFoundError
-from atoll.web import Call, ResponseBody, Route
+from atoll.web import Call, ResponseBody, Route, caller_of
 from net.api.bodies import TAGS_MAX, Body, Tags
-from net.api.collection import accessed, caller_of
+from net.api.collection import accessed
 from net.api.collections import QOS_POLICIES, TAGGED
 from net.errors import InvalidInput, TagNotFound
 from net.facade import Net

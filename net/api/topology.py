@@ -11,7 +11,7 @@ from net.service.extensions import topology
 async def get_topology(net: Net, call: Call[None]) -> ResponseBody:
     """Show a project's automatic network, made if need be; `fields=dry-run` only checks."""
     owner = await _owner(net, call)
-    if call.request.query_params.get("fields") == "dry-run":
+    if call.query.get("fields") == "dry-run":
         await net.read(owner, topology.way_out)
         id_ = "dry-run=pass"
     else:

@@ -6,8 +6,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
+from atoll.booleans import WORDS
 from atoll.json_types import Json
-from atoll.web import Call
+from atoll.web import Call, QueryStyle
 from orchestration.api.bodies import StackBody
 from orchestration.errors import NotSupported, RequestLimitExceeded, StackValidationFailed, at
 from orchestration.facade import Orchestration
@@ -22,6 +23,15 @@ from orchestration.template.values import as_text, conceal
 PROJECT: Final = "/v1/{project_id}"
 STACKS: Final = f"{PROJECT}/stacks"
 ONE: Final = f"{STACKS}/{{stack_name}}/{{stack_id}}"
+QUERY_STYLE: Final = QueryStyle(
+    booleans=WORDS,
+    unknown_flag=False,
+    invalid_number="Only integer is allowed for {name}, and not {value!r}.",
+    digits_max=100,
+    tag_filters=("tags", "tags_any", "not_tags", "not_tags_any"),
+    joins_tags=False,
+    skips_empty_tags=True,
+)
 ENTRIES_MAX: Final = 500
 """Of the files, and of the resource registry."""
 _ENVIRONMENT: Final = frozenset(
@@ -38,13 +48,6 @@ _ENVIRONMENT: Final = frozenset(
 T = TypeVar("T")
 
 
-def project_of(call: Call[Any]) -> str:
-    """Return the project that a request names, if the caller may do this there."""
-    project_id = call.path["project_id"]
-    call.allow(project=project_id)
-    return project_id
-
-
 def stack_of(tx: Transaction, call: Call[Any]) -> Json:
     """Return the stack that a request names."""
     return stacks.find(tx, call.path["project_id"], call.path["stack_id"])
@@ -52,7 +55,7 @@ def stack_of(tx: Transaction, call: Call[Any]) -> Json:
 
 async def find_stack(state: Orchestration, call: Call[Any]) -> Json:
     """Return the stack that a request names, if the caller may do this to it."""
-    project_of(call)
+    call.project_in_path()
     return await state.read(stack_of, call)
 
 

@@ -6,7 +6,6 @@ from typing import Any, Final
 
 from sqlalchemy import ColumnElement, or_, select
 
-from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.web import Call, Listing, ResponseBody, Route
 from orchestration.api import views
@@ -46,7 +45,7 @@ async def list_events_of_resource(state: Orchestration, call: Call[None]) -> Res
 
 
 def _conditions(call: Call[Any]) -> list[ColumnElement[bool]]:
-    query = call.request.query_params
+    query = call.query
     columns = {
         "resource_name": table.c.name,
         "resource_type": table.c.type,
@@ -61,12 +60,9 @@ def _listed(
     tx: Transaction, call: Call[Any], stack: Json, conditions: list[ColumnElement[bool]]
 ) -> list[Json]:
     """Return a page of events, of a stack and of those within it as deep as a query asks."""
-    depth = call.request.query_params.get("nested_depth", "0")
-    if not depth.isdecimal():
-        raise InvalidError(f"Only integer is allowed for nested_depth, and not {depth[:20]!r}.")
     family = {stack["id"]: stack}
     level = [stack["id"]]
-    for _ in range(min(int(depth[:3]), _DEPTH_MAX)):
+    for _ in range(min(call.query.number("nested_depth"), _DEPTH_MAX)):
         found = [child for id_ in level for child in stacks.children(tx, id_)]
         family |= {child["id"]: child for child in found}
         level = [child["id"] for child in found]

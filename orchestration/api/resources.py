@@ -57,11 +57,9 @@ def _listed(tx: Transaction, call: Call[Any], stack: Json, depth: int) -> list[J
 
 async def list_resources(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the resources of a stack."""
-    stack, query = await find_stack(state, call), call.request.query_params
-    depth = query.get("nested_depth", "0")
-    if not depth.isdecimal():
-        raise InvalidError(f"Only integer is allowed for nested_depth, and not {depth[:20]!r}.")
-    found = await state.read(_listed, call, stack, min(int(depth[:3]), _DEPTH_MAX))
+    stack, query = await find_stack(state, call), call.query
+    depth = min(query.number("nested_depth"), _DEPTH_MAX)
+    found = await state.read(_listed, call, stack, depth)
     members = {
         "type": "resource_type",
         "name": "resource_name",

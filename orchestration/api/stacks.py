@@ -10,7 +10,6 @@ import trio
 from sqlalchemy import select
 from starlette.responses import RedirectResponse
 
-from atoll.booleans import WORDS, parse_boolean
 from atoll.failures import ConflictError, InvalidError
 from atoll.json_types import Json
 from atoll.quotas import limit_of, remaining
@@ -18,7 +17,15 @@ from atoll.sql.paging import read_page
 from atoll.web import Call, Limits, Listing, ResponseBody, Route
 from orchestration.api import abandon, previews, views
 from orchestration.api.bodies import Actions, NewStack, StackBody, StackChanges
-from orchestration.api.calls import ONE, STACKS, compute, find_stack, given_by, project_of, stack_of
+from orchestration.api.calls import (
+    ONE,
+    QUERY_STYLE,
+    STACKS,
+    compute,
+    find_stack,
+    given_by,
+    stack_of,
+)
 from orchestration.engine import completion
 from orchestration.engine.blueprint import build, check, check_references, design_or_none
 from orchestration.engine.client import Asker
@@ -52,10 +59,7 @@ _LISTING: Final = Listing(
         "show_hidden",
         "global_tenant",
         "with_count",
-        "tags",
-        "tags_any",
-        "not_tags",
-        "not_tags_any",
+        *QUERY_STYLE.tag_filters,
         "sort_keys",
         "stack_name",
         "stack_status",
@@ -64,18 +68,13 @@ _LISTING: Final = Listing(
 )
 
 
-def is_asked(call: Call[Any], name: str) -> bool:
-    """Return whether a boolean query parameter is true."""
-    return bool(parse_boolean(call.request.query_params.get(name, ""), WORDS))
-
-
 async def list_stacks(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List stacks."""
-    project_id, query = project_of(call), call.request.query_params
+    project_id, query = call.project_in_path(), call.query
     found = select(*SUMMARY).where(table.c.project_id == project_id)
-    if not is_asked(call, "show_deleted"):
+    if not call.query.flag("show_deleted"):
         found = found.where(table.c.deleted_at == "")
-    if not is_asked(call, "show_nested"):
+    if not call.query.flag("show_nested"):
         found = found.where(table.c.parent_id == "")
     if "stack_name" in query:
         found = found.where(table.c.name.in_(query.getlist("stack_name")))
@@ -84,22 +83,12 @@ async def list_stacks(state: Orchestration, call: Call[None]) -> ResponseBody:
         page = read_page(transaction.connection, found, table, call.page)
         return [dict(row) for row in page.entries]
 
-    rows = [row for row in await state.read(run) if _is_tagged(call, row["tags"])]
+    rows = await state.read(run)
+    for tag_filter in query.tag_filters():
+        rows = [row for row in rows if tag_filter.matches(row["tags"])]
     shown = [views.summary(call, row) for row in rows]
-    count = {"count": len(rows)} if is_asked(call, "with_count") else {}
+    count = {"count": len(rows)} if call.query.flag("with_count") else {}
     return {"stacks": shown, **count}
-
-
-def _is_tagged(call: Call[Any], tags: list[str]) -> bool:
-    """Return whether tags are those that a query asks for."""
-
-    def asked(name: str) -> set[str]:
-        return set(filter(None, call.request.query_params.get(name, "").split(",")))
-
-    wanted, some, without = asked("tags"), asked("tags_any"), asked("not_tags")
-    has_some = not some or bool(some & set(tags))
-    has_none = not asked("not_tags_any") & set(tags)
-    return wanted <= set(tags) and has_some and has_none and not (without and without <= set(tags))
 
 
 async def _checked(
@@ -151,7 +140,7 @@ def _columns(body: StackBody) -> Json:
 
 async def create_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBody:
     """Create a stack."""
-    project_id, identity = project_of(call), state.neighbours.identity
+    project_id, identity = call.project_in_path(), state.neighbours.identity
     body, things = await state.read(abandon.adopted, project_id, call.body)
     given = replace(await compute(state, call, given_by, body), things=things)
     limit = limit_of(await identity.quotas("orchestration", project_id), STACKS_QUOTA)
@@ -192,7 +181,7 @@ def _check_new(tx: Transaction, project_id: str, name: str, limit: int) -> None:
 
 async def preview_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBody:
     """Show what a new stack would have."""
-    project_of(call)
+    call.project_in_path()
     given = await compute(state, call, given_by, call.body)
     design, _ = await _checked(state, call, given, call.body.stack_name, "None")
     return {
@@ -210,7 +199,7 @@ async def preview_stack(state: Orchestration, call: Call[NewStack]) -> ResponseB
 
 async def lead_to_stack(state: Orchestration, call: Call[None]) -> RedirectResponse:
     """Find a stack by name or id, and lead to it."""
-    project_id = project_of(call)
+    project_id = call.project_in_path()
     stack = await state.read(stacks.find, project_id, call.path["stack_identity"])
     below = call.request.scope["path"].rstrip("/").rpartition("/")[2]
     rest = f"/{below}" if below in _PARTS else ""

@@ -9,15 +9,7 @@ from atoll import __version__
 from atoll.web import Call, Listing, ResponseBody, Route
 from orchestration.api import views
 from orchestration.api.bodies import Asked
-from orchestration.api.calls import (
-    ONE,
-    PROJECT,
-    compute,
-    concealed,
-    find_stack,
-    given_by,
-    project_of,
-)
+from orchestration.api.calls import ONE, PROJECT, compute, concealed, find_stack, given_by
 from orchestration.api.stacks import LARGE
 from orchestration.engine.blueprint import build
 from orchestration.engine.nesting import check_nesting
@@ -82,7 +74,7 @@ async def get_files(state: Orchestration, call: Call[None]) -> ResponseBody:
 
 async def validate_template(state: Orchestration, call: Call[Asked]) -> ResponseBody:
     """See whether a template makes sense, and show its parameters."""
-    project_id = project_of(call)
+    project_id = call.project_in_path()
     given = await compute(state, call, given_by, call.body)
     template = await compute(state, call, parse, given.template)
     told = {**given.defaults, **given.parameters}
@@ -108,8 +100,8 @@ async def validate_template(state: Orchestration, call: Call[Asked]) -> Response
 
 async def list_types(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the types of resources."""
-    project_of(call)
-    query = call.request.query_params
+    call.project_in_path()
+    query = call.query
     kinds = sorted(every_kind().values(), key=lambda kind: kind.type)
     named = [kind for kind in kinds if query.get("name", "").lower() in kind.type.lower()]
     if query.get("with_description", "").lower() == "true":
@@ -119,7 +111,7 @@ async def list_types(_state: Orchestration, call: Call[None]) -> ResponseBody:
 
 
 def _kind(call: Call[Any]) -> Any:
-    project_of(call)
+    call.project_in_path()
     name = call.path["type_name"]
     if name not in every_kind():
         raise EntityNotFound("Resource Type", name)
@@ -179,7 +171,7 @@ async def get_template_of_type(_state: Orchestration, call: Call[None]) -> Respo
 
 async def list_template_versions(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the kinds of templates that there are."""
-    project_of(call)
+    call.project_in_path()
     own = [f"heat_template_version.{one}" for one in (*HOT_VERSIONS, *HOT_NAMES)]
     found = [{"version": one, "type": "hot", "aliases": []} for one in own]
     for name, version in AWS_VERSIONS.items():
@@ -189,7 +181,7 @@ async def list_template_versions(_state: Orchestration, call: Call[None]) -> Res
 
 async def list_functions(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the functions that templates of a version can call."""
-    project_of(call)
+    call.project_in_path()
     name, _, version = call.path["template_version"].partition(".")
     if name == "heat_template_version" and version in (*HOT_VERSIONS, *HOT_NAMES):
         found = [{"functions": one, "description": about} for one, about in hot.ABOUT.items()]
@@ -202,13 +194,13 @@ async def list_functions(_state: Orchestration, call: Call[None]) -> ResponseBod
 
 async def get_build_info(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show which program this is."""
-    project_of(call)
+    call.project_in_path()
     return {"api": {"revision": __version__}, "engine": {"revision": __version__}}
 
 
 async def list_services(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the processes that work on stacks."""
-    project_of(call)
+    call.project_in_path()
     return {"services": []}
 
 

@@ -126,8 +126,8 @@ async def test_each_is_taken_or_refused(cloud: Neutron) -> None:
 
     for one in (one for one in (*ALL, *COLLECTIONS) if one.new):
         path, good = (
-            one.url.split("/", 2)[2].format(**parents),
-            bodies.get(one.url) or bodies.get(one.name, {}),
+            one.path.split("/", 2)[2].format(**parents),
+            bodies.get(one.path) or bodies.get(one.name, {}),
         )
         for odd in oddities(one.new):
             answer = await attempt("POST", path, {one.name: good | odd})

@@ -43,6 +43,25 @@ COPIES = {
         r"return Column\(name, (String\(length\)|Text|BigInteger|Boolean|JSON), nullable=False",
         "return Column(name, Boolean, nullable=False, default=False)",
     ),
+    "call.query.flag and call.query.number": (
+        r"def (flag|number|is_asked)\(call|parse_boolean\(.*query",
+        "def flag(call: Call[Any], name: str) -> bool:",
+    ),
+    "call.query.tag_filters": (r'"(not-)?tags-any"', 'names = ("tags", "tags-any")'),
+    "atoll.web.links and call.page_url": (
+        r'"rel": "bookmark"|def next_links|next_query\(|!= "marker"',
+        '{"rel": "bookmark", "href": url}',
+    ),
+    "call.at_least, call.since and call.until": (
+        r"call\.version\b|def (since|until|added)\(call|^class Versions\b",
+        "if call.version.minor >= 37:",
+    ),
+    "atoll.web.version_document": (
+        r'"status": "(CURRENT|stable)"|"min_version": str',
+        '{"id": "v1.0", "status": "CURRENT"}',
+    ),
+    "atoll.web.Resource": (r"handler\.__doc__ = f", 'handler.__doc__ = f"List {plural}."'),
+    "atoll.web.caller_of": (r"is_admin=permits\(", "is_admin=permits(call.rule, call.caller, {})"),
     "atoll.quotas": (
         r"(quotas|limits)(\(.*\))?\)?\.get\([\w.\"]+, -1\)|\"reserved\": 0\}",
         "limit = caller.quotas.get(name, -1)",

@@ -135,7 +135,7 @@ def _json_body(text):
 
 def _volume_filter(text):
     request = request_with(query=urlencode({"metadata": text}).encode())
-    dictionary(SimpleNamespace(request=request), "metadata")
+    dictionary(SimpleNamespace(query=request.query_params), "metadata")
 
 
 def _public(encoding, form):

@@ -10,7 +10,7 @@ from atoll.failures import InvalidError
 from atoll.web import Call
 from volume import model
 from volume.api.bodies import Closed, Id, Name, Nothing, OptionalText, Size
-from volume.api.calls import action, charged, since, told, transaction
+from volume.api.calls import action, charged, told, transaction
 from volume.api.volumes import ONE
 from volume.errors import StateError
 from volume.service import attachments, disk_swap, reconcile, volumes
@@ -72,7 +72,7 @@ class VolumeStatus(Closed):
 @charged(model.volumes, "volume_id")
 def extend(tx: Transaction, call: Call[Any]) -> None:
     """Let a volume grow; from 3.42 on also one in use."""
-    volumes.extend(tx, call.path["volume_id"], told(call).new_size, may_be_used=since(call, 42))
+    volumes.extend(tx, call.path["volume_id"], told(call).new_size, may_be_used=call.at_least(42))
 
 
 @transaction

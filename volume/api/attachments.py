@@ -16,7 +16,7 @@ from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, Nothing, Open, OptionalId, OptionalText
-from volume.api.calls import action, caller_of, needs, operation, sees_all, since, told, transaction
+from volume.api.calls import action, caller_of, needs, operation, sees_all, told, transaction
 from volume.api.listing import Lister, is_detailed
 from volume.facade import Volumes
 from volume.service import attachments
@@ -113,7 +113,7 @@ def _show(row: Json) -> Json:
 def list_attachments(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List attachments."""
     seen = select(model.volumes.c.id).where(~model.volumes.c.is_hidden)
-    asked = call.request.query_params.get("project_id")
+    asked = call.query.get("project_id")
     if project_id := asked if sees_all(tx, call) else tx.caller.project_id:
         seen = seen.where(model.volumes.c.project_id == project_id)
     show = _show if is_detailed(call) else _brief
@@ -146,7 +146,7 @@ async def _connect(
     state: Volumes, call: Call[Any], find: Callable[[Transaction], Json]
 ) -> ResponseBody:
     row = await connect(state, call, find)
-    if not since(call, 44):  # such a client has no way to complete it
+    if not call.at_least(44):  # such a client has no way to complete it
         await state.complete(row["id"])
         row = await state.read(SYSTEM, attachments.get, row["id"])
     return {"attachment": _show(row)}

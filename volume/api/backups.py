@@ -23,7 +23,7 @@ from volume.api.bodies import (
     Size,
     Text,
 )
-from volume.api.calls import action, added, charged, flag, links, operation, told, transaction
+from volume.api.calls import action, charged, links, operation, told, transaction
 from volume.api.listing import Lister, is_detailed
 from volume.service import backups, disk_swap, reconcile, volumes
 from volume.service.transaction import Transaction
@@ -105,11 +105,11 @@ def _show(call: Call[Any], row: Json) -> Json:
         "has_dependent_backups": False,
         "data_timestamp": row["data_at"],
         "snapshot_id": row["snapshot_id"] or None,
-        **added(call, 18, **{"os-backup-project-attr:project_id": row["project_id"]}),
-        **added(call, 43, metadata=row["metadata"]),
-        **added(call, 56, user_id=row["user_id"]),
+        **call.since(18, **{"os-backup-project-attr:project_id": row["project_id"]}),
+        **call.since(43, metadata=row["metadata"]),
+        **call.since(56, user_id=row["user_id"]),
     }
-    if flag(call, "with_rehearsal"):  # strict clients refuse attributes that they do not know
+    if call.query.flag("with_rehearsal"):  # strict clients refuse attributes that they do not know
         shown["rehearsal"] = {
             "status": row["rehearsal"] or "never",
             "finished_at": row["rehearsed_at"] or None,

@@ -11,18 +11,24 @@ from pydantic import BaseModel
 from sqlalchemy import Table
 from starlette.responses import Response
 
-from atoll.booleans import parse_boolean
+from atoll import web
+from atoll.booleans import LENIENT
 from atoll.failures import InvalidError
-from atoll.json_types import Json
-from atoll.policy import permits
 from atoll.sql.transaction import Caller
-from atoll.web import Call, HttpError, Microversion, ResponseBody, Route, enclosed
+from atoll.web import Call, HttpError, Microversion, QueryStyle, ResponseBody, Route, enclosed
+from atoll.web.links import Links, resource_links
 from atoll.web.route import FIRST
 from volume.facade import Volumes
 from volume.service.transaction import Transaction
 
 VERSION = "/v3"
 OF_PROJECT = f"{VERSION}/{{project_id}}"
+QUERY_STYLE = QueryStyle(
+    booleans=LENIENT,
+    empty_flag=False,
+    invalid_flag="Value '{value}' for '{name}' is not a boolean.",
+    invalid_number="{name} param must be an integer from 0 on.",
+)
 
 Handler = Callable[[Volumes, Call[Any]], Awaitable[ResponseBody | Response]]
 Function = Callable[[Transaction, Call[Any]], ResponseBody | Response]
@@ -35,16 +41,9 @@ def caller_of(call: Call[Any]) -> Caller:
         ForbiddenError: they may not.
         HttpError: their token is for another project than the address.
     """
-    project_id = call.path.get("project_id", call.caller.project_id)
-    call.allow(project=project_id)
-    if project_id != call.caller.project_id:
+    if call.project_in_path() != call.caller.project_id:
         raise HttpError(400, "Malformed request url")
-    return Caller(
-        user_id=call.caller.user_id,
-        project_id=project_id,
-        is_admin=permits(call.rule, call.caller, {}),
-        request_id=call.request_id,
-    )
+    return web.caller_of(call)
 
 
 async def with_quotas(state: Volumes, caller: Caller) -> Caller:
@@ -57,7 +56,7 @@ def transaction(function: Function) -> Handler:
 
     @wraps(function)
     async def handle(state: Volumes, call: Call[Any]) -> ResponseBody | Response:
-        run = state.read if call.request.method in ("GET", "HEAD") else state.write
+        run = state.read if call.is_read else state.write
         return await run(caller_of(call), function, call)
 
     return handle
@@ -115,40 +114,18 @@ def told(call: Call[Any]) -> Any:
     return getattr(call.body, name)
 
 
-def since(call: Call[Any], minor: int) -> bool:
-    """Return whether a request has the microversion 3.`minor` or a later one."""
-    return call.version >= Microversion(3, minor)
-
-
-def added(call: Call[Any], minor: int, /, **attributes: object) -> Json:
-    """Return attributes that a microversion added, if the request has it."""
-    return attributes if since(call, minor) else {}
-
-
 def needs(call: Call[Any], minor: int, /, **attributes: object) -> None:
     """Refuse attributes that are set although the request is older than they are."""
     for name, value in attributes.items():
-        if value and not since(call, minor):
+        if value and not call.at_least(minor):
             raise InvalidError(f"Invalid input received: {name} needs microversion 3.{minor}.")
-
-
-def flag(call: Call[Any], name: str) -> bool:
-    """Return a boolean query parameter; raises InvalidError for any other value."""
-    value = call.request.query_params.get(name, "").lower()
-    if (parsed := parse_boolean(value, empty=False)) is None:
-        raise InvalidError(f"Value '{value[:50]}' for '{name}' is not a boolean.")
-    return parsed
 
 
 def sees_all(tx: Transaction, call: Call[Any]) -> bool:
     """Return whether an administrator asks for what all projects have."""
-    return flag(call, "all_tenants") and tx.caller.is_admin
+    return call.query.flag("all_tenants") and tx.caller.is_admin
 
 
-def links(call: Call[Any], path: str) -> list[Json]:
+def links(call: Call[Any], path: str) -> Links:
     """Return the addresses of something: of this version of the API, and for good."""
-    project_id = call.path["project_id"]
-    return [
-        {"rel": "self", "href": call.url(f"{VERSION}/{project_id}/{path}")},
-        {"rel": "bookmark", "href": call.url(f"/{project_id}/{path}")},
-    ]
+    return resource_links(call.url(""), VERSION, f"{call.path['project_id']}/{path}")

@@ -14,7 +14,7 @@ from atoll.web import Call, ResponseBody, enclosed
 from image.service.attributes import Visibility
 from volume import model
 from volume.api.bodies import Closed, Id, Key, MetadataBody, Name, Nothing, merged
-from volume.api.calls import action, added, caller_of, operation, told, transaction
+from volume.api.calls import action, caller_of, operation, told, transaction
 from volume.api.volumes import ONE
 from volume.clients.images import inherited
 from volume.errors import MissingError
@@ -72,7 +72,7 @@ async def upload(state: Volumes, call: Call[Any]) -> ResponseBody:
         "disk_format": disk_format,
         "container_format": "bare",
     }
-    return {"os-volume_upload_image": shown | added(call, 1, **access)}
+    return {"os-volume_upload_image": shown | call.since(1, **access)}
 
 
 @transaction

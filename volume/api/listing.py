@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC
 from typing import Any
 
@@ -12,11 +12,11 @@ from sqlalchemy import ColumnElement, Select, Table, func, select
 
 from atoll.failures import InvalidError
 from atoll.json_types import Json
-from atoll.listing import Listing, Page, next_query
+from atoll.listing import Listing, Page
 from atoll.sql.paging import narrowed
 from atoll.times import parse_datetime
-from atoll.web import Call
-from volume.api.calls import flag, sees_all, since
+from atoll.web import Call, Query, next_links
+from volume.api.calls import sees_all
 from volume.errors import MissingError
 from volume.service.transaction import Transaction
 
@@ -34,7 +34,6 @@ _COLUMNS = {
 _DICTIONARIES = ("metadata", "glance_metadata", "extra_specs")
 _TIMES = ("created_at", "updated_at")
 _FILTER_LENGTH_MAX = 3000
-_DIGITS_MAX = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,16 +71,11 @@ class Lister:
         if page.marker and not tx.find(table, page.marker):
             raise MissingError("Marker", page.marker[:64])
         query = self._seen(tx, call, select(table).where(*only))
-        limit = 0 if call.request.query_params.get("limit") == "0" else page.limit
         ordered = narrowed(tx.connection, query, table, page)
-        rows = tx.rows(ordered.offset(number(call, "offset")).limit(limit))
+        rows = tx.rows(ordered.offset(call.query.number("offset")).limit(page.limit))
         answer: Json = {self.plural: [show(row) for row in rows]}
-        if rows and len(rows) == limit:
-            asked = [one for one in call.request.query_params.multi_items() if one[0] != "offset"]
-            base = str(call.next_url(rows[-1]["id"])).partition("?")[0]
-            href = f"{base}?{next_query(asked, rows[-1]['id'])}"
-            answer[f"{self.plural}_links"] = [{"rel": "next", "href": href}]
-        if since(call, 45) and flag(call, "with_count"):
+        answer |= next_links(replace(call, page=page), self.plural, rows, offset=None)
+        if call.at_least(45) and call.query.flag("with_count"):
             whole = narrowed(tx.connection, query, table, Page(page.filters)).subquery()
             answer["count"] = tx.connection.scalar(select(func.count()).select_from(whole))
         return answer
@@ -90,7 +84,7 @@ class Lister:
         columns = self.table.c
         if "project_id" in columns and not sees_all(tx, call):
             query = query.where(columns.project_id == tx.caller.project_id)
-        if "consumes_quota" in call.request.query_params and not flag(call, "consumes_quota"):
+        if "consumes_quota" in call.query and not call.query.flag("consumes_quota"):
             query = query.where(columns.id.is_(None))  # all that users see counts
         for name in _DICTIONARIES:
             if wanted := dictionary(call, name).items():  # no JSON path takes every key
@@ -104,28 +98,26 @@ class Lister:
         names += [one for one in ("id", "project_id", *_TIMES) if one in self.table.c]
         others = (one for one in self.filters if one in _DICTIONARIES)
         also = ("all_tenants", "offset", "with_count", *others, *self.also)
-        query = [one for pair in call.request.query_params.multi_items() for one in _ours(*pair)]
-        if not {"sort", "sort_dir"} & dict(query).keys():
-            query.append(("sort_dir", "desc"))
-        if "size" in call.request.query_params:
-            number(call, "size")
-        return Listing(filters=tuple(names), also=also, sort=(self.newest, *names)).read(query)
+        if "size" in call.query:
+            call.query.number("size")
+        listing = Listing(
+            filters=tuple(names),
+            also=also,
+            sort=(self.newest, *names),
+            aliases=_COLUMNS,
+            descending=True,
+            zero_is_empty=True,
+        )
+        return listing.read(_standard_syntax(call.query))
 
 
-def _ours(name: str, value: str) -> Iterator[tuple[str, str]]:
-    """Yield a parameter in the words of `atoll.listing`."""
-    if name == "sort_key":
-        yield name, _COLUMNS.get(value, value)
-    elif name == "sort":
-        parts = (part.strip().partition(":") for part in value.split(","))
-        yield name, ",".join(f"{_COLUMNS.get(key, key)}:{way or 'desc'}" for key, _, way in parts)
-    elif name in _TIMES:
-        yield from ((name, _comparison(part)) for part in value.split(","))
-    elif name in _DICTIONARIES:
-        yield name, value
-    else:
-        column, underscores, operator = name.replace("~", "__contains").partition("__")
-        yield f"{_COLUMNS.get(column, column)}{underscores}{operator}", value
+def _standard_syntax(query: Query) -> Iterator[tuple[str, str]]:
+    """Yield the parameters, with Cinder's `name~=x` and time ranges as `Listing` reads them."""
+    for name, value in query.multi_items():
+        if name in _TIMES:
+            yield from ((name, _comparison(part)) for part in value.split(","))
+        else:
+            yield name.replace("~", "__contains"), value
 
 
 def _comparison(text: str) -> str:
@@ -138,17 +130,9 @@ def _comparison(text: str) -> str:
     return f"{operator}:{utc.isoformat(timespec='microseconds')}".removeprefix("eq:")
 
 
-def number(call: Call[Any], name: str) -> int:
-    """Return a number of the query, by default 0; raises InvalidError if it is none."""
-    text = call.request.query_params.get(name, "0")
-    if not (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX):
-        raise InvalidError(f"{name} param must be an integer from 0 on.")
-    return int(text)
-
-
 def dictionary(call: Call[Any], name: str) -> dict[str, str]:
     """Return a parameter that clients write as Python or JSON does: {'key': 'value'}."""
-    text = call.request.query_params.get(name) or "{}"
+    text = call.query.get(name) or "{}"
     if len(text) > _FILTER_LENGTH_MAX:
         raise InvalidError(f"Invalid filter {name}: it has over {_FILTER_LENGTH_MAX} characters.")
     try:

@@ -16,7 +16,7 @@ from atoll.json_types import Json
 from atoll.web import Call, HttpError, ResponseBody, Route
 from volume import model
 from volume.api.bodies import Closed, Metadata, MetadataBody, merged
-from volume.api.calls import added, operation, told, transaction
+from volume.api.calls import operation, told, transaction
 from volume.errors import MissingError
 from volume.facade import Volumes
 from volume.service import backups, snapshots, volumes
@@ -38,7 +38,7 @@ class _Metadata:
     def show(self, tx: Transaction, call: Call[None]) -> Response:
         """Show the metadata."""
         found = self._read(tx, call)
-        return JSONResponse({"metadata": found}, headers=added(call, 15, etag=_etag(found)))
+        return JSONResponse({"metadata": found}, headers=call.since(15, etag=_etag(found)))
 
     def add(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Add to the metadata."""

@@ -15,7 +15,7 @@ from atoll.web import Call, ResponseBody, enclosed
 from identity.service import limits
 from identity.service.transaction import Transaction as IdentityWork
 from volume.api.bodies import SIZE_GIB_MAX, Open, OptionalText
-from volume.api.calls import caller_of, flag, operation, since, told
+from volume.api.calls import caller_of, operation, told
 from volume.facade import Volumes
 from volume.service import types, usage
 
@@ -55,15 +55,10 @@ async def _asked(state: Volumes, call: Call[Any]) -> dict[str, int]:
     return asked
 
 
-def _target(call: Call[Any]) -> str:
-    call.allow(project=call.path["target_id"])
-    return call.path["target_id"]
-
-
 async def get_limits(state: Volumes, call: Call[None]) -> ResponseBody:
     """Show what the project may have, and has."""
     caller = caller_of(call)
-    other = since(call, 39) and caller.is_admin and call.request.query_params.get("project_id")
+    other = call.at_least(39) and caller.is_admin and call.query.get("project_id")
     project_id = other or caller.project_id
     limit, has = await state.quotas(project_id), await state.read(caller, usage.used, project_id)
     absolute = {}
@@ -74,9 +69,9 @@ async def get_limits(state: Volumes, call: Call[None]) -> ResponseBody:
 
 async def get_quotas(state: Volumes, call: Call[None]) -> ResponseBody:
     """Show the quotas of a project, and with `usage=true` what of them is used."""
-    project_id = _target(call)
+    project_id = call.project_in_path("target_id")
     shown: Json = await _of(state, call, project_id)
-    if flag(call, "usage"):
+    if call.query.flag("usage"):
         has = await state.read(SYSTEM, usage.used, project_id)
         shown = quota_details(shown, has)
     return {"quota_set": {"id": project_id, **shown}}
@@ -84,12 +79,12 @@ async def get_quotas(state: Volumes, call: Call[None]) -> ResponseBody:
 
 async def get_defaults(state: Volumes, call: Call[None]) -> ResponseBody:
     """Show the quotas of projects that have none of their own."""
-    return {"quota_set": {"id": _target(call), **await _of(state, call, "")}}
+    return {"quota_set": {"id": call.project_in_path("target_id"), **await _of(state, call, "")}}
 
 
 async def set_quotas(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Set quotas of a project."""
-    asked, project_id = await _asked(state, call), _target(call)
+    asked, project_id = await _asked(state, call), call.project_in_path("target_id")
 
     def run(identity: IdentityWork) -> None:
         limits.declare(identity, KIND, dict.fromkeys(asked, -1))
@@ -102,7 +97,7 @@ async def set_quotas(state: Volumes, call: Call[Any]) -> ResponseBody:
 async def reset_quotas(state: Volumes, call: Call[None]) -> Response:
     """Give a project the quotas of all others."""
     caller_of(call)
-    await state.identity.write(limits.reset_project, KIND, _target(call))
+    await state.identity.write(limits.reset_project, KIND, call.project_in_path("target_id"))
     return Response()
 
 

@@ -10,7 +10,7 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Changes, Closed, Nothing, OptionalId
-from volume.api.calls import action, added, charged, operation, since, told, transaction
+from volume.api.calls import action, charged, operation, told, transaction
 from volume.api.listing import Lister, is_detailed
 from volume.errors import StateError
 from volume.service import reconcile, snapshots
@@ -52,9 +52,9 @@ def show(call: Call[Any], row: Json, *, is_whole: bool = False) -> Json:
     return shown | {
         f"{_EXTENDED}:progress": "100%" if is_made else row["progress"] or "0%",
         f"{_EXTENDED}:project_id": row["project_id"],
-        **added(call, 14, group_snapshot_id=row["group_snapshot_id"] or None),
-        **added(call, 41, user_id=row["user_id"]),
-        **added(call, 65, consumes_quota=True),
+        **call.since(14, group_snapshot_id=row["group_snapshot_id"] or None),
+        **call.since(41, user_id=row["user_id"]),
+        **call.since(65, consumes_quota=True),
     }
 
 
@@ -68,7 +68,7 @@ def list_snapshots(tx: Transaction, call: Call[None]) -> ResponseBody:
 def create_snapshot(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create a snapshot of a volume; before 3.66 one in use needs `force`."""
     asked: NewSnapshot = told(call)
-    is_forced = since(call, 66) if asked.force is None else asked.force
+    is_forced = call.at_least(66) if asked.force is None else asked.force
     row = snapshots.create(tx, str(asked.volume_id), is_forced=is_forced, **asked.values())
     return {"snapshot": show(call, row)}
 

@@ -9,7 +9,7 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, OptionalText, Text
-from volume.api.calls import added, charged, links, operation, told, transaction
+from volume.api.calls import charged, links, operation, told, transaction
 from volume.api.listing import Lister, is_detailed
 from volume.facade import Volumes
 from volume.service import transfers
@@ -42,8 +42,8 @@ def _show(call: Call[Any], row: Json) -> Json:
     return {
         **_brief(call, row),
         "created_at": row["created_at"],
-        **added(call, 55, no_snapshots=row["no_snapshots"]),
-        **added(call, 57, accepted=False, **projects),
+        **call.since(55, no_snapshots=row["no_snapshots"]),
+        **call.since(57, accepted=False, **projects),
     }
 
 

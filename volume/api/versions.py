@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from atoll.json_types import Json
-from atoll.web import Call, Microversion, Microversions, ResponseBody, Route
+from atoll.web import Call, Microversion, Microversions, ResponseBody, Route, version_document
 from volume.api import attachments, backups, messages, snapshots, volumes
 from volume.api.calls import VERSION, operation, transaction
 from volume.api.groups import groups
@@ -12,7 +11,7 @@ from volume.service.transaction import Transaction
 
 MICROVERSIONS = Microversions("volume", Microversion(3, 0), Microversion(3, 66))
 _UPDATED = "2021-09-16T00:00:00Z"
-_MEDIA = {"base": "application/json", "type": "application/vnd.openstack.volume+json;version=3"}
+_MEDIA_TYPE = "application/vnd.openstack.volume+json;version=3"
 _EXTENSIONS = {
     "OS-SCH-HNT": "SchedulerHints",
     "backups": "Backups",
@@ -52,21 +51,13 @@ _LISTERS = (
 )
 
 
-def _version(call: Call[None]) -> Json:
-    return {
-        "id": "v3.0",
-        "status": "CURRENT",
-        "version": str(MICROVERSIONS.highest),
-        "min_version": str(MICROVERSIONS.lowest),
-        "updated": _UPDATED,
-        "links": [{"rel": "self", "href": call.url(f"{VERSION}/")}],
-        "media-types": [_MEDIA],
-    }
-
-
 async def list_versions(_volumes: Volumes, call: Call[None]) -> ResponseBody:
     """List the versions of the API."""
-    return {"versions": [_version(call)]}
+    url = call.url(f"{VERSION}/")
+    version = version_document(
+        "v3.0", url, microversions=MICROVERSIONS, updated=_UPDATED, media_type=_MEDIA_TYPE
+    )
+    return {"versions": [version]}
 
 
 @transaction
@@ -82,7 +73,7 @@ def list_extensions(_work: Transaction, _call: Call[None]) -> ResponseBody:
 @transaction
 def list_filters(_work: Transaction, call: Call[None]) -> ResponseBody:
     """List what listings can be filtered by."""
-    wanted = call.request.query_params.get("resource")
+    wanted = call.query.get("resource")
     shown = [{"resource": one.plural[:-1], "filters": one.filters} for one in _LISTERS]
     return {"resource_filters": [one for one in shown if wanted in (None, one["resource"])]}
 

@@ -19,14 +19,11 @@ from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Changes, Closed, Id, Open, OptionalId, OptionalText, Size
 from volume.api.calls import (
-    added,
     caller_of,
-    flag,
     links,
     needs,
     operation,
     sees_all,
-    since,
     told,
     transaction,
     with_quotas,
@@ -136,10 +133,10 @@ def _volume(call: Call[Any], row: Json, kind: Json) -> Json:
         "replication_status": None,
         "os-vol-tenant-attr:tenant_id": row["project_id"],
         **({"volume_image_metadata": row["image_metadata"]} if row["image_metadata"] else {}),
-        **added(call, 13, group_id=row["group_id"] or None),
-        **added(call, 48, shared_targets=False, service_uuid=uuid5(NAMESPACE_DNS, row["host"])),
-        **added(call, 63, volume_type_id=kind["id"]),
-        **added(call, 65, consumes_quota=True),
+        **call.since(13, group_id=row["group_id"] or None),
+        **call.since(48, shared_targets=False, service_uuid=uuid5(NAMESPACE_DNS, row["host"])),
+        **call.since(63, volume_type_id=kind["id"]),
+        **call.since(65, consumes_quota=True),
     }
 
 
@@ -150,8 +147,8 @@ def _for_admins(call: Call[Any], row: Json, cluster: str | None) -> Json:
         "os-vol-host-attr:host": pool_name(row["host"]) if row["host"] else None,
         "os-vol-mig-status-attr:migstat": row["migration_status"] or None,
         "os-vol-mig-status-attr:name_id": row["disk_id"] if is_replaced else None,
-        **added(call, 21, provider_id=row["disk_id"] or None),
-        **added(call, 61, cluster_name=cluster or None),
+        **call.since(21, provider_id=row["disk_id"] or None),
+        **call.since(61, cluster_name=cluster or None),
     }
 
 
@@ -187,7 +184,7 @@ def miss_volume(_work: Transaction, _call: Call[None]) -> ResponseBody:
 @transaction
 def summarize_volumes(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Count volumes, their size, and the values of their metadata."""
-    Listing(also=("all_tenants",)).read(call.request.query_params.multi_items())
+    Listing(also=("all_tenants",)).read(call.query.multi_items())
     seen = select(_TABLE.c.size_gib, _TABLE.c.metadata).where(~_TABLE.c.is_hidden)
     if not sees_all(tx, call):
         seen = seen.where(_TABLE.c.project_id == tx.caller.project_id)
@@ -195,7 +192,7 @@ def summarize_volumes(tx: Transaction, call: Call[None]) -> ResponseBody:
     for key, value in sorted({pair for row in rows for pair in row["metadata"].items()}):
         values[key].append(value)
     totals = {"total_size": sum(row["size_gib"] for row in rows), "total_count": len(rows)}
-    return {"volume-summary": totals | added(call, 36, metadata=values)}
+    return {"volume-summary": totals | call.since(36, metadata=values)}
 
 
 async def create_volume(state: Volumes, call: Call[NewVolumeBody]) -> ResponseBody:
@@ -233,7 +230,7 @@ async def create_volume(state: Volumes, call: Call[NewVolumeBody]) -> ResponseBo
 def _check(call: Call[Any], asked: NewVolume) -> None:
     needs(call, 47, backup_id=asked.backup_id)
     unknown = [name for name, value in (asked.model_extra or {}).items() if value]
-    if unknown and since(call, 53):
+    if unknown and call.at_least(53):
         raise InvalidError(f"Additional properties are not allowed ({unknown[0][:50]!r}).")
     sources = (asked.image_ref or asked.image_id, asked.snapshot_id, asked.source_volid)
     if sum(map(bool, (*sources, asked.backup_id))) > 1:
@@ -265,7 +262,7 @@ def get_volume(tx: Transaction, call: Call[None]) -> ResponseBody:
 def update_volume(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Change the name, description or metadata of a volume."""
     volume_id, values = volumes.get(tx, call.path["volume_id"])["id"], told(call).values()
-    if not values and since(call, 53):
+    if not values and call.at_least(53):
         raise InvalidError("Specify a name, a description or metadata.")
     tx.change(_TABLE, volume_id, **values)
     return show_changed(tx, call, volumes.get(tx, volume_id))
@@ -274,10 +271,10 @@ def update_volume(tx: Transaction, call: Call[Any]) -> ResponseBody:
 @transaction
 def delete_volume(tx: Transaction, call: Call[None]) -> None:
     """Delete a volume, and with `cascade=true` its snapshots."""
-    volume_id, is_forced = volumes.get(tx, call.path["volume_id"])["id"], flag(call, "force")
+    volume_id, is_forced = volumes.get(tx, call.path["volume_id"])["id"], call.query.flag("force")
     if is_forced and not tx.caller.is_admin:
         raise ForbiddenError("Only administrators may delete by force.")
-    if flag(call, "cascade"):
+    if call.query.flag("cascade"):
         for one in tx.where(model.snapshots, volume_id=volume_id):
             snapshots.delete(tx, one["id"], is_forced=is_forced)
     volumes.delete(tx, volume_id, is_forced=is_forced)

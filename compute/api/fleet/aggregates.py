@@ -8,9 +8,9 @@ from typing import Annotated, Any
 from pydantic import Field
 
 from atoll.json_types import Json
-from atoll.web import Call, ResponseBody, enclosed
+from atoll.web import Call, ResponseBody, caller_of, enclosed
 from compute.api.bodies import EMPTY_IS_NULL, Body, Id, Key, Name, Text
-from compute.api.calls import action, asked, caller_of, moment, route, since
+from compute.api.calls import action, asked, moment, route
 from compute.api.proxies.forwarder import forward
 from compute.facade import Compute
 from compute.service.hosts import aggregates
@@ -56,7 +56,7 @@ def _summary(call: Call[Any], row: Json) -> Json:
         "updated_at": moment(row["updated_ms"]),
         "deleted": False,
         "deleted_at": None,
-        **since(call, 41, uuid=row["id"]),
+        **call.since(41, uuid=row["id"]),
     }
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from atoll.web import Call, ResponseBody
+from atoll.web import Call, ResponseBody, caller_of
 from compute.api.bodies import Body
-from compute.api.calls import action, asked, caller_of, route
+from compute.api.calls import action, asked, route
 from compute.facade import Compute
 from compute.service.hosts import drift
 

@@ -10,8 +10,8 @@ from typing import Any
 from sqlalchemy import select
 
 from atoll.json_types import Json
-from atoll.web import Call, ResponseBody
-from compute.api.calls import Query, caller_of, flag, next_links, page_of, route, since, until
+from atoll.web import Call, ResponseBody, caller_of, next_links
+from compute.api.calls import NovaListing, page_of, route
 from compute.api.fleet.services import by_id, identify
 from compute.errors import MissingError
 from compute.facade import Compute
@@ -31,8 +31,8 @@ def _with_servers(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
 
 def _summary(call: Call[Any], host: Json) -> Json:
     shown = {**identify(call, host), "hypervisor_hostname": host["name"]}
-    is_asked = flag(call, "with_servers") or call.request.url.path.endswith("/servers")
-    if is_asked and (host["servers"] or call.version.minor >= 75):
+    is_asked = call.query.flag("with_servers") or call.request.url.path.endswith("/servers")
+    if is_asked and (host["servers"] or call.at_least(75)):
         shown["servers"] = [{"uuid": one["id"], "name": one["id"]} for one in host["servers"]]
     return shown
 
@@ -68,30 +68,26 @@ def _details(call: Call[Any], host: Json) -> Json:
         "hypervisor_version": facts["version"],
         "host_ip": hosts.address_of(host)[0],
         "service": {"id": shown["id"], "host": host["name"], "disabled_reason": reason},
-        **until(call, 87, cpu_info=cpu, **_sizes([host])),
-        **until(call, 27, cpu_info=json.dumps(cpu)),
-        **since(call, 88, uptime=_uptime(host) if host["is_up"] else None),
+        **call.until(87, cpu_info=cpu, **_sizes([host])),
+        **call.until(27, cpu_info=json.dumps(cpu)),
+        **call.since(88, uptime=_uptime(host) if host["is_up"] else None),
     }
 
 
 async def list_hypervisors(compute: Compute, call: Call[None]) -> ResponseBody:
     """List hypervisors, or those with some text in their name."""
-    part = call.path.get("hypervisor_id") or call.request.query_params.get(
-        "hypervisor_hostname_pattern", ""
-    )
+    part = call.path.get("hypervisor_id") or call.query.get("hypervisor_hostname_pattern", "")
 
     def run(transaction: Transaction) -> list[Json]:
         rows = hosts.list_hosts(transaction, HOSTS.c.name.contains(part, autoescape=True))
         if part and not rows:
             raise MissingError(f"No hypervisor matching '{part}' could be found.")
-        key = "id" if call.version.minor >= 53 else "number"
-        return _with_servers(
-            transaction, page_of(call, rows, key) if call.version.minor >= 33 else rows
-        )
+        key = "id" if call.at_least(53) else "number"
+        return _with_servers(transaction, page_of(call, rows, key) if call.at_least(33) else rows)
 
     show = _details if call.request.url.path.endswith("/detail") else _summary
     shown = [show(call, row) for row in await compute.read(caller_of(call), run)]
-    return {"hypervisors": shown, **since(call, 33, **next_links(call, "hypervisors", shown))}
+    return {"hypervisors": shown, **call.since(33, **next_links(call, "hypervisors", shown))}
 
 
 def _one(tx: Transaction, hypervisor_id: str) -> Json:
@@ -117,7 +113,7 @@ async def get_statistics(compute: Compute, call: Call[None]) -> ResponseBody:
 
 
 _ALL, _ONE, _SEE = "os-hypervisors", "os-hypervisors/{hypervisor_id}", "list_hypervisors"
-_LISTING = Query(also=("hypervisor_hostname_pattern", "with_servers"))
+_LISTING = NovaListing(also=("hypervisor_hostname_pattern", "with_servers"))
 ROUTES = (
     route("GET", _ALL, list_hypervisors, _SEE, listing=_LISTING),
     route("GET", f"{_ALL}/detail", list_hypervisors, _SEE, listing=_LISTING),

@@ -8,9 +8,9 @@ from sqlalchemy import String, cast, select
 
 from atoll.failures import InvalidError
 from atoll.json_types import Json
-from atoll.web import Call, HttpError, ResponseBody
-from compute.api.bodies import Body, Name, Versions
-from compute.api.calls import Query, caller_of, moment, route, since
+from atoll.web import Call, HttpError, ResponseBody, Versions, caller_of
+from compute.api.bodies import Body, Name
+from compute.api.calls import NovaListing, moment, route
 from compute.errors import MissingError
 from compute.facade import Compute
 from compute.service.hosts import aggregates, hosts
@@ -48,7 +48,7 @@ class HostChanges(Body):
 def identify(call: Call[Any], host: Json) -> Json:
     """Return what services and hypervisors both show of a host."""
     return {
-        "id": host["id" if call.version.minor >= 53 else "number"],
+        "id": host["id" if call.at_least(53) else "number"],
         "state": "up" if host["is_up"] else "down",
         "status": "enabled" if host["is_enabled"] else "disabled",
     }
@@ -69,13 +69,13 @@ def _show(call: Call[Any], host: Json) -> Json:
         "zone": host["zone"],
         "updated_at": moment(host["heard_ms"]),
         "disabled_reason": host["disabled_reason"] or None,
-        **since(call, 11, forced_down=host["is_forced_down"]),
+        **call.since(11, forced_down=host["is_forced_down"]),
     }
 
 
 async def list_services(compute: Compute, call: Call[None]) -> ResponseBody:
     """List services: the agent of each host."""
-    query = call.request.query_params
+    query = call.query
     only = [HOSTS.c.name == name for name in query.getlist("host")[-1:]]
     rows = await compute.read(caller_of(call), hosts.list_hosts, *only)
     return {"services": [_show(call, row) for row in rows if query.get("binary", BINARY) == BINARY]}
@@ -97,7 +97,7 @@ def _columns(told: ServiceChanges, status: str | None) -> Json:
 async def update_service(compute: Compute, call: Call[ServiceChanges]) -> ResponseBody:
     """Enable or disable a host, or declare it down. Until 2.52 the path names the action."""
     caller, told, named = caller_of(call), call.body, call.path["service_id"]
-    if call.version.minor >= 53:
+    if call.at_least(53):
         name = (await compute.read(caller, by_id, "Service", named))["name"]
         host = await compute.write(caller, hosts.change, name, **_columns(told, told.status))
         return {"service": _show(call, host)}
@@ -143,7 +143,7 @@ def _zones(rows: list[Json]) -> list[Json]:
 
 async def list_hosts(compute: Compute, call: Call[None]) -> ResponseBody:
     """List hosts."""
-    only = [HOSTS.c.zone == zone for zone in call.request.query_params.getlist("zone")[-1:] if zone]
+    only = [HOSTS.c.zone == zone for zone in call.query.getlist("zone")[-1:] if zone]
     rows = await compute.read(caller_of(call), hosts.list_hosts, *only)
     return {
         "hosts": [
@@ -198,7 +198,11 @@ async def refuse_power(compute: Compute, call: Call[Any]) -> None:
 _SERVICE, _HOST = "os-services/{service_id}", "os-hosts/{host_name}"
 ROUTES = (
     route(
-        "GET", "os-services", list_services, "list_services", listing=Query(also=("host", "binary"))
+        "GET",
+        "os-services",
+        list_services,
+        "list_services",
+        listing=NovaListing(also=("host", "binary")),
     ),
     route("PUT", _SERVICE, update_service, "update_services", body=ServiceChanges),
     route("DELETE", _SERVICE, delete_service, "update_services", 204),

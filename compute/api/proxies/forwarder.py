@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from atoll.client.internal import InternalClient, ServiceError, api_path
-from atoll.web import Call, HttpError, Route
-from compute.api.calls import Handler, caller_of, route
+from atoll.web import Call, HttpError, Route, caller_of
+from compute.api.calls import Handler, route
 from compute.errors import MissingError
 from compute.facade import Compute
 

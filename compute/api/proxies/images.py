@@ -7,9 +7,9 @@ from typing import Any
 
 from atoll.json_types import Json
 from atoll.times import format_time_ms
-from atoll.web import Call, ResponseBody
+from atoll.web import Call, ResponseBody, next_links
 from compute.api.bodies import AllMetadata, MetadataItem
-from compute.api.calls import Query, item_of, links, next_links, number, parse_ms
+from compute.api.calls import NovaListing, item_of, links, parse_ms
 from compute.api.proxies.forwarder import forward, proxy, without_id
 from compute.facade import Compute
 from compute.service import metadata
@@ -58,7 +58,7 @@ def _show(call: Call[Any], image: Json) -> Json:
 
 async def list_images(compute: Compute, call: Call[None]) -> ResponseBody:
     """List images."""
-    told = dict(call.request.query_params)
+    told = dict(call.query)
     told |= {
         "status": told.get("status", "").lower(),
         "server": told.get("server", "").rpartition("/")[2],
@@ -70,7 +70,7 @@ async def list_images(compute: Compute, call: Call[None]) -> ResponseBody:
     query = {name: value for name, value in query.items() if value}
     rows = (await forward(compute, call, "image", "GET", "images", query=query))["images"]
     show = _show if call.request.url.path.endswith("/detail") else _summary
-    memory, disk = number(call, "minRam"), number(call, "minDisk")
+    memory, disk = call.query.number("minRam"), call.query.number("minDisk")
     shown = [
         show(call, row) for row in rows if row["min_ram"] >= memory and row["min_disk"] >= disk
     ]
@@ -133,7 +133,7 @@ async def delete_image_item(compute: Compute, call: Call[None]) -> None:
 
 _ONE = "images/{image_id}"
 _METADATA, _ITEM = f"{_ONE}/metadata", f"{_ONE}/metadata/{{key}}"
-_LISTING = Query(also=(*_FILTERS, "changes-since", "minRam", "minDisk"))
+_LISTING = NovaListing(also=(*_FILTERS, "changes-since", "minRam", "minDisk"))
 ROUTES = (
     proxy("GET", "images", list_images, listing=_LISTING),
     proxy("GET", "images/detail", list_images, listing=_LISTING),

@@ -9,9 +9,9 @@ from pydantic import BeforeValidator, Field
 
 from atoll.failures import InvalidError
 from atoll.json_types import Json
-from atoll.web import Call, ResponseBody, enclosed
+from atoll.web import Call, ResponseBody, caller_of, enclosed
 from compute.api.bodies import Body, Id, OptionalId, Text
-from compute.api.calls import SERVER, asked, caller_of, flag, route, server_of
+from compute.api.calls import SERVER, asked, route, server_of
 from compute.api.proxies.forwarder import forward, without_id
 from compute.api.proxies.networks import listed
 from compute.facade import Compute
@@ -87,7 +87,7 @@ async def _names(compute: Compute, call: Call[Any], project_id: str) -> Mapping[
 
 async def list_groups(compute: Compute, call: Call[None]) -> ResponseBody:
     """List security groups."""
-    is_of_all = caller_of(call).is_admin and flag(call, "all_tenants")
+    is_of_all = caller_of(call).is_admin and call.query.flag("all_tenants")
     found = await listed(
         compute, call, GROUPS, **({} if is_of_all else {"project_id": call.caller.project_id})
     )

@@ -8,7 +8,7 @@ from typing import Any
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route, enclosed
 from compute.api.bodies import Body, Count, Id, Metadata, Text
-from compute.api.calls import Query, asked, page_of
+from compute.api.calls import NovaListing, asked, page_of
 from compute.api.proxies.forwarder import forward, proxy, refuse_empty_id, without_id
 from compute.facade import Compute
 
@@ -95,7 +95,7 @@ def _routes(
         """Delete one."""
         await forward(compute, call, "volume", "DELETE", plural, *call.path.values())
 
-    path, listing = f"os-{plural}", Query(also=("offset",))
+    path, listing = f"os-{plural}", NovaListing(also=("offset",))
     yield proxy("GET", path, list_all, listing=listing)
     yield proxy("GET", f"{path}/detail", list_all, listing=listing)
     yield proxy("POST", path, create, body=enclosed(name, new))

@@ -9,9 +9,9 @@ from pydantic import BeforeValidator, Field
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
-from atoll.web import Call, ResponseBody
-from compute.api.bodies import Amount, Body, Line, Metadata, Name, Text, Versions
-from compute.api.calls import Handler, action, answer, asked, caller_of, with_owners_quotas
+from atoll.web import Call, ResponseBody, Versions, caller_of
+from compute.api.bodies import Amount, Body, Line, Metadata, Name, Text
+from compute.api.calls import Handler, action, answer, asked, with_owners_quotas
 from compute.api.servers.mappings import find_image, with_bytes
 from compute.api.servers.resource import origin_of, password_of
 from compute.facade import Compute
@@ -130,7 +130,7 @@ async def create_image(compute: Compute, call: Call[Any]) -> ResponseBody | Resp
         if not root["is_hidden"]:
             call.require("volume:create_snapshot")
         image_id = await snapshots.begin_snapshot(*what, by_reference=True)
-    if call.version.minor >= 45:
+    if call.at_least(45):
         return {"image_id": image_id}
     return answer(None, 202, location=call.url(f"/images/{image_id}"))
 

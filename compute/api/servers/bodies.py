@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, AliasChoices, BaseModel, BeforeValidator, ConfigDict, Field
 
+from atoll.web import Versions
 from compute.api.bodies import (
     EMPTY_IS_NULL,
     Amount,
@@ -22,7 +23,6 @@ from compute.api.bodies import (
     OptionalId,
     Tag,
     Text,
-    Versions,
 )
 from compute.protocol.desired_state import DEVICES_MAX
 from compute.service import tags

@@ -11,10 +11,10 @@ from pydantic import Field
 
 from atoll.failures import ConflictError, InvalidError, NotFoundError, UnavailableError
 from atoll.json_types import Json
-from atoll.web import Call, ResponseBody, enclosed
+from atoll.web import Call, ResponseBody, caller_of, enclosed
 from atoll.web.call import origin
 from compute.api.bodies import EMPTY_IS_NULL, Body, Line
-from compute.api.calls import SERVER, action, asked, caller_of, route, server_of
+from compute.api.calls import SERVER, action, asked, route, server_of
 from compute.console.tokens import console_url, read_token
 from compute.driver.interface import Console, Diagnostics
 from compute.errors import MissingError
@@ -189,7 +189,7 @@ async def get_diagnostics(compute: Compute, call: Call[None]) -> ResponseBody:
     caller, server = caller_of(call), await _running(compute, call)
     with _asking(compute, server) as guest:
         found = await guest.diagnose()
-    if call.version.minor < 48:
+    if not call.at_least(48):
         return _old_diagnostics(found, await compute.read(caller, servers.disks_of, server["id"]))
     facts = (await compute.read(caller, hosts.get, server["host"]))["facts"]
     return _load(found) | {

@@ -12,19 +12,9 @@ from starlette.responses import Response
 from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
 from atoll.json_types import Json
 from atoll.sql.transaction import Caller
-from atoll.web import Call, ResponseBody, enclosed
-from compute.api.bodies import EMPTY_IS_NULL, Body, Id, OptionalId, Tag, Text, Versions
-from compute.api.calls import (
-    SERVER,
-    Query,
-    answer,
-    asked,
-    caller_of,
-    page_of,
-    route,
-    server_of,
-    since,
-)
+from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed
+from compute.api.bodies import EMPTY_IS_NULL, Body, Id, OptionalId, Tag, Text
+from compute.api.calls import SERVER, NovaListing, answer, asked, page_of, route, server_of
 from compute.api.servers.bodies import Address
 from compute.api.servers.plan import port_permission
 from compute.clients.networks import Asked
@@ -88,15 +78,15 @@ class Event(Body):
 
 def _show_disk(call: Call[Any], row: Json) -> Json:
     ids = {"id": row["volume_id"]}
-    if call.version.minor >= 89 and call.request.method == "GET":
+    if call.at_least(89) and call.request.method == "GET":
         ids = {"attachment_id": row["attachment_id"], "bdm_uuid": row["id"]}
     return {
         **ids,
         "volumeId": row["volume_id"],
         "serverId": row["server_id"],
         "device": row["device"],
-        **since(call, 70, tag=row["tag"] or None),
-        **since(call, 79, delete_on_termination=row["dies_with_server"]),
+        **call.since(70, tag=row["tag"] or None),
+        **call.since(79, delete_on_termination=row["dies_with_server"]),
     }
 
 
@@ -165,7 +155,7 @@ async def _interfaces(compute: Compute, call: Call[Any]) -> dict[str, Json]:
                 for one in port.addresses
                 if not one.is_floating
             ],
-            **since(call, 70, tag=tags.get(port.id) or None),
+            **call.since(70, tag=tags.get(port.id) or None),
         }
         for port in (await compute.ports([server_id])).get(server_id, ())
     }
@@ -255,7 +245,7 @@ _NEW_INTERFACE = enclosed("interfaceAttachment", NewInterface)
 _EVENTS = enclosed("events", Annotated[list[Event], Field(min_length=1)])
 _ATTACH = ("volume:attach_volume",)
 ROUTES = (
-    route("GET", _VOLUMES, list_volumes, "get_server", listing=Query(also=("offset",))),
+    route("GET", _VOLUMES, list_volumes, "get_server", listing=NovaListing(also=("offset",))),
     route(
         "POST", _VOLUMES, attach_volume, "update_server_volumes", body=_NEW_VOLUME, requires=_ATTACH
     ),

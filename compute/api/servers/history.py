@@ -9,21 +9,8 @@ from sqlalchemy import or_, select
 
 from atoll.json_types import Json
 from atoll.sql.paging import read_page
-from atoll.web import Call, ResponseBody
-from compute.api.calls import (
-    SERVER,
-    Query,
-    action,
-    caller_of,
-    changes_ms,
-    flag,
-    links,
-    moment,
-    next_links,
-    page_of,
-    route,
-    since,
-)
+from atoll.web import Call, ResponseBody, caller_of, next_links
+from compute.api.calls import SERVER, NovaListing, action, changes_ms, links, moment, page_of, route
 from compute.api.servers.views import host_id
 from compute.errors import MissingError
 from compute.facade import Compute
@@ -42,7 +29,7 @@ _FILTERS = {
 
 
 def _actions(tx: Transaction, call: Call[None]) -> tuple[Json, list[Json]]:
-    server = servers.find(tx, call.path["server_id"], or_deleted=call.version.minor >= 21)
+    server = servers.find(tx, call.path["server_id"], or_deleted=call.at_least(21))
     return server, actions.of_server(tx, server["id"])
 
 
@@ -52,7 +39,7 @@ async def list_actions(compute: Compute, call: Call[None]) -> ResponseBody:
     first_ms, last_ms = changes_ms(call)
     wanted = [row for row in rows if first_ms <= (row["ended_ms"] or row["began_ms"]) <= last_ms]
     page = page_of(call, wanted, "request_id")
-    more = since(call, 58, **next_links(call, "", page, "request_id"))
+    more = call.since(58, **next_links(call, "", page, "request_id"))
     return {"instanceActions": [_show_action(call, row) for row in page], **more}
 
 
@@ -63,7 +50,7 @@ async def get_action(compute: Compute, call: Call[None]) -> ResponseBody:
     for row in rows:
         if row["request_id"] == wanted:
             named = {"host": row["host"]} if caller.is_admin else {}
-            where = since(call, 62, hostId=host_id(server["project_id"], row["host"]), **named)
+            where = call.since(62, hostId=host_id(server["project_id"], row["host"]), **named)
             events = [_show_event(call, one) | where for one in (row, *reversed(row["events"]))]
             return {"instanceAction": {**_show_action(call, row), "events": events}}
     raise MissingError(f"Action {wanted} on instance {server['id']} not found")
@@ -76,7 +63,7 @@ def _show_action(call: Call[None], row: Json) -> Json:
         **{name: row[name] for name in ("request_id", "user_id", "project_id")},
         "start_time": moment(row["began_ms"]),
         "message": row["message"] or None,
-        **since(call, 58, updated_at=moment(row["ended_ms"] or row["began_ms"])),
+        **call.since(58, updated_at=moment(row["ended_ms"] or row["began_ms"])),
     }
 
 
@@ -88,7 +75,7 @@ def _show_event(call: Call[None], event: Json) -> Json:
         "finish_time": moment(event["ended_ms"]),
         "result": result if event["ended_ms"] else None,
         "traceback": None,
-        **(since(call, 84, details=event["message"]) if event["message"] else {}),
+        **(call.since(84, details=event["message"]) if event["message"] else {}),
     }
 
 
@@ -100,14 +87,14 @@ def _show_migration(call: Call[None], row: Json) -> Json:
         **dict.fromkeys(("dest_compute", "dest_node", "dest_host"), row["destination"]),
         "created_at": moment(row["created_ms"]),
         "updated_at": moment(row["updated_ms"]),
-        **since(call, 59, uuid=row["id"]),
-        **since(call, 80, user_id=row["user_id"], project_id=row["project_id"]),
+        **call.since(59, uuid=row["id"]),
+        **call.since(80, user_id=row["user_id"], project_id=row["project_id"]),
     }
 
 
 async def list_migrations(compute: Compute, call: Call[None]) -> ResponseBody:
     """List migrations, resizes and evacuations, newest first."""
-    query, table = call.request.query_params, MIGRATIONS.c
+    query, table = call.query, MIGRATIONS.c
     equal = {column: query[name] for name, column in _FILTERS.items() if name in query}
     wanted = (
         select(MIGRATIONS).filter_by(**equal).where(table.updated_ms.between(*changes_ms(call)))
@@ -123,19 +110,18 @@ async def list_migrations(compute: Compute, call: Call[None]) -> ResponseBody:
             dict(row) for row in read_page(transaction.connection, wanted, MIGRATIONS, page).entries
         ]
 
-    rows = [] if flag(call, "hidden") else await compute.read(caller_of(call), run)
+    rows = [] if call.query.flag("hidden") else await compute.read(caller_of(call), run)
     shown = []
     for row in rows:
-        one = _show_migration(call, row) | since(call, 23, migration_type=row["kind"])
+        one = _show_migration(call, row) | call.since(23, migration_type=row["kind"])
         if row["status"] in migrations.LIVE_STATUSES:
-            one |= since(
-                call,
+            one |= call.since(
                 23,
                 links=links(call, f"servers/{row['server_id']}/migrations/{row['number']}"),
             )
         flavors = dict.fromkeys(("old_instance_type_id", "new_instance_type_id"))
         shown.append({**one, **flavors, "instance_uuid": row["server_id"]})
-    return {"migrations": shown, **since(call, 59, **next_links(call, "migrations", rows))}
+    return {"migrations": shown, **call.since(59, **next_links(call, "migrations", rows))}
 
 
 def _under_way(tx: Transaction, call: Call[None]) -> list[Json]:
@@ -185,9 +171,9 @@ async def force_migration(compute: Compute, call: Call[Any]) -> None:
 
 
 _ACTIONS, _MIGRATION = f"{SERVER}/os-instance-actions", f"{SERVER}/migrations/{{migration_id}}"
-_LISTING = Query(also=(*_FILTERS, *_PERIOD, "host", "hidden"))
+_LISTING = NovaListing(also=(*_FILTERS, *_PERIOD, "host", "hidden"))
 ROUTES = (
-    route("GET", _ACTIONS, list_actions, "list_server_actions", listing=Query(also=_PERIOD)),
+    route("GET", _ACTIONS, list_actions, "list_server_actions", listing=NovaListing(also=_PERIOD)),
     route("GET", f"{_ACTIONS}/{{request_id}}", get_action, "list_server_actions"),
     route("GET", "os-migrations", list_migrations, "list_migrations", listing=_LISTING),
     route("GET", f"{SERVER}/migrations", list_live_migrations, "list_migrations", since=23),

@@ -8,15 +8,17 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from sqlalchemy import ColumnElement, and_, case, or_, select
+from sqlalchemy import ColumnElement, case, select
 
 from atoll.failures import ForbiddenError, InvalidError
 from atoll.json_types import Json
+from atoll.listing import TAG_FILTERS, TagFilter
 from atoll.patterns import Pattern
+from atoll.sql.paging import tag_condition
 from atoll.sql.transaction import Caller
 from atoll.times import format_time_ms
-from atoll.web import Call
-from compute.api.calls import Query, caller_of, changes_ms, flag, number, parse_ms
+from atoll.web import Call, caller_of
+from compute.api.calls import NovaListing, changes_ms, parse_ms
 from compute.clients.networks import Port
 from compute.facade import Compute
 from compute.service import servers, states
@@ -46,7 +48,6 @@ _FLAGS = {
     "auto_disk_config": SERVERS.c.is_auto_disk,
 }
 _OF_ADMINS = {"host": "host", "node": "host"}
-_TAGGED = ("tags", "tags-any", "not-tags", "not-tags-any")
 _SORT = {
     **_TIMES,
     **_EQUAL,
@@ -55,16 +56,19 @@ _SORT = {
     **{name: name for name in ("id", "updated_at", "project_id", "launch_index")},
     "locked": "locked_by",
 }
-LISTING = Query(
+LISTING = NovaListing(
     also=(
         *(_EQUAL | _MATCHED | _TIMES | _OF_ADMINS),
         *_FLAGS,
-        *_TAGGED,
+        *TAG_FILTERS,
         *("status", "image", "flavor", "ip", "ip6", "changes-since", "changes-before", "deleted"),
         *("all_tenants", "project_id", "tenant_id", "launch_index", "power_state", "progress"),
         "with_first_boot",
     ),
     sort=tuple(_SORT),
+    columns=_SORT,
+    descending=True,
+    zero_is_empty=True,
 )
 _STATUS = case(
     states.STATUS_OF_TASK,
@@ -85,21 +89,18 @@ _TEXT_SIZE_BYTES_MAX = 4 * 255  # of a name or a description
 
 async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list[Json]:
     """Return the servers that a query asks for, with these columns or with all."""
-    caller, query = caller_of(call), call.request.query_params
+    caller, query = caller_of(call), call.query
     wanted = select(*SERVERS.c[columns]) if columns else select(SERVERS)
     wanted = wanted.where(*_seen(caller, call), *_conditions(call))
-    if not caller.is_admin and any(name in _OF_ADMINS for name, _ in call.page.sort):
+    if not caller.is_admin and any(column == "host" for column, _ in call.page.sort):
         raise ForbiddenError("Only administrators can sort servers by their host.")
-    is_told = "sort_dir" in query
-    order = tuple((_SORT[name], descends or not is_told) for name, descends in call.page.sort)
-    page = replace(call.page, sort=order)
-    if query.get("limit") == "0":
+    if not call.page.limit:
         return []
     patterns = [Pattern(_pattern(query[name])) for name in ("ip", "ip6") if name in query]
     if not patterns:
-        return await compute.read(caller, servers.list_servers, page, wanted)
+        return await compute.read(caller, servers.list_servers, call.page, wanted)
     found: list[Json] = []
-    page = replace(page, limit=LISTING.limit_max)
+    page = replace(call.page, limit=LISTING.limit_max)
     while len(found) < call.page.limit and (
         rows := await compute.read(caller, servers.list_servers, page, wanted)
     ):
@@ -116,8 +117,8 @@ def _has_address(ports: Sequence[Port], patterns: Sequence[Pattern]) -> bool:
 
 def _seen(caller: Caller, call: Call[Any]) -> Iterator[ColumnElement[bool]]:
     """Yield whose servers are asked for; what only administrators may ask is left out."""
-    query = call.request.query_params
-    if not flag(call, "all_tenants"):
+    query = call.query
+    if not query.flag("all_tenants"):
         yield SERVERS.c.project_id == caller.project_id
     elif not caller.is_admin:
         raise ForbiddenError("Policy doesn't allow servers:get_all_tenants to be performed.")
@@ -130,14 +131,14 @@ def _seen(caller: Caller, call: Call[Any]) -> Iterator[ColumnElement[bool]]:
     if has_period:
         first, last = map(format_time_ms, changes_ms(call))
         yield SERVERS.c.updated_at.between(first, last)
-    if caller.is_admin and flag(call, "deleted"):
+    if caller.is_admin and query.flag("deleted"):
         yield is_deleted
     elif not has_period and "status" not in query:
         yield ~is_deleted
 
 
 def _conditions(call: Call[Any]) -> Iterator[ColumnElement[bool]]:
-    query = call.request.query_params
+    query = call.query
     for name, text in query.items():
         if name in _EQUAL:
             yield SERVERS.c[_EQUAL[name]] == text
@@ -147,32 +148,29 @@ def _conditions(call: Call[Any]) -> Iterator[ColumnElement[bool]]:
         elif name in _TIMES:
             yield SERVERS.c[_TIMES[name]] == format_time_ms(parse_ms(text))
         elif name in _FLAGS:
-            yield _FLAGS[name] if flag(call, name) else ~_FLAGS[name]
-        elif name in _TAGGED:
-            yield _has_tags(name, ",".join(query.getlist(name)).split(","))
+            yield _FLAGS[name] if query.flag(name) else ~_FLAGS[name]
+    yield from map(_has_tags, query.tag_filters())
     if "image" in query:
         yield SERVERS.c.image_id == query["image"].rpartition("/")[2]
     if "flavor" in query:
         yield SERVERS.c.flavor["id"].as_string() == query["flavor"].rpartition("/")[2]
     if "launch_index" in query:
-        yield SERVERS.c.launch_index == number(call, "launch_index")
+        yield SERVERS.c.launch_index == query.number("launch_index")
     if "progress" in query:
-        yield case((SERVERS.c.launched_at == "", 0), else_=100) == number(call, "progress")
+        yield case((SERVERS.c.launched_at == "", 0), else_=100) == query.number("progress")
     if "power_state" in query:
         state = case(states.POWER_STATES, value=SERVERS.c.found["phase"].as_string(), else_=0)
-        yield state == number(call, "power_state")
+        yield state == query.number("power_state")
     if statuses := {one.upper() for one in query.getlist("status")}:
-        if call.version.minor >= 38 and not statuses & _STATUSES:
+        if call.at_least(38) and not statuses & _STATUSES:
             raise InvalidError("Invalid status value")
         yield _STATUS.in_(statuses & _STATUSES)
 
 
-def _has_tags(name: str, wanted: Sequence[str]) -> ColumnElement[bool]:
-    if len(wanted) > COUNT_MAX:
-        raise InvalidError(f"Invalid {name} filter: it has more than {COUNT_MAX} tags.")
-    each = [SERVERS.c.id.in_(select(TAGS.c.server_id).filter_by(name=tag)) for tag in wanted]
-    has = or_(*each) if name.endswith("any") else and_(*each)
-    return ~has if name.startswith("not") else has
+def _has_tags(tag_filter: TagFilter) -> ColumnElement[bool]:
+    if len(tag_filter.tags) > COUNT_MAX:
+        raise InvalidError(f"Invalid {tag_filter.kind} filter: it has more than {COUNT_MAX} tags.")
+    return tag_condition(tag_filter, TAGS.c.name, TAGS.c.server_id == SERVERS.c.id)
 
 
 def _pattern(text: str) -> str:

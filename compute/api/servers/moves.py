@@ -6,9 +6,9 @@ from __future__ import annotations
 from typing import Annotated, Any, Literal
 
 from atoll.failures import ForbiddenError, InvalidError
-from atoll.web import Call
-from compute.api.bodies import Body, Name, Text, Versions
-from compute.api.calls import action, asked, caller_of, with_owners_quotas
+from atoll.web import Call, Versions, caller_of
+from compute.api.bodies import Body, Name, Text
+from compute.api.calls import action, asked, with_owners_quotas
 from compute.api.servers.actions import plain
 from compute.api.servers.bodies import DiskConfig
 from compute.facade import Compute
@@ -79,7 +79,7 @@ async def revert_resize(compute: Compute, call: Call[Any]) -> None:
 async def migrate(compute: Compute, call: Call[Any]) -> None:
     """Stop a server, and start it on another host."""
     host = (asked(call) or Migrate()).host or ""
-    if host and call.version.minor < 56:  # clients send null in every version
+    if host and not call.at_least(56):  # clients send null in every version
         raise InvalidError("Invalid input for migrate: a host can be named from 2.56 on.")
     await compute.write(caller_of(call), resizing.migrate, call.path["server_id"], host)
 
@@ -94,7 +94,7 @@ async def evacuate(compute: Compute, call: Call[Any]) -> None:
     """Move a server away from a host that is down. From 2.95 on it arrives stopped."""
     if asked(call).adminPass:
         raise InvalidError("admin password can't be changed on existing disk")
-    where, stops = (call.path["server_id"], asked(call).host or ""), call.version.minor >= 95
+    where, stops = (call.path["server_id"], asked(call).host or ""), call.at_least(95)
     await compute.write(caller_of(call), evacuating.evacuate, *where, stops=stops)
 
 

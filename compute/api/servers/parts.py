@@ -10,7 +10,7 @@ from pydantic import TypeAdapter, ValidationError
 from starlette.responses import Response
 
 from atoll.failures import InvalidError
-from atoll.web import Call, ResponseBody, enclosed
+from atoll.web import Call, ResponseBody, caller_of, enclosed
 from compute.api.bodies import AllMetadata, Body, Id, MetadataItem, Tag, Text
 from compute.api.calls import (
     SERVER,
@@ -18,7 +18,6 @@ from compute.api.calls import (
     action,
     answer,
     asked,
-    caller_of,
     item_of,
     route,
     server_of,

@@ -8,18 +8,15 @@ from starlette.responses import Response
 
 from atoll.failures import InvalidError
 from atoll.json_types import Json
-from atoll.web import Call, Limits, ResponseBody, enclosed
+from atoll.web import Call, Limits, ResponseBody, caller_of, enclosed, next_links
 from compute.api.calls import (
     SERVER,
     action,
     answer,
     asked,
-    caller_of,
     links,
-    next_links,
     route,
     server_of,
-    since,
     with_owners_quotas,
     with_quotas,
 )
@@ -58,7 +55,7 @@ def password_of(call: Call[Any], told: str | None) -> str:
 
 
 def _check_hostname(call: Call[Any], told: ServerChanges) -> None:
-    if "." in told.hostname and call.version.minor < 94:
+    if "." in told.hostname and not call.at_least(94):
         raise InvalidError("Invalid input for hostname: it may have dots from 2.94 on.")
 
 
@@ -66,9 +63,9 @@ async def create_server(compute: Compute, call: Call[NewServerBody]) -> Response
     """Create a server, or several."""
     call.own_project()
     caller, told = await with_quotas(compute, caller_of(call)), call.body.server
-    if told.networks is None and call.version.minor >= 37:
+    if told.networks is None and call.at_least(37):
         raise InvalidError("Invalid input for server: 'networks' is a required property")
-    if isinstance(told.networks, str) and call.version.minor < 37:
+    if isinstance(told.networks, str) and not call.at_least(37):
         raise InvalidError(f"Invalid input for networks: '{told.networks}' is known from 2.37 on.")
     _check_hostname(call, told)
     told.adminPass = password_of(call, told.adminPass)
@@ -118,7 +115,7 @@ async def rebuild(compute: Compute, call: Call[Any]) -> ResponseBody:
     root, *_ = await compute.read(caller, servers.disks_of, server_id)
     wanted = server["project_id"], told.imageRef, server["flavor"]
     image = with_bytes(await find_image(compute, *wanted, is_local=root["is_hidden"]))
-    keeps_root = not root["is_hidden"] and call.version.minor < 93
+    keeps_root = not root["is_hidden"] and not call.at_least(93)
     if keeps_root and await origin_of(compute, server, root) != image.id:
         raise InvalidError("Unable to rebuild with a different image for a volume-backed server.")
     password = password_of(call, told.adminPass)
@@ -136,8 +133,8 @@ async def rebuild(compute: Compute, call: Call[Any]) -> ResponseBody:
     row = await compute.write(caller, run)
     shown = await show_one(compute, call, row)
     shown.pop(f"{ATTRIBUTE}user_data", None)
-    shown |= since(call, 54, key_name=row["key_name"] or None)
-    shown |= since(call, 57, user_data=row["user_data"] or None)
+    shown |= call.since(54, key_name=row["key_name"] or None)
+    shown |= call.since(57, user_data=row["user_data"] or None)
     return {"server": {**shown, "adminPass": password}}
 
 

@@ -9,8 +9,9 @@ from typing import Any
 from sqlalchemy import select
 
 from atoll.json_types import Json
-from atoll.web import Call
-from compute.api.calls import caller_of, flag, links_below, since
+from atoll.web import Call, caller_of
+from atoll.web.links import resource_links
+from compute.api.calls import VERSION
 from compute.clients.networks import Port
 from compute.facade import Compute
 from compute.service import servers, states, tags
@@ -26,21 +27,21 @@ def summary(root: str, row: Json) -> Json:
     return {
         "id": row["id"],
         "name": row["name"],
-        "links": links_below(root, f"servers/{row['id']}"),
+        "links": resource_links(root, VERSION, f"servers/{row['id']}"),
     }
 
 
 async def show_one(compute: Compute, call: Call[Any], row: Json) -> Json:
     """Return a server in full, as it is shown, changed or rebuilt."""
     (shown,) = await show(compute, call, [row])
-    return shown | since(call, 71, server_groups=[row["group_id"]] if row["group_id"] else [])
+    return shown | call.since(71, server_groups=[row["group_id"]] if row["group_id"] else [])
 
 
 async def show(compute: Compute, call: Call[Any], rows: Sequence[Json]) -> list[Json]:
     """Return servers in full, with what networks know of them."""
     caller, ids = caller_of(call), [row["id"] for row in rows]
-    is_extended = call.request.method in ("GET", "HEAD") or call.version.minor >= 75
-    with_first_boot = flag(call, "with_first_boot")
+    is_extended = call.is_read or call.at_least(75)
+    with_first_boot = call.query.flag("with_first_boot")
     ports = await compute.ports(ids)
     found, root = [], call.url("")
     for row in await compute.read(caller, _with_parts, rows):
@@ -81,7 +82,7 @@ def _host_status(host: Json) -> str:
 
 def _basics(call: Call[Any], root: str, row: Json, ports: Sequence[Port]) -> Json:
     status = states.status_of(row["vm_state"], row["task_state"])
-    is_plain = call.request.method in ("PUT", "POST") and call.version.minor < 75
+    is_plain = call.request.method in ("PUT", "POST") and not call.at_least(75)
     shown = {
         **summary(root, row),
         "status": status,
@@ -97,12 +98,12 @@ def _basics(call: Call[Any], root: str, row: Json, ports: Sequence[Port]) -> Jso
         "accessIPv4": row["access_ipv4"],
         "accessIPv6": row["access_ipv6"],
         "OS-DCF:diskConfig": "AUTO" if row["is_auto_disk"] else "MANUAL",
-        **since(call, 9, locked=bool(row["locked_by"])),
-        **since(call, 19, description=row["description"] or None),
-        **since(call, 26, tags=row["tags"]),
-        **since(call, 63, trusted_image_certificates=None),
-        **since(call, 73, locked_reason=row["locked_reason"] or None),
-        **since(call, 96, pinned_availability_zone=row["hints"].get("zone") or None),
+        **call.since(9, locked=bool(row["locked_by"])),
+        **call.since(19, description=row["description"] or None),
+        **call.since(26, tags=row["tags"]),
+        **call.since(63, trusted_image_certificates=None),
+        **call.since(73, locked_reason=row["locked_reason"] or None),
+        **call.since(96, pinned_availability_zone=row["hints"].get("zone") or None),
     }
     if status in _PROGRESS:
         shown["progress"] = 100 if row["launched_at"] else 0
@@ -134,22 +135,21 @@ def _extensions(call: Call[Any], row: Json, ports: Sequence[Port]) -> Json:
         "os-extended-volumes:volumes_attached": [
             {
                 "id": disk["volume_id"],
-                **since(call, 3, delete_on_termination=disk["dies_with_server"]),
+                **call.since(3, delete_on_termination=disk["dies_with_server"]),
             }
             for disk in row["volumes"]
         ],
     }
     if groups := [{"name": name} for port in ports for name in port.groups.values()]:
         shown["security_groups"] = groups
-    if call.version.minor >= 90:
+    if call.at_least(90):
         shown[f"{ATTRIBUTE}hostname"] = servers.hostname_of(row)
     return shown
 
 
 def _for_admins(call: Call[Any], row: Json) -> Json:
     host = row["host"] or None
-    told = {"host": host, "hypervisor_hostname": host, "instance_name": row["id"]} | since(
-        call,
+    told = {"host": host, "hypervisor_hostname": host, "instance_name": row["id"]} | call.since(
         3,
         hostname=servers.hostname_of(row),
         reservation_id=row["reservation_id"],
@@ -160,15 +160,15 @@ def _for_admins(call: Call[Any], row: Json) -> Json:
         user_data=row["user_data"] or None,
     )
     named = {f"{ATTRIBUTE}{name}": value for name, value in told.items()}
-    return named | since(call, 16, host_status=row["host_status"])
+    return named | call.since(16, host_status=row["host_status"])
 
 
 def _bookmark(root: str, kind: str, id_: str) -> Json:
-    return {"id": id_, "links": links_below(root, f"{kind}/{id_}")[1:]}
+    return {"id": id_, "links": resource_links(root, VERSION, f"{kind}/{id_}")[1:]}
 
 
 def _flavor(call: Call[Any], root: str, flavor: Json) -> Json:
-    if call.version.minor < 47:
+    if not call.at_least(47):
         return _bookmark(root, "flavors", flavor["id"])
     return {
         "original_name": flavor["name"],

@@ -12,10 +12,22 @@ from typing import Any, get_args
 from atoll.failures import NotFoundError
 from atoll.json_types import Json
 from atoll.sql.transaction import Caller
-from atoll.web import Call, CatalogEntry, Problem, ResponseBody, Route, Service, ServiceContext
+from atoll.web import (
+    Action,
+    Call,
+    CatalogEntry,
+    Problem,
+    ResponseBody,
+    Route,
+    Service,
+    ServiceContext,
+    caller_of,
+    version_document,
+)
 from net.api import filters, queries
-from net.api.collection import ADMIN, ANY_READER, READER, Action, Collection, Parent, caller_of
+from net.api.collection import ADMIN, ANY_READER, READER, Collection, Parent
 from net.api.octavia import bodies
+from net.api.queries import QUERY_STYLE
 from net.api.quotas import Quotas
 from net.facade import Net
 from net.service.balancers import balancers, certificates, flavors, listeners, parts, pools, views
@@ -48,14 +60,14 @@ def _collection(
     narrow: dict[str, queries.Narrow] = dict.fromkeys(("provisioning_status", "operating_status"))
     if kind is not parts.BALANCERS:
         narrow["load_balancer_id"] = filters.by_column(kind.table.c.loadbalancer_id)
-    plain: dict[str, Any] = {"change": kind.change, "remove": kind.remove}
+    plain: dict[str, Any] = {"change": kind.change, "delete": kind.remove}
     return Collection(
         service=KIND,
         name=name,
         plural=plural,
         path=f"{_ROOT}{below}/{plural}",
         kind=kind,
-        show=partial(views.show, view),
+        view=partial(views.show, view),
         narrow=narrow,
         prepare=_fetch_certificates,
         **plain | more,
@@ -72,8 +84,8 @@ _PARTS = (
         changes=bodies.BalancerChanges,
         create=balancers.create,
         change=balancers.change,
-        remove=balancers.remove,
-        remove_all=balancers.remove_all,
+        delete=balancers.remove,
+        delete_cascade=balancers.remove_all,
         actions=[
             Action("status", views.statuses),
             Action("statuses", views.statuses),
@@ -89,7 +101,7 @@ _PARTS = (
         changes=bodies.ListenerChanges,
         create=listeners.create,
         change=listeners.change,
-        remove=listeners.remove,
+        delete=listeners.remove,
         actions=[Action("stats", views.statistics)],
     ),
     _collection(
@@ -101,7 +113,7 @@ _PARTS = (
         changes=bodies.PoolChanges,
         create=pools.create,
         change=pools.change,
-        remove=pools.remove,
+        delete=pools.remove,
     ),
     _collection(
         "member",
@@ -134,7 +146,7 @@ _PARTS = (
         changes=bodies.PolicyChanges,
         create=listeners.create_policy,
         change=listeners.change_policy,
-        remove=listeners.remove_policy,
+        delete=listeners.remove_policy,
     ),
     _collection(
         "rule",
@@ -157,12 +169,12 @@ COLLECTIONS = (
         plural="flavorprofiles",
         path=f"{_ROOT}/flavorprofiles",
         kind=flavors.PROFILES,
-        show=flavors.PROFILES.show,
+        view=flavors.PROFILES.show,
         new=bodies.NewFlavorProfile,
         changes=bodies.FlavorProfileChanges,
         create=flavors.create_profile,
         change=flavors.change_profile,
-        remove=flavors.remove_profile,
+        delete=flavors.remove_profile,
         readers=ADMIN,
         writers=ADMIN,
     ),
@@ -172,12 +184,12 @@ COLLECTIONS = (
         plural="flavors",
         path=f"{_ROOT}/flavors",
         kind=flavors.FLAVORS,
-        show=flavors.FLAVORS.show,
+        view=flavors.FLAVORS.show,
         new=bodies.NewFlavor,
         changes=bodies.FlavorChanges,
         create=flavors.create,
         change=flavors.change,
-        remove=flavors.remove,
+        delete=flavors.remove,
         readers=ANY_READER,
         writers=ADMIN,
     ),
@@ -186,13 +198,8 @@ COLLECTIONS = (
 
 async def list_versions(_net: Net, call: Call[None]) -> ResponseBody:
     """List the versions of the API."""
-    links = [{"rel": "self", "href": call.url("/v2")}]
-    return {
-        "versions": [
-            {"id": one, "status": "CURRENT" if one == VERSIONS[-1] else "SUPPORTED", "links": links}
-            for one in VERSIONS
-        ]
-    }
+    statuses = dict.fromkeys(VERSIONS, "SUPPORTED") | {VERSIONS[-1]: "CURRENT"}
+    return {"versions": [version_document(id_, call.url("/v2"), statuses[id_]) for id_ in statuses]}
 
 
 async def list_providers(_net: Net, call: Call[None]) -> ResponseBody:
@@ -228,7 +235,7 @@ async def set_members(net: Net, call: Call[bodies.Members]) -> ResponseBody:
         pools.set_members,
         call.path["pool_id"],
         refs,
-        only_adds=queries.flag(call, "additive_only"),
+        only_adds=call.query.flag("additive_only"),
     )
     return None
 
@@ -279,9 +286,10 @@ SERVICE = Service(
         f"{KIND}:list_providers": READER,
         f"{KIND}:get_quota": READER,
         f"{KIND}:update_quota": ADMIN,
-        **{name: rule for one in COLLECTIONS for name, rule in one.permissions().items()},
+        **{name: rule for one in COLLECTIONS for name, rule in one.rules().items()},
     },
     error_body=error_body,
+    query_style=QUERY_STYLE,
     catalog=(CatalogEntry(KIND, "octavia"),),
     quotas=parts.QUOTAS,
 )

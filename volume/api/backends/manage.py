@@ -19,7 +19,6 @@ from volume.api import volumes as volume_api
 from volume.api.backends.services import ASK_DEADLINE_S
 from volume.api.bodies import Changes, Closed, Id, Nothing, OptionalText
 from volume.api.calls import action, caller_of, operation, told, transaction, with_quotas
-from volume.api.listing import number
 from volume.errors import MissingError
 from volume.facade import Volumes
 from volume.service import backends, manage, snapshots, types, volumes
@@ -66,7 +65,7 @@ async def _disks(
 
 async def list_manageable(state: Volumes, call: Call[None]) -> ResponseBody:
     """List the disks of a back end; any that is free can become a volume or a snapshot."""
-    caller, asked = caller_of(call), call.request.query_params
+    caller, asked = caller_of(call), call.query
     page = _LISTING.read(asked.multi_items())
     _, sizes = await _disks(state, caller, asked.get("host") or asked.get("cluster"))
     owners, (key, descends) = await state.read(caller, manage.owners), page.sort[0]
@@ -85,7 +84,7 @@ async def list_manageable(state: Volumes, call: Call[None]) -> ResponseBody:
             "extra_info": None,
             **({"source_reference": None} if kind == "snapshots" else {}),
         }
-        for id_ in ids[marked[0] + number(call, "offset") :][: page.limit]
+        for id_ in ids[marked[0] + call.query.number("offset") :][: page.limit]
     ]
     return {f"manageable-{kind}": shown}
 

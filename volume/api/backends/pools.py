@@ -9,7 +9,7 @@ from atoll.times import format_time_ms
 from atoll.web import Call, ResponseBody
 from volume import model
 from volume.api.backends.services import BINARY
-from volume.api.calls import flag, operation, transaction
+from volume.api.calls import operation, transaction
 from volume.service import backends, types
 from volume.service.scheduler import BACKEND_NAME, mismatch, pool_name
 from volume.service.transaction import Transaction
@@ -30,9 +30,7 @@ def list_zones(tx: Transaction, _call: Call[None]) -> ResponseBody:
 @transaction
 def list_pools(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List pools by name, capability or `volume_type`; with `detail=true` their room, too."""
-    specs: Json = {
-        key: value for key, value in call.request.query_params.items() if key != "detail"
-    }
+    specs: Json = {key: value for key, value in call.query.items() if key != "detail"}
     name = specs.pop("name", None)
     if kind := specs.pop("volume_type", None):
         specs |= types.named(tx, kind)["extra_specs"]
@@ -44,7 +42,7 @@ def list_pools(tx: Transaction, call: Call[None]) -> ResponseBody:
                 | {"timestamp": format_time_ms(one.heard_ms, Transaction.TIME_FORMAT)}
             }
             shown[one.pool] = {"name": pool_name(one.name)} | (
-                detail if flag(call, "detail") else {}
+                detail if call.query.flag("detail") else {}
             )
     return {"pools": list(shown.values())}
 
@@ -81,7 +79,7 @@ def list_hosts(tx: Transaction, call: Call[None]) -> ResponseBody:
             "last-update": format_time_ms(one.heard_ms, Transaction.TIME_FORMAT),
         }
         for one in backends.known(tx).values()
-        if call.request.query_params.get("zone", one.zone) == one.zone
+        if call.query.get("zone", one.zone) == one.zone
     ]
     return {"hosts": shown}
 

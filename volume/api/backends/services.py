@@ -15,7 +15,7 @@ from atoll.log import LEVELS, log_level
 from atoll.times import format_time_ms
 from atoll.web import Call, ResponseBody
 from volume.api.bodies import Closed, Name, Open, OptionalText
-from volume.api.calls import added, caller_of, operation, transaction
+from volume.api.calls import caller_of, operation, transaction
 from volume.api.listing import is_detailed
 from volume.errors import MissingError
 from volume.facade import Volumes
@@ -93,14 +93,14 @@ def _switch(tx: Transaction, call: Call[Target]) -> Json:
 @transaction
 def list_services(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the back ends."""
-    asked = call.request.query_params
+    asked = call.query
     shown = [
         {
             **_state([one]),
             "host": one.name,
             "zone": one.zone,
-            **added(call, 7, cluster=one.cluster or None),
-            **added(call, 49, backend_state=one.capabilities["backend_state"]),
+            **call.since(7, cluster=one.cluster or None),
+            **call.since(49, backend_state=one.capabilities["backend_state"]),
         }
         for one in backends.known(tx).values()
         if asked.get("host", one.name) in (one.name, one.host)
@@ -187,7 +187,7 @@ def _clusters(tx: Transaction) -> Iterator[Json]:
 @transaction
 def list_clusters(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the clusters of back ends that have the same disks."""
-    asked, shown = call.request.query_params, []
+    asked, shown = call.query, []
     for one in _clusters(tx):
         has = one | {"is_up": one["state"] == "up", "disabled": one["status"] == "disabled"}
         if unknown := asked.keys() - has.keys():

@@ -12,7 +12,7 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, Name, Named, Nothing, OptionalId, OptionalText
-from volume.api.calls import action, added, charged, flag, operation, since, told, transaction
+from volume.api.calls import action, charged, operation, told, transaction
 from volume.api.listing import Lister, is_detailed
 from volume.errors import StateError
 from volume.service import groups, reconcile
@@ -73,19 +73,19 @@ def _show(tx: Transaction, call: Call[Any], row: Json) -> Json:
         **{name: row[name] for name in (*SAME, "volume_types")},
         "availability_zone": row["zone"],
         "group_type": row["type_id"],
-        **added(call, 14, group_snapshot_id=row["snapshot_id"] or None),
-        **added(call, 14, source_group_id=row["source_id"] or None),
-        **added(call, 38, replication_status="disabled"),
-        **added(call, 58, project_id=row["project_id"]),
+        **call.since(14, group_snapshot_id=row["snapshot_id"] or None),
+        **call.since(14, source_group_id=row["source_id"] or None),
+        **call.since(38, replication_status="disabled"),
+        **call.since(58, project_id=row["project_id"]),
     }
-    if since(call, 25) and flag(call, "list_volume"):
+    if call.at_least(25) and call.query.flag("list_volume"):
         shown["volumes"] = [one["id"] for one in groups.members(tx, row["id"])]
     return shown
 
 
 def _show_snapshot(call: Call[Any], row: Json) -> Json:
     shown = {name: row[name] for name in (*SAME, "group_id")} | {"group_type_id": row["type_id"]}
-    return shown | added(call, 58, project_id=row["project_id"])
+    return shown | call.since(58, project_id=row["project_id"])
 
 
 @transaction

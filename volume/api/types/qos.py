@@ -12,7 +12,7 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route, enclosed
 from volume import model
 from volume.api.bodies import Key, Name, Open, Text, merged
-from volume.api.calls import Function, charged, flag, links, operation, told, transaction
+from volume.api.calls import Function, charged, links, operation, told, transaction
 from volume.api.listing import Lister
 from volume.facade import Volumes
 from volume.service import qos, types
@@ -54,7 +54,7 @@ def _associated(tx: Transaction, call: Call[Any]) -> list[Json]:
 
 
 def _type(tx: Transaction, call: Call[Any]) -> Json:
-    if not (type_id := call.request.query_params.get("vol_type_id")):
+    if not (type_id := call.query.get("vol_type_id")):
         raise InvalidError("Volume Type id must not be None.")
     return types.get(tx, type_id)
 
@@ -104,7 +104,7 @@ def delete_keys(tx: Transaction, call: Call[Any]) -> None:
 @transaction
 def delete_specs(tx: Transaction, call: Call[None]) -> None:
     """Delete QoS specs; those that types have need `force=true`."""
-    if _associated(tx, call) and not flag(call, "force"):
+    if _associated(tx, call) and not call.query.flag("force"):
         raise InvalidError("Qos specs still in use.")
     disassociate_all(tx, call)
     tx.remove(_TABLE, call.path["qos_id"])

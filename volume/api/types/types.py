@@ -12,7 +12,7 @@ from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route, enclosed
 from volume.api.bodies import Metadata, Name, Open, OptionalText, merged
-from volume.api.calls import flag, operation, told, transaction
+from volume.api.calls import operation, told, transaction
 from volume.api.listing import Lister
 from volume.errors import MissingError
 from volume.facade import Volumes
@@ -56,8 +56,8 @@ class _Operations:
 
     def find(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """List types."""
-        asked = call.request.query_params.get("is_public", "").lower()
-        is_public = None if asked == "none" else not asked or flag(call, "is_public")
+        asked = call.query.get("is_public", "").lower()
+        is_public = None if asked == "none" else not asked or call.query.flag("is_public")
         table, seen = self.kinds.table, self.kinds.seen(tx, is_public=is_public)
         lister = Lister(f"{self.name}s", table, ("name", "extra_specs"), ("is_public",))
         only = table.c.id.in_([one["id"] for one in seen])
