@@ -24,7 +24,7 @@ from atoll.sql.transaction import Caller
 from atoll.world import real_world
 from benchmarks.report import Row, value_row
 from compute import model
-from compute.clients.networks import Asked
+from compute.clients.networks import PortRequest
 from compute.service import flavors
 from compute.service.sagas import create
 from compute.service.servers import NewDisk, NewServer
@@ -89,7 +89,9 @@ def _create(engines: Engines, count: int, zone: str = "") -> float:
         attributes = {"name": "web", "flavor": flavors.copy_of(work, "2"), "hints": {"zone": zone}}
         create.create(
             work,
-            NewServer(attributes=attributes, count=count, disks=[NewDisk()], interfaces=[Asked()]),
+            NewServer(
+                attributes=attributes, count=count, disks=[NewDisk()], interfaces=[PortRequest()]
+            ),
         )
     return time.perf_counter() - began_s
 

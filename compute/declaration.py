@@ -7,20 +7,20 @@ from compute.api.service import service
 from compute.clients.glance import Glance
 from compute.clients.neutron import Neutron
 from compute.defaults.first_start import begin
-from compute.facade import Neighbours
+from compute.facade import Clients
 from identity.facade import Identity
 from image.facade import Images
 from net.facade import Net
 from volume.facade import Volumes
 
 
-def find_neighbours(context: ServiceContext) -> Neighbours:
+def find_clients(context: ServiceContext) -> Clients:
     """Return the services that servers are made with.
 
     Raises:
         RefusedError: one of them does not run.
     """
-    return Neighbours(
+    return Clients(
         identity=context.service(Identity),
         images=Glance(context.service(Images)),
         volumes=context.service(Volumes),
@@ -28,4 +28,4 @@ def find_neighbours(context: ServiceContext) -> Neighbours:
     )
 
 
-SERVICE = service(find_neighbours, begin)
+SERVICE = service(find_clients, begin)

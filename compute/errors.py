@@ -5,26 +5,26 @@ The sentences are the protocol's: clients and people search for them.
 
 from __future__ import annotations
 
+from atoll import failures
 from atoll.failures import (
     ConflictError,
     ForbiddenError,
     FormattedFailure,
     InvalidError,
-    NotFoundError,
 )
 
 
-class MissingError(FormattedFailure, NotFoundError):
+class NotFoundError(FormattedFailure, failures.NotFoundError):
     """A resource was not found. Nova words each case differently, so this takes the message."""
 
 
-class ServerMissingError(MissingError):
+class ServerNotFoundError(NotFoundError):
     """The server with the given id was not found."""
 
     template = "Instance {} could not be found."
 
 
-class FlavorMissingError(MissingError):
+class FlavorNotFoundError(NotFoundError):
     """The flavor with the given id was not found."""
 
     template = "Flavor {} could not be found."

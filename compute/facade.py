@@ -32,7 +32,7 @@ FIRST_REPORT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Neighbours:
+class Clients:
     """The services that servers are made with.
 
     Attributes:
@@ -56,14 +56,14 @@ class Compute(TransactionRunner[Transaction]):
         metadata_key: signs the tokens with which guests ask for metadata.
         authority_key: signs the certificates of key pairs.
         bundle_key: decrypts the keys of bundles.
-        neighbours: the services that servers are made with.
+        clients: the services that servers are made with.
         operations: of all services, for work in a user's name.
         contact: since when this process hears hosts.
         on_saga: is told the id of each server for which a saga was noted.
     """
 
     def __init__(
-        self, context: ServiceContext, cloud: str, secret: bytes, neighbours: Neighbours
+        self, context: ServiceContext, cloud: str, secret: bytes, clients: Clients
     ) -> None:
         """Have servers; all keys are derived from the cloud's secret, or sealed with it."""
         super().__init__(context.database)
@@ -72,7 +72,7 @@ class Compute(TransactionRunner[Transaction]):
         self.authority_key = _derive(secret, "certificate authority of key pairs")
         sealer = Sealer(secret, "atoll 2026 key of bundles", context.world.random)
         self.bundle_key = BundleKey(context.database, sealer, context.world.threads)
-        self.neighbours = neighbours
+        self.clients = clients
         self.operations = context.operations
         self.settings = context.config[ComputeSettings]
         self.on_saga: Callable[[str], None] = lambda _server_id: None
@@ -102,7 +102,7 @@ class Compute(TransactionRunner[Transaction]):
 
     async def quotas(self, project_id: str) -> Mapping[str, int]:
         """Return how much of each thing a project may have."""
-        return {**QUOTAS, **await self.neighbours.identity.quotas("compute", project_id)}
+        return {**QUOTAS, **await self.clients.identity.quotas("compute", project_id)}
 
     async def ports(
         self, server_ids: Collection[str], *, with_subnets: bool = False
@@ -110,7 +110,7 @@ class Compute(TransactionRunner[Transaction]):
         """Return the ports of servers, each server's in the order of its interfaces."""
         rows = await self.read(SYSTEM, interfaces.of_servers, server_ids)
         ids = [row["id"] for row in rows]
-        ports = await self.neighbours.networks.ports(ids, with_subnets=with_subnets) if ids else {}
+        ports = await self.clients.networks.ports(ids, with_subnets=with_subnets) if ids else {}
         found: dict[str, list[Port]] = {}
         for row in rows:
             if row["id"] in ports:
@@ -126,13 +126,13 @@ class Compute(TransactionRunner[Transaction]):
         with trio.move_on_at(self._opened_s + FIRST_REPORT_S):
             await self._has_heard.wait()
 
-    async def hear(self, report: Report) -> Body:
+    async def handle_report(self, report: Report) -> Body:
         """Take note of what an agent tells, and return what it is to know."""
         epoch = self._context.epoch
         known = Version(report.epoch, report.revision).resume_after(epoch, start=-1)
 
         def run(transaction: Transaction) -> Body:
-            reports.hear(transaction, report, self.settings, known)
+            reports.handle_report(transaction, report, self.settings, known)
             return desired_state.tell(transaction, self.cloud, epoch, report.name, known)
 
         answer = await self.write(SYSTEM, run)
@@ -140,7 +140,7 @@ class Compute(TransactionRunner[Transaction]):
         self._has_heard.set()
         return answer
 
-    async def ask_host(self, host: str, question: Body, deadline_s: float) -> Body:
+    async def call_host(self, host: str, question: Body, deadline_s: float) -> Body:
         """Return what the agent of a host answers.
 
         Raises:

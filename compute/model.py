@@ -1,11 +1,11 @@
-"""The tables of servers. Columns are called by our own words; `compute.api` has Nova's.
+"""The compute service's tables and row types. `compute.api` maps columns to Nova's field names.
 
 `compute.service.desired_state` computes the agents' desired state from these tables.
 """
 
 from __future__ import annotations
 
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 from sqlalchemy import (
     JSON,
@@ -21,6 +21,7 @@ from sqlalchemy import (
     UniqueConstraint,
 )
 
+from atoll.json_types import Json
 from atoll.sql import Schema
 from atoll.sql.columns import (
     ID_LENGTH,
@@ -39,12 +40,29 @@ TIME_LENGTH = 20
 METADATA = new_metadata()
 
 
-def _of_server(**more: Any) -> Column[str]:
+def _server_id(**more: Any) -> Column[str]:
     target = ForeignKey("server.id", ondelete="CASCADE")
     return Column("server_id", String(ID_LENGTH), target, nullable=False, index=True, **more)
 
 
-flavors = Table(
+class FlavorRow(TypedDict):
+    """A flavor: the vCPUs, memory and disks of a server."""
+
+    id: str
+    name: str
+    vcpus: int
+    memory_mib: int
+    disk_gib: int
+    ephemeral_gib: int
+    swap_mib: int
+    rxtx_factor: float
+    is_public: bool
+    extra_specs: dict[str, str]
+    description: str
+    created_at: str
+
+
+flavors = TypedTable[FlavorRow](
     "flavor",
     METADATA,
     Column("id", String(FLAVOR_ID_LENGTH), primary_key=True),
@@ -72,7 +90,7 @@ flavor_access = Table(
     ),
     Column("project_id", String(64), primary_key=True),
 )
-"""The projects that see a flavor which is not public."""
+"""The projects that may use a private flavor."""
 
 
 class KeyPairRow(TypedDict):
@@ -100,7 +118,19 @@ key_pairs = TypedTable[KeyPairRow](
     UniqueConstraint("user_id", "name"),
 )
 
-groups = Table(
+
+class GroupRow(TypedDict):
+    """A server group and its affinity policy."""
+
+    id: str
+    name: str
+    project_id: str
+    user_id: str
+    policy: str
+    per_host_max: int
+
+
+groups = TypedTable[GroupRow](
     "server_group",
     METADATA,
     key(),
@@ -111,7 +141,37 @@ groups = Table(
     number("per_host_max"),
 )
 
-hosts = Table(
+
+class HostRow(TypedDict):
+    """A compute host whose agent has reported at least once.
+
+    `vcpus_used` and `memory_used_mib` are the sums of its allocations, and `zone` and `labels` are
+    derived from its aggregates. Each is updated in the transaction that changes its source.
+
+    Attributes:
+        heard_ms: the time of the agent's last report.
+        facts: the host's description from that report.
+        unknown: ids of reported guests that no server on this host accounts for.
+    """
+
+    number: int
+    name: str
+    zone: str
+    is_enabled: bool
+    disabled_reason: str
+    heard_ms: int
+    vcpus: int
+    memory_mib: int
+    vcpus_used: int
+    memory_used_mib: int
+    facts: Json
+    unknown: list[str]
+    id: str
+    is_forced_down: bool
+    labels: dict[str, list[str]]
+
+
+hosts = TypedTable[HostRow](
     "host",
     METADATA,
     serial(),
@@ -130,10 +190,21 @@ hosts = Table(
     flag("is_forced_down"),
     json_value("labels", {}),
 )
-"""Hosts that were heard of. What is used sums up their allocations; `zone` and `labels` sum up
-their aggregates. Each changes in the transaction that changes what it sums up."""
 
-aggregates = Table(
+
+class AggregateRow(TypedDict):
+    """A host aggregate."""
+
+    number: int
+    id: str
+    name: str
+    hosts: list[str]
+    metadata: dict[str, str]
+    created_ms: int
+    updated_ms: int
+
+
+aggregates = TypedTable[AggregateRow](
     "aggregate",
     METADATA,
     serial(),
@@ -145,7 +216,91 @@ aggregates = Table(
     number("updated_ms"),
 )
 
-servers = Table(
+
+class ServerFlavor(TypedDict):
+    """A server's own copy of its flavor. `since` is the time of its last resize."""
+
+    id: str
+    name: str
+    vcpus: int
+    memory_mib: int
+    disk_gib: int
+    ephemeral_gib: int
+    swap_mib: int
+    extra_specs: dict[str, str]
+    since: NotRequired[str]
+
+
+class Fault(TypedDict):
+    """A server's last error, as the API shows it."""
+
+    code: int
+    message: str
+    created: str
+
+
+class ServerRow(TypedDict):
+    """A server. Deleted servers are kept for a time, for usage reports.
+
+    `power`, `starts`, `grace_s` and `is_defined` are the desired state of the server's guest.
+
+    Attributes:
+        starts: how often the guest was to be started. Incrementing it reboots the guest.
+        grace_s: how long the guest may take to shut down before it is powered off.
+        is_defined: whether the host should have a guest for this server.
+        revision: the revision at which the desired state last changed.
+        found: the guest's state in the host's last report.
+        snapshot_id: the id of the server's latest image.
+        acted_ms: when the last power action was requested.
+    """
+
+    id: str
+    project_id: str
+    user_id: str
+    name: str
+    created_at: str
+    updated_at: str
+    launched_at: str
+    deleted_at: str
+    vm_state: str
+    task_state: str
+    fault: Fault | None
+    host: str
+    zone: str
+    flavor: ServerFlavor
+    image_id: str
+    key_name: str
+    public_key: str
+    user_data: str
+    metadata: dict[str, str]
+    hints: Json
+    group_id: str
+    reservation_id: str
+    launch_index: int
+    access_ipv4: str
+    access_ipv6: str
+    is_auto_disk: bool
+    power: str
+    starts: int
+    grace_s: float
+    is_defined: bool
+    revision: int
+    found: Json
+    locked_by: str
+    hostname: str
+    admin_password: str
+    password: str
+    first_boot: Json
+    personality: list[dict[str, str]]
+    description: str
+    locked_reason: str
+    has_config_drive: bool
+    image_properties: Json
+    snapshot_id: str
+    acted_ms: int
+
+
+servers = TypedTable[ServerRow](
     "server",
     METADATA,
     key(),
@@ -193,30 +348,57 @@ servers = Table(
     text("snapshot_id", ID_LENGTH),
     number("acted_ms"),
 )
-"""Servers, also deleted ones, whose hours are told for some time. `power`, `starts`, `grace_s` and
-`is_defined` are what the host's agent is told; `found` is what it told last. `snapshot_id` is the
-image that was last made of it, `acted_ms` when its power or state was last to change."""
 
 tags = Table(
-    "tag", METADATA, _of_server(primary_key=True), Column("name", String(60), primary_key=True)
+    "tag", METADATA, _server_id(primary_key=True), Column("name", String(60), primary_key=True)
 )
 
-allocations = Table(
+
+class AllocationRow(TypedDict):
+    """The capacity that a server uses on a host. A migrating server has one on each host."""
+
+    server_id: str
+    host: str
+    vcpus: int
+    memory_mib: int
+
+
+allocations = TypedTable[AllocationRow](
     "allocation",
     METADATA,
-    _of_server(primary_key=True),
+    _server_id(primary_key=True),
     Column("host", String(255), primary_key=True),
     number("vcpus"),
     number("memory_mib"),
 )
-"""What servers hold of hosts. One that moves holds its share of both."""
 
-migrations = Table(
+
+class MigrationRow(TypedDict):
+    """A resize, migration or evacuation. `before` holds the previous flavor."""
+
+    number: int
+    id: str
+    server_id: str
+    kind: str
+    status: str
+    source: str
+    destination: str
+    before: dict[str, ServerFlavor]
+    secret: str
+    is_forced: bool
+    message: str
+    user_id: str
+    project_id: str
+    created_ms: int
+    updated_ms: int
+
+
+migrations = TypedTable[MigrationRow](
     "migration",
     METADATA,
     serial(),
     text("id", ID_LENGTH, index=True),
-    _of_server(),
+    _server_id(),
     text("kind", 16),
     text("status", 16, index=True),
     text("source"),
@@ -230,13 +412,44 @@ migrations = Table(
     number("created_ms"),
     number("updated_ms"),
 )
-"""Moves and resizes of servers. `before` has the flavor that a server had."""
 
-disks = Table(
+
+class DiskRow(TypedDict):
+    """A volume that is attached to a server.
+
+    Attributes:
+        source: the initial content, if the compute service creates the volume; otherwise None.
+        is_hidden: whether this is a local disk in Nova's terms, which Cinder's API does not show.
+        uri: the address at which `attachment_id` is exported to `host`.
+        spare: `attachment_id`, `host` and `uri` of a second attachment, during a migration.
+        home: the only host that can reach the volume; empty if any host can.
+    """
+
+    id: str
+    server_id: str
+    number: int
+    volume_id: str
+    source: dict[str, str] | None
+    size_gib: int
+    device: str
+    is_hidden: bool
+    dies_with_server: bool
+    state: str
+    tag: str
+    uri: str
+    role: str
+    attachment_id: str
+    host: str
+    spare: dict[str, str]
+    home: str
+    is_read_only: bool
+
+
+disks = TypedTable[DiskRow](
     "disk",
     METADATA,
     key(),
-    _of_server(),
+    _server_id(),
     number("number"),
     text("volume_id", ID_LENGTH, index=True),
     Column("source", JSON(none_as_null=True)),
@@ -254,30 +467,71 @@ disks = Table(
     text("home"),
     flag("is_read_only"),
 )
-"""Volumes that servers have. `source` is what a volume is to be made of that is not there yet; one
-that is hidden is the server's own, and its user sees none. `attachment_id`, `host` and `uri` say
-where it is served, `spare` has the same of a second attachment while the server moves. `home` is
-the only host that can have it, if it is not in the store."""
 
-interfaces = Table(
+
+class PortSettings(TypedDict):
+    """The network, fixed IP and security groups with which to create a port."""
+
+    network_id: str
+    address: str
+    groups: list[str]
+
+
+class InterfaceRow(TypedDict):
+    """A port that is attached to a server. `id` is the port's id."""
+
+    id: str
+    server_id: str
+    number: int
+    asked: PortSettings
+    dies_with_server: bool
+    state: str
+    tag: str
+
+
+interfaces = TypedTable[InterfaceRow](
     "interface",
     METADATA,
     key(),
-    _of_server(),
+    _server_id(),
     number("number"),
     json_value("asked", {}),
     flag("dies_with_server"),
     text("state", 8),
     text("tag", 60),
 )
-"""Ports that servers have, by the ids that they have as ports. `asked` is what a port is to be that
-is not there yet."""
 
-actions = Table(
+
+class ActionEvent(TypedDict):
+    """One step of an action. `message` is empty unless the step failed."""
+
+    name: str
+    began_ms: int
+    ended_ms: int
+    message: str
+
+
+class ActionRow(TypedDict):
+    """An entry in a server's action log. `ended_ms` is 0 while the action runs."""
+
+    number: int
+    server_id: str
+    request_id: str
+    name: str
+    user_id: str
+    project_id: str
+    began_ms: int
+    ended_ms: int
+    message: str
+    host: str
+    events: list[ActionEvent]
+
+
+actions = TypedTable[ActionRow](
     "action",
     METADATA,
     serial(),
-    _of_server(),
+    _server_id(),
     text("request_id", 64),
     text("name", 64),
     text("user_id", 64),
@@ -288,13 +542,27 @@ actions = Table(
     text("host"),
     json_value("events", []),
 )
-"""What was done to servers, by which steps, and how it ended."""
 
-sagas = Table(
+
+class SagaRow(TypedDict):
+    """An unfinished saga; see `compute.service.sagas.base`."""
+
+    action: int
+    server_id: str
+    name: str
+    facts: Json
+    course: str
+    position: int
+    tries: int
+    holder: str
+    held_until_ms: int
+
+
+sagas = TypedTable[SagaRow](
     "saga",
     METADATA,
     Column("action", BigInteger, primary_key=True, autoincrement=False),
-    _of_server(),
+    _server_id(),
     text("name", 32),
     json_value("facts", {}),
     text("course", 8),
@@ -303,7 +571,6 @@ sagas = Table(
     text("holder"),
     number("held_until_ms"),
 )
-"""Actions of several steps that are not over; see `compute.service.sagas.base`."""
 
 user_quotas = Table(
     "user_quota",
@@ -312,16 +579,24 @@ user_quotas = Table(
     Column("user_id", String(64), primary_key=True),
     json_value("quotas", {}),
 )
-"""What a user may have of a project's quotas."""
+"""Quota limits for single users within a project."""
 
-tombstones = Table(
+
+class TombstoneRow(TypedDict):
+    """An order to destroy a guest. It is kept until the host confirms that the guest is gone."""
+
+    id: str
+    host: str
+    revision: int
+
+
+tombstones = TypedTable[TombstoneRow](
     "tombstone",
     METADATA,
     key(),
     Column("host", String(255), primary_key=True),
     Column("revision", BigInteger, nullable=False, index=True),
 )
-"""Guests that are to be gone from a host, until it has told that they are."""
 
 progress = Table(
     "progress",
@@ -329,7 +604,7 @@ progress = Table(
     Column("id", Integer, primary_key=True),
     Column("revision", BigInteger, nullable=False),
 )
-"""One row: the revision of the last change of all."""
+"""One row: the latest revision of all hosts' desired state."""
 
 bundle_keys = Table(
     "bundle_key",

@@ -197,14 +197,14 @@ async def list_access(compute: Compute, call: Call[None]) -> ResponseBody:
 async def add_access(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Let a project see a flavor."""
     tenant = call.body.addTenantAccess.tenant
-    await compute.write(caller_of(call), flavors.admit, call.path["flavor_id"], tenant)
+    await compute.write(caller_of(call), flavors.add_access, call.path["flavor_id"], tenant)
     return await _show_access(compute, call)
 
 
 async def remove_access(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Let a project see a flavor no longer."""
     tenant = call.body.removeTenantAccess.tenant
-    await compute.write(caller_of(call), flavors.shut_out, call.path["flavor_id"], tenant)
+    await compute.write(caller_of(call), flavors.remove_access, call.path["flavor_id"], tenant)
     return await _show_access(compute, call)
 
 

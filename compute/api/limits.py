@@ -13,7 +13,7 @@ from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import Body
 from compute.api.calls import NovaListing, asked, route
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service import quotas
 from compute.service.quotas import QUOTAS
@@ -75,7 +75,7 @@ async def _limits(
 ) -> dict[str, int]:
     found, names = dict(await compute.quotas(project_id)), _names(call)
     if "floating_ips" in names:
-        theirs = await compute.neighbours.identity.quotas("network", project_id)
+        theirs = await compute.clients.identity.quotas("network", project_id)
         found |= {name: theirs.get(other, -1) for name, other in _OF_NETWORKS.items()}
     if user_id:
         found |= await compute.read(SYSTEM, quotas.of_user, project_id, user_id)
@@ -85,7 +85,7 @@ async def _limits(
 async def _used(compute: Compute, call: Call[Any], project_id: str) -> Mapping[str, int]:
     found = await compute.read(SYSTEM, quotas.used, project_id, _user(call))
     if "floating_ips" in _names(call):
-        found |= await compute.neighbours.networks.used(project_id)
+        found |= await compute.clients.networks.used(project_id)
     return found
 
 
@@ -155,7 +155,7 @@ async def set_quotas(compute: Compute, call: Call[Any]) -> ResponseBody:
         await compute.write(SYSTEM, quotas.set_of_user, project_id, user_id, wanted)
     else:
         for kind, some in _by_service(wanted).items():
-            await compute.neighbours.identity.write(limits.set_of_project, kind, project_id, some)
+            await compute.clients.identity.write(limits.set_of_project, kind, project_id, some)
     return {"quota_set": await _limits(compute, call, project_id, user_id)}
 
 
@@ -163,7 +163,7 @@ async def reset_quotas(compute: Compute, call: Call[None]) -> None:
     """Give a project the default quotas, or a user those of the project."""
     await compute.write(SYSTEM, quotas.reset_users, call.project_in_path(), _user(call))
     if not _user(call):
-        await compute.neighbours.identity.write(
+        await compute.clients.identity.write(
             limits.reset_project, "compute", call.project_in_path()
         )
 
@@ -172,7 +172,7 @@ async def get_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Show the default quotas; there is no other class than `default`."""
     call.allow()
     if call.path["class_id"] != "default":
-        raise MissingError(f"Quota class {call.path['class_id']} could not be found.")
+        raise NotFoundError(f"Quota class {call.path['class_id']} could not be found.")
     return {"quota_class_set": {"id": "default", **await _limits(compute, call, "")}}
 
 
@@ -180,7 +180,7 @@ async def set_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Set the default quotas."""
     await get_quota_class(compute, call)
     for kind, some in _by_service(_wanted(call)).items():
-        await compute.neighbours.identity.write(limits.set_defaults, kind, some)
+        await compute.clients.identity.write(limits.set_defaults, kind, some)
     return {"quota_class_set": await _limits(compute, call, "")}
 
 

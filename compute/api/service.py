@@ -19,7 +19,7 @@ from atoll.web.errors import FAULT_NAMES, fault_body
 from compute.api import flavors, fleet, groups, key_pairs, limits, proxies, servers, usage, versions
 from compute.api.calls import QUERY_STYLE, VERSION
 from compute.api.permissions import PERMISSIONS
-from compute.facade import Compute, Neighbours
+from compute.facade import Clients, Compute
 from compute.metadata.handler import AGENTS
 from compute.model import SCHEMA
 from compute.protocol.reports import parse
@@ -60,12 +60,12 @@ async def answer(compute: Compute, message: Message) -> Body:
         report = parse(message.body)
     except ValueError as error:
         raise InvalidError(f"This is no report of a host: {error}") from error
-    return await compute.hear(report)
+    return await compute.handle_report(report)
 
 
 async def _hear_of_growth(compute: Compute, message: Message) -> None:
     told = {name: message.body[name] for name in ("server_id", "volume_id", "size_gib")}
-    await compute.write(SYSTEM, attach.note_growth, **told)
+    await compute.write(SYSTEM, attach.record_extension, **told)
 
 
 async def _begin_with_flavors(_context: ServiceContext, _compute: Compute) -> None:
@@ -74,13 +74,13 @@ async def _begin_with_flavors(_context: ServiceContext, _compute: Compute) -> No
 
 
 def service(
-    find_neighbours: Callable[[ServiceContext], Neighbours],
+    find_clients: Callable[[ServiceContext], Clients],
     begin: Callable[[ServiceContext, Compute], Awaitable[None]] = _begin_with_flavors,
 ) -> Service[Compute]:
     """Return the service.
 
     Args:
-        find_neighbours: finds the services that servers are made with among those before this one.
+        find_clients: finds the services that servers are made with among those before this one.
         begin: has more ready for the first server; called before the tables have any flavors.
     """
 
@@ -90,7 +90,7 @@ def service(
         if cluster is None:
             raise RefusedError(f"{context.data}: there is no cloud here")
         secret = bytes.fromhex(cluster.token_secret)
-        compute = Compute(context, cluster.cluster_id, secret, find_neighbours(context))
+        compute = Compute(context, cluster.cluster_id, secret, find_clients(context))
         async with trio.open_nursery() as nursery:
             runner = Runner(compute, SAGAS, f"{os.uname().nodename}:{context.data}"[:255], nursery)
             compute.on_saga = runner.start

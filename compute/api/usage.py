@@ -16,7 +16,7 @@ from atoll.sql.transaction import SYSTEM
 from atoll.times import format_time_ms
 from atoll.web import Call, ResponseBody, caller_of, next_links
 from compute.api.calls import NovaListing, moment, parse_ms, route
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service import servers
 from compute.service.hosts import hosts
@@ -50,7 +50,7 @@ async def _find(
     """Return the usage of projects, by default in the last thirty days, and their servers."""
     query, now_ms = call.query, compute.now_ms()
     if call.request.url.path.endswith("/"):
-        raise MissingError("The resource could not be found.")
+        raise NotFoundError("The resource could not be found.")
     end_ms = parse_ms(query["end"]) if "end" in query else now_ms
     begin_ms = parse_ms(query["start"]) if "start" in query else end_ms - _MONTH_MS
     if begin_ms >= end_ms:

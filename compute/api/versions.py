@@ -7,7 +7,7 @@ import re
 from atoll.json_types import Json
 from atoll.web import Call, Microversion, Microversions, ResponseBody, Route, version_document
 from compute.api.calls import VERSION
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 
 MICROVERSIONS = Microversions(
@@ -104,7 +104,7 @@ async def get_extension(_compute: Compute, call: Call[None]) -> ResponseBody:
     call.allow()
     alias = call.path["alias"]
     if alias not in EXTENSIONS:
-        raise MissingError("The resource could not be found.")
+        raise NotFoundError("The resource could not be found.")
     return {"extension": _extension(alias)}
 
 

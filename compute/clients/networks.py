@@ -8,7 +8,7 @@ from typing import Protocol
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Asked:
+class PortRequest:
     """An interface as a user asks for it.
 
     Attributes:
@@ -105,11 +105,11 @@ class Networks(Protocol):
     async def check(
         self,
         project_id: str,
-        asked: Sequence[Asked] | None,
+        asked: Sequence[PortRequest] | None,
         groups: Sequence[str],
         *,
         is_admin: bool = False,
-    ) -> Sequence[Asked]:
+    ) -> Sequence[PortRequest]:
         """Return the interfaces that a new server will have.
 
         Args:
@@ -121,7 +121,9 @@ class Networks(Protocol):
             Failure: there is no such network, port or group, or the project may not use it.
         """
 
-    async def plug(self, port_id: str, owner: Owner, asked: Asked, groups: Sequence[str]) -> None:
+    async def plug(
+        self, port_id: str, owner: Owner, asked: PortRequest, groups: Sequence[str]
+    ) -> None:
         """Have a port that is a server's, and bound to its host.
 
         Args:

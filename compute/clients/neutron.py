@@ -9,7 +9,7 @@ from sqlalchemy import func, select
 
 from atoll.json_types import Json
 from atoll.sql.transaction import SYSTEM, Caller
-from compute.clients.networks import Address, Asked, Interfaces, Owner, Port
+from compute.clients.networks import Address, Interfaces, Owner, Port, PortRequest
 from net import model
 from net.facade import Net
 from net.service import guests
@@ -33,19 +33,19 @@ class Neutron:
     async def check(
         self,
         project_id: str,
-        asked: Sequence[Asked] | None,
+        asked: Sequence[PortRequest] | None,
         groups: Sequence[str],
         *,
         is_admin: bool = False,
-    ) -> Sequence[Asked]:
+    ) -> Sequence[PortRequest]:
         """Return the interfaces that a new server will have."""
 
-        def run(transaction: Transaction) -> Sequence[Asked]:
+        def run(transaction: Transaction) -> Sequence[PortRequest]:
             for name in groups:
                 guests.find_group(transaction, name)
             if asked is None:
                 network_id = guests.network_of_project(transaction)
-                return [Asked(network_id=network_id)] if network_id else []
+                return [PortRequest(network_id=network_id)] if network_id else []
             for one in asked:
                 if one.port_id:
                     guests.check_port(transaction, one.port_id)
@@ -57,7 +57,9 @@ class Neutron:
 
         return await self._net.write(Caller(project_id=project_id, is_admin=False), run)
 
-    async def plug(self, port_id: str, owner: Owner, asked: Asked, groups: Sequence[str]) -> None:
+    async def plug(
+        self, port_id: str, owner: Owner, asked: PortRequest, groups: Sequence[str]
+    ) -> None:
         """Have a port that is a server's, and bound to its host."""
         holder = Holder(
             device_id=owner.server_id,

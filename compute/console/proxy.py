@@ -17,7 +17,7 @@ from compute.driver.interface import Console
 from compute.driver.streams import Buffered, splice
 from compute.facade import Compute
 from compute.service import servers
-from compute.service.agent_rpc import Questions
+from compute.service.agent_rpc import GuestRpc
 
 
 class Proxy:
@@ -54,7 +54,7 @@ class Proxy:
         server = await self._compute.read(SYSTEM, servers.find, access.server_id)
         if not server["host"]:
             raise ConflictError(f"Instance {access.server_id} is on no host.")
-        questions = Questions(self._compute.ask_host, server["host"], access.server_id)
+        questions = GuestRpc(self._compute.call_host, server["host"], access.server_id)
         door = knock(self._world, self._tls, *await questions.console_ticket(access.console))
         async with AsyncExitStack() as stack:
             try:

@@ -53,7 +53,7 @@ def wrong_value(value: object, parameter: str, reason: str = "") -> Ec2Error:
 
 CODES: Mapping[type[Failure], str] = MappingProxyType(
     {
-        compute.errors.ServerMissingError: "InvalidInstanceID.NotFound",
+        compute.errors.ServerNotFoundError: "InvalidInstanceID.NotFound",
         compute.errors.StateError: "IncorrectInstanceState",
         compute.errors.QuotaError: "InstanceLimitExceeded",
         compute.errors.NoHostError: "InsufficientInstanceCapacity",

@@ -17,7 +17,7 @@ from compute.ec2.listing import Listing, Shown
 from compute.ec2.operation import Answer, changes, reads
 from compute.ec2.records import Fact
 from compute.service import servers, states
-from compute.service.sagas.snapshots import begin_snapshot
+from compute.service.sagas.snapshots import start_snapshot
 from image import service
 from image.service import Query
 from storage.auth.account_ids import account_id
@@ -168,7 +168,7 @@ async def create_image(account: Account, asked: CreateImage) -> Answer:
         )
     told = {"description": asked.description} if asked.description else {}
     where = account.ec2.compute, account.in_compute()
-    image_id = await begin_snapshot(*where, server_id, asked.name, told)
+    image_id = await start_snapshot(*where, server_id, asked.name, told)
     await account.tag(IMAGE, [image_id], tags)
     return {"imageId": Id(IMAGE, image_id)}
 

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from pydantic import Field
 
 from atoll.json_types import Json
-from compute.clients.networks import Asked as Wanted
+from compute.clients.networks import PortRequest as Wanted
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
 from compute.ec2.addresses import show_addresses
 from compute.ec2.errors import Ec2Error

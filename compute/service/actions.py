@@ -13,7 +13,7 @@ KEPT_MAX = 1000
 """Of one server; older ones are forgotten."""
 
 
-def note(tx: Transaction, server: Json, name: str, **values: object) -> int:
+def start(tx: Transaction, server: Json, name: str, **values: object) -> int:
     """Note that an action begins; return its number."""
     if server["launched_at"]:
         _forget_oldest(tx, server["id"])
@@ -38,9 +38,9 @@ def _forget_oldest(tx: Transaction, server_id: str) -> None:
         tx.delete(ACTIONS, is_over, ACTIONS.c.number <= number)
 
 
-def note_done(tx: Transaction, server: Json, name: str, reason: str = "") -> None:
+def record(tx: Transaction, server: Json, name: str, reason: str = "") -> None:
     """Note what was done to a server at once, or why it failed at once."""
-    note(tx, server, name, ended_ms=tx.now_ms, message=reason)
+    start(tx, server, name, ended_ms=tx.now_ms, message=reason)
 
 
 def get(tx: Transaction, number: int) -> Json:

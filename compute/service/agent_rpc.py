@@ -19,15 +19,15 @@ DEADLINE_S = 20.0
 
 
 @dataclass(frozen=True, slots=True)
-class Questions:
+class GuestRpc:
     """Questions about one guest.
 
     Attributes:
-        ask_host: takes a host, a question and a deadline in seconds.
+        call_host: takes a host, a question and a deadline in seconds.
         host: where the guest is.
     """
 
-    ask_host: Callable[[str, Body, float], Awaitable[Body]]
+    call_host: Callable[[str, Body, float], Awaitable[Body]]
     host: str
     guest_id: str
 
@@ -53,7 +53,7 @@ class Questions:
         return answer["address"], answer["ticket"]
 
     async def _ask(self, question: str, **details: object) -> Body:
-        return await self.ask_host(self.host, {question: self.guest_id, **details}, DEADLINE_S)
+        return await self.call_host(self.host, {question: self.guest_id, **details}, DEADLINE_S)
 
 
 @cache

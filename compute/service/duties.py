@@ -73,12 +73,12 @@ async def reopen_disks(compute: Compute) -> Report:
 
     def note(tx: Transaction, disk: Json, uri: str) -> None:
         if tx.update(DISKS, DISKS.c.attachment_id == disk["attachment_id"], uri=uri):
-            servers.tell_host(tx, servers.find(tx, disk["server_id"]))
+            servers.notify_host(tx, servers.find(tx, disk["server_id"]))
 
     async def reopen(disk: Json) -> None:
         try:
             async with limiter:
-                uri = await compute.neighbours.volumes.reopen(disk["attachment_id"])
+                uri = await compute.clients.volumes.reopen(disk["attachment_id"])
         except Failure as failure:
             log.warning("a disk is not served", server_id=disk["server_id"], reason=str(failure))
             return

@@ -11,7 +11,7 @@ from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.sql.paging import read_page
 from compute import model
-from compute.errors import FlavorMissingError, MissingError
+from compute.errors import FlavorNotFoundError, NotFoundError
 from compute.service.transaction import Transaction
 
 FLAVORS, ACCESS = model.flavors, model.flavor_access
@@ -68,11 +68,11 @@ def get(tx: Transaction, flavor_id: str) -> Json:
     """Return a flavor that the caller sees.
 
     Raises:
-        FlavorMissingError: there is none.
+        FlavorNotFoundError: there is none.
     """
     found = tx.row(select(FLAVORS).where(FLAVORS.c.id == flavor_id, seen(tx)))
     if found is None:
-        raise FlavorMissingError(flavor_id)
+        raise FlavorNotFoundError(flavor_id)
     return found
 
 
@@ -84,7 +84,7 @@ def copy_of(tx: Transaction, reference: str) -> Json:
     """
     try:
         flavor = get(tx, reference.rpartition("/")[2])
-    except FlavorMissingError as error:
+    except FlavorNotFoundError as error:
         raise InvalidError(str(error)) from error
     return {name: flavor[name] for name in _COPIED}
 
@@ -142,10 +142,10 @@ def spec(flavor: Json, name: str) -> str:
     """Return an extra spec of a flavor.
 
     Raises:
-        MissingError: it has none of that name.
+        NotFoundError: it has none of that name.
     """
     if name not in flavor["extra_specs"]:
-        raise MissingError(f"Flavor {flavor['id']} has no extra specs with key {name}.")
+        raise NotFoundError(f"Flavor {flavor['id']} has no extra specs with key {name}.")
     return str(flavor["extra_specs"][name])
 
 
@@ -161,15 +161,15 @@ def projects(tx: Transaction, flavor_id: str) -> list[str]:
     """Return the projects that see a flavor which is not public.
 
     Raises:
-        MissingError: it is public, so there is no such list.
+        NotFoundError: it is public, so there is no such list.
     """
     if get(tx, flavor_id)["is_public"]:
-        raise MissingError("Access list not available for public flavors.")
+        raise NotFoundError("Access list not available for public flavors.")
     found = select(ACCESS.c.project_id).where(ACCESS.c.flavor_id == flavor_id)
     return [row["project_id"] for row in tx.rows(found.order_by(ACCESS.c.project_id))]
 
 
-def admit(tx: Transaction, flavor_id: str, project_id: str) -> None:
+def add_access(tx: Transaction, flavor_id: str, project_id: str) -> None:
     """Let a project see a flavor.
 
     Raises:
@@ -185,13 +185,13 @@ def admit(tx: Transaction, flavor_id: str, project_id: str) -> None:
     tx.connection.execute(insert(ACCESS).values(flavor_id=flavor_id, project_id=project_id))
 
 
-def shut_out(tx: Transaction, flavor_id: str, project_id: str) -> None:
+def remove_access(tx: Transaction, flavor_id: str, project_id: str) -> None:
     """Let a project see a flavor no longer.
 
     Raises:
-        MissingError: it did not.
+        NotFoundError: it did not.
     """
     if project_id not in projects(tx, flavor_id):
-        raise MissingError(f"Flavor access not found for {flavor_id} / {project_id} combination.")
+        raise NotFoundError(f"Flavor access not found for {flavor_id} / {project_id} combination.")
     is_it = and_(ACCESS.c.flavor_id == flavor_id, ACCESS.c.project_id == project_id)
     tx.connection.execute(delete(ACCESS).where(is_it))

@@ -8,7 +8,7 @@ from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.sql.paging import read_page
 from compute import model
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.service import quotas
 from compute.service.transaction import Transaction
 
@@ -27,11 +27,11 @@ def get(tx: Transaction, group_id: str) -> Json:
     """Return a server group that the caller sees.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: there is none.
     """
     found = tx.row(select(GROUPS).where(GROUPS.c.id == group_id))
     if found is None or not (tx.caller.is_admin or found["project_id"] == tx.caller.project_id):
-        raise MissingError(f"Instance group {group_id} could not be found.")
+        raise NotFoundError(f"Instance group {group_id} could not be found.")
     return found
 
 

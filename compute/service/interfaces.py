@@ -12,7 +12,7 @@ from sqlalchemy import ColumnElement, select
 from atoll.json_types import Json
 from compute import model
 from compute.clients.networks import Interfaces
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.service.servers import INTERFACES, PLANNED
 from compute.service.transaction import Transaction
 
@@ -39,11 +39,11 @@ def server_at(tx: Transaction, project_id: str, port_id: str) -> str:
     """Return the id of the project's server that has a port.
 
     Raises:
-        MissingError: none has it.
+        NotFoundError: none has it.
     """
     found = of_ports(tx, project_id, [port_id])
     if not found:
-        raise MissingError(f"Port {port_id} is not attached to a server.")
+        raise NotFoundError(f"Port {port_id} is not attached to a server.")
     return str(found[port_id]["server_id"])
 
 

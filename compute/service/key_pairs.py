@@ -19,7 +19,7 @@ from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.sql.paging import read_page
 from compute import model
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.model import KeyPairRow
 from compute.service import certificates, public_keys
 from compute.service.transaction import Transaction
@@ -77,11 +77,11 @@ def get(tx: Transaction, user_id: str, name: str) -> KeyPairRow:
     """Return a key pair of a user.
 
     Raises:
-        MissingError: there is none of that name.
+        NotFoundError: there is none of that name.
     """
     keys = tx.where(KEYS, user_id=user_id, name=name)
     if not keys:
-        raise MissingError(f"Keypair {name} not found for user {user_id}")
+        raise NotFoundError(f"Keypair {name} not found for user {user_id}")
     return keys[0]
 
 
@@ -106,7 +106,7 @@ def ensure(tx: Transaction, user_id: str, name: str, public_key: str) -> None:
     """Keep a public key, unless the user has one of that name."""
     try:
         get(tx, user_id, name)
-    except MissingError:
+    except NotFoundError:
         create(tx, user_id, name, public_key)
 
 

@@ -15,7 +15,7 @@ def lock(tx: Transaction, server_id: str, reason: str = "") -> None:
     if server["locked_by"] != ADMIN:
         locked_by = ADMIN if tx.caller.is_admin else OWNER
         servers.change(tx, server_id, locked_by=locked_by, locked_reason=reason)
-        actions.note_done(tx, server, "lock")
+        actions.record(tx, server, "lock")
 
 
 def unlock(tx: Transaction, server_id: str) -> None:
@@ -28,4 +28,4 @@ def unlock(tx: Transaction, server_id: str) -> None:
     if server["locked_by"] == ADMIN and not tx.caller.is_admin:
         raise ForbiddenError(f"Instance {server_id} was locked by an administrator.")
     servers.change(tx, server_id, locked_by="", locked_reason="")
-    actions.note_done(tx, server, "unlock")
+    actions.record(tx, server, "unlock")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.service import servers
 from compute.service.transaction import Transaction
 
@@ -13,10 +13,10 @@ def item(found: Mapping[str, str], key: str) -> str:
     """Return the value of a key.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: there is none.
     """
     if key not in found:
-        raise MissingError("Metadata item was not found")
+        raise NotFoundError("Metadata item was not found")
     return found[key]
 
 

@@ -68,9 +68,9 @@ def commit(tx: Transaction, migration: Json) -> None:
         if disk["spare"]:
             old = {name: disk[name] for name in disk["spare"]}
             tx.update(model.disks, model.disks.c.id == disk["id"], **disk["spare"], spare=old)
-    hosts.bury(tx, migration["source"], server_id)
+    hosts.add_tombstone(tx, migration["source"], server_id)
     servers.change(tx, server_id, host=host["name"], zone=host["zone"])
-    servers.tell_host(tx, servers.find(tx, server_id))
+    servers.notify_host(tx, servers.find(tx, server_id))
     change(tx, server_id, status=COMMITTED, secret="")
 
 
@@ -78,7 +78,7 @@ def abort(tx: Transaction, server_id: str, reason: str, status: str = FAILED) ->
     """Leave a guest where it is, unless its live migration is decided."""
     migration = last(tx, server_id)
     if migration["status"] == RUNNING:
-        hosts.bury(tx, migration["destination"], server_id)
-        servers.tell_host(tx, servers.find(tx, server_id))
+        hosts.add_tombstone(tx, migration["destination"], server_id)
+        servers.notify_host(tx, servers.find(tx, server_id))
     if migration["status"] in (PREPARING, RUNNING):
         change(tx, server_id, status=status, message=reason, secret="")

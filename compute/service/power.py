@@ -96,8 +96,8 @@ def _check_guest(server: Json) -> None:
 
 def _act(tx: Transaction, server: Json, action: str, task: str, **wanted: object) -> None:
     _check_guest(server)
-    actions.note(tx, server, action)
-    servers.tell_host(tx, server, task_state=task, acted_ms=tx.now_ms, fault=None, **wanted)
+    actions.start(tx, server, action)
+    servers.notify_host(tx, server, task_state=task, acted_ms=tx.now_ms, fault=None, **wanted)
 
 
 def reset_state(tx: Transaction, server_id: str, vm_state: str) -> None:
@@ -116,7 +116,7 @@ def reset_state(tx: Transaction, server_id: str, vm_state: str) -> None:
     actions.end_power(tx, server_id, reason)
     servers.change(tx, server_id, vm_state=vm_state, task_state="", fault=None)
     if vm_state == states.ERROR:
-        servers.blame(tx, server_id, reason)
+        servers.set_fault(tx, server_id, reason)
 
 
 def overdue(tx: Transaction) -> list[Json]:
@@ -126,7 +126,7 @@ def overdue(tx: Transaction) -> list[Json]:
         row
         for row in rows
         if tx.now_ms - row["acted_ms"]
-        > (TASK_MS_MAX if hosts.is_heard(tx, row["host"]) else liveness.COMPUTE.down_ms)
+        > (TASK_MS_MAX if hosts.is_alive(tx, row["host"]) else liveness.COMPUTE.down_ms)
     ]
 
 
@@ -135,4 +135,4 @@ def end_overdue(tx: Transaction) -> None:
     for server in overdue(tx):
         reason = f"Its host has not finished {server['task_state']}; it does so when it can."
         actions.end_power(tx, server["id"], reason)
-        servers.blame(tx, server["id"], reason, states.TRANSIENT, task_state="")
+        servers.set_fault(tx, server["id"], reason, states.TRANSIENT, task_state="")

@@ -22,7 +22,7 @@ class Candidate:
     Attributes:
         zone: its availability zone.
         is_enabled: whether operators let it have new servers.
-        is_heard: whether its agent was heard of lately.
+        is_up: whether its agent was heard of lately.
         vcpus: that its guests may have together.
         vcpus_used: that they have.
         memory_mib: that its guests may have together.
@@ -36,7 +36,7 @@ class Candidate:
     name: str
     zone: str
     is_enabled: bool
-    is_heard: bool
+    is_up: bool
     vcpus: int
     vcpus_used: int
     memory_mib: int
@@ -126,7 +126,7 @@ def is_ready(host: Candidate, _request: Request) -> Obstacle | None:
     """Keep to hosts that work."""
     if not host.is_enabled:
         return Obstacle("is disabled", "are disabled")
-    if not host.is_heard:
+    if not host.is_up:
         return Obstacle("does not answer", "do not answer")
     return Obstacle("is shutting down", "are shutting down") if host.is_stopping else None
 

@@ -14,8 +14,8 @@ from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.sql.paging import narrowed
 from compute import model
-from compute.clients.networks import Asked
-from compute.errors import LockedError, ServerMissingError, StateError
+from compute.clients.networks import PortRequest
+from compute.errors import LockedError, ServerNotFoundError, StateError
 from compute.protocol.desired_state import DEVICES_MAX
 from compute.service import states, usage
 from compute.service.transaction import Transaction
@@ -73,7 +73,7 @@ class NewServer:
     count_min: int = 1
     tags: Sequence[str] = ()
     disks: Sequence[NewDisk] = ()
-    interfaces: Sequence[Asked] = ()
+    interfaces: Sequence[PortRequest] = ()
     groups: Sequence[str] = ()
 
 
@@ -81,13 +81,13 @@ def find(tx: Transaction, server_id: str, *, or_deleted: bool = False) -> Json:
     """Return a server that the caller sees.
 
     Raises:
-        ServerMissingError: there is none.
+        ServerNotFoundError: there is none.
     """
     found = tx.row(select(SERVERS).where(SERVERS.c.id == server_id))
     if found is None or (found["deleted_at"] and not or_deleted):
-        raise ServerMissingError(server_id)
+        raise ServerNotFoundError(server_id)
     if not (tx.caller.is_admin or found["project_id"] == tx.caller.project_id):
-        raise ServerMissingError(server_id)
+        raise ServerNotFoundError(server_id)
     return found
 
 
@@ -95,7 +95,7 @@ def find_unlocked(tx: Transaction, server_id: str) -> Json:
     """Return a server that the caller may do something to.
 
     Raises:
-        ServerMissingError: there is none.
+        ServerNotFoundError: there is none.
         LockedError: it is locked; administrators need not care.
     """
     found = find(tx, server_id)
@@ -163,7 +163,7 @@ def disks_of_flavor(flavor: Json) -> list[NewDisk]:
 
 
 def add_interface(
-    tx: Transaction, server_id: str, number: int, asked: Asked, groups: Sequence[str]
+    tx: Transaction, server_id: str, number: int, asked: PortRequest, groups: Sequence[str]
 ) -> str:
     """Note an interface that a server is to have; return the id of its port."""
     port_id = asked.port_id or tx.new_id()
@@ -226,7 +226,7 @@ def change(tx: Transaction, /, server_id: str, **values: Any) -> None:
         usage.tell(tx, server_id)
 
 
-def tell_host(tx: Transaction, /, server: Json, **values: Any) -> None:
+def notify_host(tx: Transaction, /, server: Json, **values: Any) -> None:
     """Change a server so that its host hears of it."""
     change(tx, server["id"], revision=tx.next_revision(), **values)
     if server["host"]:
@@ -253,7 +253,7 @@ def set_task(tx: Transaction, server_id: str, task: str, **values: Any) -> None:
     change(tx, server_id, task_state=kept, **values)
 
 
-def blame(tx: Transaction, server_id: str, reason: str, code: int = 500, **values: Any) -> None:
+def set_fault(tx: Transaction, server_id: str, reason: str, code: int = 500, **values: Any) -> None:
     """Keep why something went wrong with a server, for its user."""
     fault = {"code": code, "message": reason, "created": tx.now()}
     change(tx, server_id, fault=fault, **values)

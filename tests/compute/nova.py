@@ -25,9 +25,9 @@ from compute.agent.listener import Door
 from compute.agent.sync import Following
 from compute.api.service import service
 from compute.driver.interface import Driver
-from compute.facade import Compute, Neighbours
+from compute.facade import Clients, Compute
 from tests.chassis.asgi_client import Answer, ask
-from tests.compute.neighbours import Images, Networks, Shelf, Wires
+from tests.compute.fake_clients import Images, Networks, Shelf, Wires
 from tests.compute.rigs import Tap
 from tests.compute.simulated_driver import SimulatedDriver
 
@@ -170,20 +170,20 @@ async def _believe(_compute: Compute, request: Request, _kind: str) -> Caller:
 async def nova(
     data: Path, settings: Mapping[str, object] | None = None, after: Nova | None = None
 ) -> AsyncIterator[Nova]:
-    """Have servers without any host; perhaps with the neighbours of a control that has ended."""
+    """Have servers without any host; perhaps with the clients of a control that has ended."""
     world, limits = real_world(), Limits()
     shelf, wires = (after.shelf, after.wires) if after else (Shelf(), Wires())
     if read_cluster(world.disk, data) is None:
         write_cluster(world.disk, data, create_cluster(world))
     cluster = read_cluster(world.disk, data)
     assert cluster is not None
-    neighbours = Neighbours(
+    clients = Clients(
         identity=limits,  # type: ignore[arg-type]
         images=Images(shelf),
         volumes=shelf,
         networks=Networks(wires),
     )
-    declared = replace(service(lambda _context: neighbours), authenticate=_believe)
+    declared = replace(service(lambda _context: clients), authenticate=_believe)
     context = RoleContext(
         config=Config().replace("the test", settings or {}), data=data, world=world, name="control"
     )

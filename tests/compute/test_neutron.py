@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
-from compute.clients.networks import Asked, Interfaces, Owner
+from compute.clients.networks import Interfaces, Owner, PortRequest
 from compute.clients.neutron import Neutron
 from tests.compute.rigs import new_id
 from tests.net.neutron import Neutron as Cloud
@@ -43,7 +43,7 @@ def of(server: Owner, *port_ids: str) -> Interfaces:
 async def test_a_server_has_a_port_of_its_own(wired: Wired) -> None:
     mine, port_id = owner(), new_id()
     (asked,) = await wired.networks.check("alice", None, ())
-    assert asked == Asked(network_id=wired.network_id)
+    assert asked == PortRequest(network_id=wired.network_id)
     for _ in range(2):
         await wired.networks.plug(port_id, mine, asked, ())
     (port,) = (await wired.networks.ports([port_id])).values()
@@ -59,7 +59,7 @@ async def test_a_server_has_a_port_of_its_own(wired: Wired) -> None:
 
 async def test_a_port_that_was_there_stays(wired: Wired) -> None:
     port = await wired.cloud.alice.make("port", network_id=wired.network_id)
-    asked, mine = Asked(port_id=port["id"]), owner()
+    asked, mine = PortRequest(port_id=port["id"]), owner()
     assert await wired.networks.check("alice", [asked], ()) == [asked]
     await wired.networks.plug(port["id"], mine, asked, ())
     with pytest.raises(ConflictError, match="already has an attached device"):
@@ -73,7 +73,7 @@ async def test_a_port_that_was_there_stays(wired: Wired) -> None:
 
 async def test_security_groups_are_joined_by_name(wired: Wired) -> None:
     group, mine = await wired.cloud.alice.make("security_group", name="web"), owner()
-    asked = Asked(network_id=wired.network_id, address="10.1.0.77")
+    asked = PortRequest(network_id=wired.network_id, address="10.1.0.77")
     port_id = new_id()
     await wired.networks.plug(port_id, mine, asked, ["web"])
     (port,) = (await wired.networks.ports([port_id])).values()
@@ -93,25 +93,25 @@ async def test_what_cannot_be_is_refused_before(wired: Wired) -> None:
     bare = await wired.cloud.alice.make("network", name="bare")
     foreign = await wired.cloud.bob.make("network", name="bobs")
     for asked, reason in (
-        (Asked(network_id=bare["id"]), "requires a subnet"),
-        (Asked(network_id=foreign["id"]), "could not be found"),
-        (Asked(network_id=new_id()), "could not be found"),
-        (Asked(port_id=new_id()), "could not be found"),
-        (Asked(network_id=wired.network_id, address="10.9.0.1"), "is not a valid IP"),
-        (Asked(network_id=wired.network_id, address="10.1.0.2"), "already allocated"),
+        (PortRequest(network_id=bare["id"]), "requires a subnet"),
+        (PortRequest(network_id=foreign["id"]), "could not be found"),
+        (PortRequest(network_id=new_id()), "could not be found"),
+        (PortRequest(port_id=new_id()), "could not be found"),
+        (PortRequest(network_id=wired.network_id, address="10.9.0.1"), "is not a valid IP"),
+        (PortRequest(network_id=wired.network_id, address="10.1.0.2"), "already allocated"),
     ):
         with pytest.raises(Failure, match=reason):
             await wired.networks.check("alice", [asked], ())
     with pytest.raises(ConflictError, match="Multiple possible networks"):
         await wired.networks.check("alice", None, ())
     assert await wired.networks.check("carol", None, ()) == []
-    of_alice = [Asked(network_id=wired.network_id)]
+    of_alice = [PortRequest(network_id=wired.network_id)]
     assert await wired.networks.check("carol", of_alice, (), is_admin=True) == of_alice
 
 
 async def test_a_server_gets_one_more_address_and_loses_it(wired: Wired) -> None:
     mine, port_id, networks = owner(), new_id(), wired.networks
-    await networks.plug(port_id, mine, Asked(network_id=wired.network_id), ())
+    await networks.plug(port_id, mine, PortRequest(network_id=wired.network_id), ())
     await networks.add_address(of(mine, port_id), wired.network_id)
     (port,) = (await networks.ports([port_id])).values()
     first, second = (one.ip for one in port.addresses)

@@ -101,7 +101,7 @@ class Server:
         async def is_down() -> bool:
             await self.cloud.compute.write(SYSTEM, hosts.change, host, heard_ms=1)
             await trio.sleep(0.2)  # a last report may be on its way
-            return not await self.cloud.compute.read(SYSTEM, hosts.is_heard, host)
+            return not await self.cloud.compute.read(SYSTEM, hosts.is_alive, host)
 
         self.cloud.running[host].cancel()
         await eventually(is_down)

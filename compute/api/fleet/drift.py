@@ -31,7 +31,7 @@ async def list_drift(compute: Compute, call: Call[None]) -> ResponseBody:
 async def mend_drift(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Mend drift, and list what was mended (Atoll's own)."""
     return _show(
-        await compute.write(caller_of(call), drift.mend, ends_unknown=asked(call).end_unknown)
+        await compute.write(caller_of(call), drift.repair, ends_unknown=asked(call).end_unknown)
     )
 
 

@@ -13,7 +13,7 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, caller_of, next_links
 from compute.api.calls import NovaListing, page_of, route
 from compute.api.fleet.services import by_id, identify
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service.hosts import hosts
 from compute.service.hosts.hosts import HOSTS
@@ -81,7 +81,7 @@ async def list_hypervisors(compute: Compute, call: Call[None]) -> ResponseBody:
     def run(transaction: Transaction) -> list[Json]:
         rows = hosts.list_hosts(transaction, HOSTS.c.name.contains(part, autoescape=True))
         if part and not rows:
-            raise MissingError(f"No hypervisor matching '{part}' could be found.")
+            raise NotFoundError(f"No hypervisor matching '{part}' could be found.")
         key = "id" if call.at_least(53) else "number"
         return _with_servers(transaction, page_of(call, rows, key) if call.at_least(33) else rows)
 

@@ -11,7 +11,7 @@ from atoll.json_types import Json
 from atoll.web import Call, HttpError, ResponseBody, Versions, caller_of
 from compute.api.bodies import Body, Name
 from compute.api.calls import NovaListing, moment, route
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service.hosts import aggregates, hosts
 from compute.service.hosts.hosts import HOSTS
@@ -58,7 +58,7 @@ def by_id(tx: Transaction, kind: str, id_: str) -> Json:
     """Return a host by its number or its UUID."""
     for host in hosts.list_hosts(tx, (HOSTS.c.id == id_) | (cast(HOSTS.c.number, String) == id_)):
         return host
-    raise MissingError(f"{kind} with ID '{id_}' could not be found.")
+    raise NotFoundError(f"{kind} with ID '{id_}' could not be found.")
 
 
 def _show(call: Call[Any], host: Json) -> Json:
@@ -102,7 +102,7 @@ async def update_service(compute: Compute, call: Call[ServiceChanges]) -> Respon
         host = await compute.write(caller, hosts.change, name, **_columns(told, told.status))
         return {"service": _show(call, host)}
     if named not in _OLD_ACTIONS or told.binary != BINARY:
-        raise MissingError(f"Could not find action {named} of binary {told.binary}.")
+        raise NotFoundError(f"Could not find action {named} of binary {told.binary}.")
     status = None if named == "force-down" else f"{named.partition('-')[0]}d"
     shown = _show(
         call, await compute.write(caller, hosts.change, told.host, **_columns(told, status))

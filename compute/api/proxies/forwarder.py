@@ -8,7 +8,7 @@ from typing import Any
 from atoll.client.internal import InternalClient, ServiceError, api_path
 from atoll.web import Call, HttpError, Route, caller_of
 from compute.api.calls import Handler, route
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 
 _PATCH = {"content-type": "application/openstack-images-v2.1-json-patch"}
@@ -52,7 +52,7 @@ def proxy(
 
 async def refuse_empty_id(_compute: Compute, _call: Call[Any]) -> None:
     """Answer 404: nothing has an empty id."""
-    raise MissingError("The resource could not be found.")
+    raise NotFoundError("The resource could not be found.")
 
 
 def without_id(path: str) -> Route[Compute, Any]:

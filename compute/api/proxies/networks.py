@@ -11,7 +11,7 @@ from atoll.web import Call, ResponseBody
 from compute.api.bodies import Body, Name, Text
 from compute.api.calls import action, asked, server_of
 from compute.api.proxies.forwarder import forward, proxy
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service import interfaces
 
@@ -47,7 +47,7 @@ async def list_networks(compute: Compute, call: Call[None]) -> ResponseBody:
     rows = await listed(compute, call, "networks", **only)
     shown = [{"id": row["id"], "label": row["name"], "cidr": ranges.get(row["id"])} for row in rows]
     if only and not shown:
-        raise MissingError("Network not found")
+        raise NotFoundError("Network not found")
     return {"network": shown[0]} if only else {"networks": shown}
 
 
@@ -94,7 +94,7 @@ async def create_floating_ip(compute: Compute, call: Call[Pool]) -> ResponseBody
             body = {"floatingip": {"floating_network_id": id_}}
             made = await forward(compute, call, "network", "POST", "floatingips", body=body)
             return {"floating_ip": (await _show(compute, call, made["floatingip"]))[0]}
-    raise MissingError("Floating IP pool not found.")
+    raise NotFoundError("Floating IP pool not found.")
 
 
 async def get_floating_ip(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -113,7 +113,7 @@ async def associate(compute: Compute, call: Call[Any]) -> None:
     server_id, told = (await server_of(compute, call))["id"], asked(call)
     found = await listed(compute, call, "floatingips", floating_ip_address=told.address)
     if not found:
-        raise MissingError("floating IP not found")
+        raise NotFoundError("floating IP not found")
     ports = (await compute.ports([server_id])).get(server_id, ())
     fixed = {
         one.ip: port.id

@@ -94,7 +94,7 @@ async def reset_state(compute: Compute, call: Call[Any]) -> None:
 
 def inject_network_info(tx: Transaction, server_id: str) -> None:
     """Send a server's ports to its host again. Guests read their networks from the metadata."""
-    servers.tell_host(tx, servers.find_unlocked(tx, server_id))
+    servers.notify_host(tx, servers.find_unlocked(tx, server_id))
 
 
 async def rescue(compute: Compute, call: Call[Any]) -> ResponseBody:
@@ -122,14 +122,14 @@ async def create_image(compute: Compute, call: Call[Any]) -> ResponseBody | Resp
     await compute.read(caller, quotas.check_contents, {"metadata": told.metadata})
     what = compute, caller, call.path["server_id"], told.name, told.metadata
     if isinstance(told, NewBackup):
-        image_id = await snapshots.begin_backup(*what, told.backup_type, told.rotation)
+        image_id = await snapshots.start_backup(*what, told.backup_type, told.rotation)
     else:
         _, (root, *_) = await compute.read(
-            caller, snapshots.look, call.path["server_id"], snapshots.SNAPSHOT.name
+            caller, snapshots.find_with_disks, call.path["server_id"], snapshots.SNAPSHOT.name
         )
         if not root["is_hidden"]:
             call.require("volume:create_snapshot")
-        image_id = await snapshots.begin_snapshot(*what, by_reference=True)
+        image_id = await snapshots.start_snapshot(*what, by_reference=True)
     if call.at_least(45):
         return {"image_id": image_id}
     return answer(None, 202, location=call.url(f"/images/{image_id}"))

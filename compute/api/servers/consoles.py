@@ -9,7 +9,8 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from atoll.failures import ConflictError, InvalidError, NotFoundError, UnavailableError
+from atoll import failures
+from atoll.failures import ConflictError, InvalidError, UnavailableError
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, caller_of, enclosed
 from atoll.web.call import origin
@@ -17,11 +18,11 @@ from compute.api.bodies import EMPTY_IS_NULL, Body, Line
 from compute.api.calls import SERVER, action, asked, route, server_of
 from compute.console.tokens import console_url, read_token
 from compute.driver.interface import Console, Diagnostics
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.protocol.desired_state import Power
 from compute.service import actions, desired_state, servers, states
-from compute.service.agent_rpc import Questions
+from compute.service.agent_rpc import GuestRpc
 from compute.service.hosts import hosts
 
 CONSOLE_SIZE_BYTES_MAX = 100 * 1024
@@ -59,7 +60,7 @@ class Password(Body):
 
 
 @contextmanager
-def _asking(compute: Compute, server: Json) -> Iterator[Questions]:
+def _asking(compute: Compute, server: Json) -> Iterator[GuestRpc]:
     """Ask a server's host.
 
     Raises:
@@ -69,8 +70,8 @@ def _asking(compute: Compute, server: Json) -> Iterator[Questions]:
     if not server["is_defined"]:
         raise unready
     try:
-        yield Questions(compute.ask_host, server["host"], server["id"])
-    except NotFoundError as error:
+        yield GuestRpc(compute.call_host, server["host"], server["id"])
+    except failures.NotFoundError as error:
         raise unready from error
     except UnavailableError as error:
         raise ConflictError(f"The host of instance {server['id']} does not answer.") from error
@@ -116,7 +117,7 @@ async def get_console_token(compute: Compute, call: Call[None]) -> ResponseBody:
     caller = caller_of(call)
     access = read_token(compute.metadata_key, call.path["token"], compute.now_s())
     if access is None:
-        raise MissingError("Token not found")
+        raise NotFoundError("Token not found")
     server = await compute.read(caller, servers.find, access.server_id)
     address, port = hosts.address_of(await compute.read(caller, hosts.get, server["host"]))
     where = {"host": address, "port": port, "internal_access_path": None}
@@ -139,7 +140,7 @@ async def change_password(compute: Compute, call: Call[Any]) -> None:
     )
     with _asking(compute, server) as guest:
         await guest.set_password(user, asked(call).adminPass)
-    await compute.write(caller, actions.note_done, server, name)
+    await compute.write(caller, actions.record, server, name)
 
 
 async def get_password(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -159,7 +160,7 @@ async def trigger_crash_dump(compute: Compute, call: Call[Any]) -> None:
     await compute.read(caller, servers.find_unlocked, server["id"])
     with _asking(compute, server) as guest:
         await guest.interrupt()
-    await compute.write(caller, actions.note_done, server, "trigger_crash_dump")
+    await compute.write(caller, actions.record, server, "trigger_crash_dump")
 
 
 async def get_load(compute: Compute, call: Call[None]) -> ResponseBody:

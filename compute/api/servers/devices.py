@@ -9,7 +9,8 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 from starlette.responses import Response
 
-from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
+from atoll import failures
+from atoll.failures import ConflictError, Failure, InvalidError
 from atoll.json_types import Json
 from atoll.sql.transaction import Caller
 from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed
@@ -17,8 +18,8 @@ from compute.api.bodies import EMPTY_IS_NULL, Body, Id, OptionalId, Tag, Text
 from compute.api.calls import SERVER, NovaListing, answer, asked, page_of, route, server_of
 from compute.api.servers.bodies import Address
 from compute.api.servers.plan import port_permission
-from compute.clients.networks import Asked
-from compute.errors import MissingError
+from compute.clients.networks import PortRequest
+from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service import power, servers
 from compute.service.sagas import attach
@@ -170,7 +171,7 @@ async def get_interface(compute: Compute, call: Call[Any], port_id: str = "") ->
     """Show an interface of a server."""
     found, port_id = await _interfaces(compute, call), port_id or call.path["port_id"]
     if port_id not in found:
-        raise MissingError(
+        raise NotFoundError(
             f"Instance {call.path['server_id']} does not have a port with id {port_id}"
         )
     return {"interfaceAttachment": found[port_id]}
@@ -183,7 +184,7 @@ async def attach_interface(compute: Compute, call: Call[Any]) -> ResponseBody:
         raise InvalidError("Must not input both network_id and port_id")
     if told.fixed_ips and not told.net_id:
         raise InvalidError("Must input network_id when request IP address")
-    wanted = Asked(
+    wanted = PortRequest(
         network_id=told.net_id or "",
         port_id=told.port_id or "",
         address=told.fixed_ips[0].ip_address if told.fixed_ips else "",
@@ -208,7 +209,7 @@ async def create_events(compute: Compute, call: Call[Any]) -> Response:
             outcome: Json = {"code": 200}
         except Failure as failure:
             outcome = {
-                "code": 404 if isinstance(failure, NotFoundError) else 422,
+                "code": 404 if isinstance(failure, failures.NotFoundError) else 422,
                 "status": "failed",
             }
         shown.append(event.model_dump(exclude_none=True) | outcome)
@@ -223,9 +224,9 @@ async def _deliver(compute: Compute, caller: Caller, event: Event) -> None:
         case "network-vif-deleted", _:
             await attach.forget_lost_ports(compute, [server["id"]])
         case "volume-extended", str(volume_id):
-            volume = await compute.neighbours.volumes.get(server["project_id"], volume_id)
+            volume = await compute.clients.volumes.get(server["project_id"], volume_id)
             await compute.write(
-                caller, attach.note_growth, server["id"], volume_id, volume.size_gib
+                caller, attach.record_extension, server["id"], volume_id, volume.size_gib
             )
         case "power-update", "POWER_ON" | "POWER_OFF":
             await compute.write(
@@ -234,7 +235,7 @@ async def _deliver(compute: Compute, caller: Caller, event: Event) -> None:
         case "power-update" | "volume-extended" | "accelerator-request-bound", _:
             raise InvalidError("It names nothing that the server has.")
         case _:
-            await compute.write(caller, servers.tell_host, server)
+            await compute.write(caller, servers.notify_host, server)
 
 
 _VOLUMES, _INTERFACES = f"{SERVER}/os-volume_attachments", f"{SERVER}/os-interface"

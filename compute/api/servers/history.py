@@ -12,7 +12,7 @@ from atoll.sql.paging import read_page
 from atoll.web import Call, ResponseBody, caller_of, next_links
 from compute.api.calls import SERVER, NovaListing, action, changes_ms, links, moment, page_of, route
 from compute.api.servers.views import host_id
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service import actions, migrations, servers
 from compute.service.migrations import MIGRATIONS
@@ -53,7 +53,7 @@ async def get_action(compute: Compute, call: Call[None]) -> ResponseBody:
             where = call.since(62, hostId=host_id(server["project_id"], row["host"]), **named)
             events = [_show_event(call, one) | where for one in (row, *reversed(row["events"]))]
             return {"instanceAction": {**_show_action(call, row), "events": events}}
-    raise MissingError(f"Action {wanted} on instance {server['id']} not found")
+    raise NotFoundError(f"Action {wanted} on instance {server['id']} not found")
 
 
 def _show_action(call: Call[None], row: Json) -> Json:
@@ -149,7 +149,7 @@ async def get_live_migration(compute: Compute, call: Call[None]) -> ResponseBody
     for shown in await compute.read(caller_of(call), _under_way, call):
         if str(shown["id"]) == call.path["migration_id"]:
             return {"migration": shown}
-    raise MissingError(f"In-progress live migration {call.path['migration_id']} is not found.")
+    raise NotFoundError(f"In-progress live migration {call.path['migration_id']} is not found.")
 
 
 def _migration(tx: Transaction, call: Call[Any]) -> Json:
@@ -157,7 +157,7 @@ def _migration(tx: Transaction, call: Call[Any]) -> Json:
     for row in tx.rows(select(MIGRATIONS).filter_by(server_id=server_id)):
         if wanted in (str(row["number"]), row["id"]):
             return row
-    raise MissingError(f"Migration {wanted} not found for instance {server_id}")
+    raise NotFoundError(f"Migration {wanted} not found for instance {server_id}")
 
 
 async def abort_migration(compute: Compute, call: Call[None]) -> None:

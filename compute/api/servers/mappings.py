@@ -33,7 +33,7 @@ async def find_image(
     """Return the image that a request names, if it fits a flavor; a local one fits its disk too."""
     image_id = reference.rpartition("/")[2]
     try:
-        image = await compute.neighbours.images.get(project_id, image_id)
+        image = await compute.clients.images.get(project_id, image_id)
     except NotFoundError as error:
         raise InvalidError(f"Can not find requested image {image_id}.") from error
     if image.status != "active":
@@ -94,7 +94,7 @@ async def plan_disks(
         raise _MappingError("a volume is named twice.")
     disks[1:1] = _rest_of_flavor(disks, flavor)
     if disks[0].volume_id:
-        volume = await compute.neighbours.volumes.get(project_id, disks[0].volume_id)
+        volume = await compute.clients.volumes.get(project_id, disks[0].volume_id)
         return disks, for_guests(volume.image_metadata)
     if image is None and "image_id" in disks[0].source:
         image = await find_image(compute, project_id, disks[0].source["image_id"], flavor)
@@ -170,7 +170,7 @@ async def _disk(compute: Compute, project_id: str, one: DiskMapping, flavor: Jso
     if kind == "image":
         least_gib = with_bytes(await find_image(compute, project_id, named, flavor)).size_gib
     elif kind == "snapshot":
-        least_gib = await compute.neighbours.volumes.snapshot_size(project_id, named)
+        least_gib = await compute.clients.volumes.snapshot_size(project_id, named)
     size_gib = one.volume_size or least_gib
     if size_gib < max(1, least_gib):
         raise _MappingError(f"the {kind} needs a volume_size of at least {max(1, least_gib)} GB.")

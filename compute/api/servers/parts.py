@@ -26,7 +26,7 @@ from compute.api.calls import (
 from compute.api.servers.bodies import GroupName, Tags
 from compute.api.servers.views import addresses
 from compute.clients.networks import Interfaces
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service import metadata, servers, tags
 from compute.service.transaction import Transaction
@@ -80,7 +80,7 @@ def _tags(tx: Transaction, server_id: str, tag: str = "") -> list[str]:
     """Return the tags of a server, which has the one that is named."""
     found = tags.of_servers(tx, servers.find(tx, server_id)["id"])[server_id]
     if tag and tag not in found:
-        raise MissingError(f"Server {server_id} has no tag '{tag}'")
+        raise NotFoundError(f"Server {server_id} has no tag '{tag}'")
     return found
 
 
@@ -137,7 +137,7 @@ async def list_addresses(compute: Compute, call: Call[None]) -> ResponseBody:
     if label is None:
         return {"addresses": found}
     if label not in found:
-        raise MissingError("Instance is not a member of specified network")
+        raise NotFoundError("Instance is not a member of specified network")
     return {label: found[label]}
 
 
@@ -150,25 +150,25 @@ async def _interfaces(compute: Compute, call: Call[Any]) -> Interfaces:
 async def add_address(compute: Compute, call: Call[Any]) -> None:
     """Give a server one more address in a network that it is in."""
     interfaces = await _interfaces(compute, call)
-    await compute.neighbours.networks.add_address(interfaces, asked(call).networkId)
+    await compute.clients.networks.add_address(interfaces, asked(call).networkId)
 
 
 async def remove_address(compute: Compute, call: Call[Any]) -> None:
     """Take an address from a server."""
     interfaces = await _interfaces(compute, call)
-    await compute.neighbours.networks.remove_address(interfaces, asked(call).address)
+    await compute.clients.networks.remove_address(interfaces, asked(call).address)
 
 
 async def add_group(compute: Compute, call: Call[Any]) -> None:
     """Put a server in a security group."""
     interfaces = await _interfaces(compute, call)
-    await compute.neighbours.networks.join(interfaces, asked(call).name)
+    await compute.clients.networks.join(interfaces, asked(call).name)
 
 
 async def remove_group(compute: Compute, call: Call[Any]) -> None:
     """Take a server out of a security group."""
     interfaces = await _interfaces(compute, call)
-    await compute.neighbours.networks.leave(interfaces, asked(call).name)
+    await compute.clients.networks.leave(interfaces, asked(call).name)
 
 
 _METADATA, _TAGS = f"{SERVER}/metadata", f"{SERVER}/tags"

@@ -9,7 +9,7 @@ from atoll.json_types import Json
 from atoll.sql.transaction import Caller
 from compute.api.servers.bodies import SERVERS_MAX, NewServer, NewServerBody
 from compute.api.servers.mappings import plan_disks
-from compute.clients.networks import Asked
+from compute.clients.networks import PortRequest
 from compute.facade import Compute
 from compute.protocol.desired_state import DEVICES_MAX
 from compute.service import flavors, groups, key_pairs, servers
@@ -82,7 +82,7 @@ async def _plan(
     )
 
 
-def port_permission(interface: Asked) -> str:
+def port_permission(interface: PortRequest) -> str:
     """Return the permission of the network service that a new interface needs."""
     return "network:update_port" if interface.port_id else "network:create_port"
 
@@ -113,7 +113,7 @@ def _look_up(tx: Transaction, body: NewServerBody) -> Json:
         raise ForbiddenError("Only administrators choose the host of a server.")
     if others:
         raise InvalidError("The request names more than one host.")
-    allocations.check_place(tx, zone, host)
+    allocations.check_target(tx, zone, host)
     for server_id in hints.same_host:  # one may avoid a stranger's server, but not seek it
         servers.find(tx, server_id, or_deleted=True)
     company = {"same_host": hints.same_host, "different_host": hints.different_host}
@@ -141,8 +141,8 @@ async def _interfaces(
     asked: NewServer,
     names: Sequence[str],
     require: Callable[..., None],
-) -> Sequence[Asked]:
-    networks, project_id = compute.neighbours.networks, caller.project_id
+) -> Sequence[PortRequest]:
+    networks, project_id = compute.clients.networks, caller.project_id
     if asked.networks == "none":
         return await networks.check(project_id, [], names)
     if asked.networks == "auto" or not asked.networks:
@@ -150,7 +150,7 @@ async def _interfaces(
         if own or not asked.networks:
             return own
         require("network:auto_allocate", "network:create_port")
-        return [Asked(network_id=await networks.auto_allocate(project_id))]
+        return [PortRequest(network_id=await networks.auto_allocate(project_id))]
     wanted = []
     for one in asked.networks:
         if not (one.uuid or one.port):
@@ -160,7 +160,7 @@ async def _interfaces(
                 f"Specified Fixed IP '{one.fixed_ip}' cannot be used with port '{one.port}'."
             )
         wanted.append(
-            Asked(
+            PortRequest(
                 network_id=one.uuid or "",
                 port_id=one.port or "",
                 address=one.fixed_ip or "",

@@ -142,7 +142,7 @@ async def origin_of(compute: Compute, server: Json, root: Json) -> str:
     """Return the id of the image that a server's root disk was made of, if any."""
     if root["is_hidden"]:
         return str(server["image_id"])
-    volume = await compute.neighbours.volumes.get(server["project_id"], root["volume_id"])
+    volume = await compute.clients.volumes.get(server["project_id"], root["volume_id"])
     return volume.image_metadata.get("image_id", "")
 
 

@@ -9,7 +9,7 @@ from sqlalchemy import select
 from atoll.failures import ConflictError, InvalidError
 from atoll.json_types import Json
 from compute import model
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.service.hosts import hosts
 from compute.service.servers import SERVERS
 from compute.service.transaction import Transaction
@@ -27,12 +27,12 @@ def get(tx: Transaction, number: str) -> Json:
     """Return an aggregate.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: there is none.
     """
     for found in list_aggregates(tx):
         if number in (str(found["number"]), found["id"]):
             return found
-    raise MissingError(f"Aggregate {number} could not be found.")
+    raise NotFoundError(f"Aggregate {number} could not be found.")
 
 
 def create(tx: Transaction, name: str, zone: str | None) -> Json:
@@ -75,7 +75,7 @@ def remove_host(tx: Transaction, number: str, host: str) -> Json:
     """Take a host out of an aggregate."""
     found = get(tx, number)
     if host not in found["hosts"]:
-        raise MissingError(f"Cannot remove host {host} in aggregate {number}")
+        raise NotFoundError(f"Cannot remove host {host} in aggregate {number}")
     return _save(tx, found, [host], hosts=[one for one in found["hosts"] if one != host])
 
 

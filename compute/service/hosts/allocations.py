@@ -54,7 +54,7 @@ def request_of(tx: Transaction, server: Json) -> Request:
     if not group:
         return request
     placed = select(SERVERS.c.id).where(SERVERS.c.group_id == group["id"], SERVERS.c.host != "")
-    if group["policy"] == "affinity" and server["host"] and not hosts.is_heard(tx, server["host"]):
+    if group["policy"] == "affinity" and server["host"] and not hosts.is_alive(tx, server["host"]):
         # The group leaves a dead host: its first member goes anywhere, and the others follow.
         placed = placed.join(ALLOCATIONS).where(ALLOCATIONS.c.host != server["host"])
     others = frozenset(tx.column(placed)) - {server["id"]}
@@ -70,7 +70,7 @@ def live_kind(host: Json) -> str:
     return f"{facts['kind']} {facts['accelerator']} {facts['cpu']}" if can else ""
 
 
-def check_place(tx: Transaction, zone: str = "", host: str = "") -> None:
+def check_target(tx: Transaction, zone: str = "", host: str = "") -> None:
     """See that the zone and the host that a request names are there.
 
     Raises:
@@ -83,7 +83,7 @@ def check_place(tx: Transaction, zone: str = "", host: str = "") -> None:
         raise InvalidError(f"Compute host {host} could not be found.")
 
 
-def place_each(
+def allocate_each(
     tx: Transaction, request: Request, server_ids: Sequence[str]
 ) -> dict[str, Candidate]:
     """Hold room for as many equal servers as fit; return their hosts."""
@@ -96,25 +96,25 @@ def place_each(
     return chosen
 
 
-def place(tx: Transaction, server_id: str, request: Request) -> str:
+def allocate(tx: Transaction, server_id: str, request: Request) -> str:
     """Hold room for a server on one more host; return that.
 
     Raises:
         NoHostError: nobody can have it, with the reason.
     """
-    check_place(tx, host=request.host)
-    for host in place_each(tx, request, [server_id]).values():
+    check_target(tx, host=request.host)
+    for host in allocate_each(tx, request, [server_id]).values():
         return host.name
-    raise NoHostError(why_not(tx, request))
+    raise NoHostError(explain_no_host(tx, request))
 
 
-def why_not(tx: Transaction, request: Request) -> str:
+def explain_no_host(tx: Transaction, request: Request) -> str:
     """Return why no host can have a server."""
     everybody = _candidates(tx, select(HOSTS), _company(tx, request))
     return f"No valid host was found. {explain(everybody, request)}."
 
 
-def place_again(tx: Transaction, server: Json, request: Request) -> str:
+def reallocate(tx: Transaction, server: Json, request: Request) -> str:
     """Hold room for a server of another size: where it is if it fits there; raises as `place`."""
     old, here = server["flavor"], select(HOSTS).where(HOSTS.c.name == server["host"])
     more = replace(
@@ -128,10 +128,10 @@ def place_again(tx: Transaction, server: Json, request: Request) -> str:
         larger = max(request.vcpus, old["vcpus"]), max(request.memory_mib, old["memory_mib"])
         _hold_only(tx, server["id"], host.name, *larger)
         return host.name
-    return place(tx, server["id"], request)
+    return allocate(tx, server["id"], request)
 
 
-def settle(tx: Transaction, server_id: str) -> None:
+def reconcile(tx: Transaction, server_id: str) -> None:
     """Have a server hold its flavor on its host, if it has one, and nothing else."""
     server = servers.find(tx, server_id, or_deleted=True)
     _hold_only(
@@ -205,7 +205,7 @@ def _candidates(
             name=row["name"],
             zone=row["zone"],
             is_enabled=row["is_enabled"],
-            is_heard=row["is_up"],
+            is_up=row["is_up"],
             vcpus=row["vcpus"],
             vcpus_used=row["vcpus_used"],
             memory_mib=row["memory_mib"],

@@ -34,7 +34,7 @@ class Drift:
     host: str
     server_id: str
     detail: str
-    mend: Callable[[], object]
+    repair: Callable[[], object]
 
 
 def find(tx: Transaction) -> Iterator[Drift]:
@@ -54,16 +54,16 @@ def _of_server(tx: Transaction, server: Json, held: list[tuple[str, int, int]]) 
     needed = [(host, flavor["vcpus"], flavor["memory_mib"])] if host else []
     if held != needed and server["vm_state"] != states.RESIZED:
         detail = "it holds other room than its flavor on its host"
-        yield Drift("allocation", host, id_, detail, partial(allocations.settle, tx, id_))
+        yield Drift("allocation", host, id_, detail, partial(allocations.reconcile, tx, id_))
     if task not in ("", *states.POWER_TASKS):
         reason = f"Nothing carries its task {task} on."
-        end = partial(servers.blame, tx, id_, reason, vm_state=states.ERROR, task_state="")
+        end = partial(servers.set_fault, tx, id_, reason, vm_state=states.ERROR, task_state="")
         yield Drift("task", host, id_, f"nothing carries {task} on", end)
     elif server["is_defined"] and not task and "as_of" not in server["found"]:
         found = server["found"]
         detail = f"it should be {server['power']}, and is {found.get('phase', 'not there')}"
         detail += f": {found['problem']}" if found.get("problem") else ""
-        yield Drift("guest", host, id_, detail, partial(servers.tell_host, tx, server))
+        yield Drift("guest", host, id_, detail, partial(servers.notify_host, tx, server))
 
 
 def _of_hosts(tx: Transaction) -> Iterator[Drift]:
@@ -84,15 +84,15 @@ def _of_hosts(tx: Transaction) -> Iterator[Drift]:
             yield Drift("count", name, "", detail, count)
         for id_ in host["unknown"]:
             if not tx.row(select(ALLOCATIONS).filter_by(server_id=id_, host=name)):
-                end = partial(hosts.bury, tx, name, id_)
+                end = partial(hosts.add_tombstone, tx, name, id_)
                 yield Drift(UNKNOWN_GUEST, name, id_, "no server is to run there", end)
 
 
-def mend(tx: Transaction, *, ends_unknown: bool) -> list[Drift]:
+def repair(tx: Transaction, *, ends_unknown: bool) -> list[Drift]:
     """Mend drift, and return it. An unknown guest may be newer than tables that were restored."""
     mended = []
     for drift in find(tx):
         if ends_unknown or drift.kind != UNKNOWN_GUEST:
-            drift.mend()
+            drift.repair()
             mended.append(drift)
     return mended

@@ -7,7 +7,7 @@ from sqlalchemy import ColumnElement, select
 from atoll.agent import liveness
 from atoll.json_types import Json
 from compute import model
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.service.transaction import Transaction
 
 HOSTS, TOMBSTONES = model.hosts, model.tombstones
@@ -49,14 +49,14 @@ def get(tx: Transaction, name: str) -> Json:
     """Return a host.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: there is none.
     """
     for found in list_hosts(tx, HOSTS.c.name == name):
         return found
-    raise MissingError(f"Compute host {name} could not be found.")
+    raise NotFoundError(f"Compute host {name} could not be found.")
 
 
-def is_heard(tx: Transaction, name: str) -> bool:
+def is_alive(tx: Transaction, name: str) -> bool:
     """Return whether there is a host of a name, and it is up."""
     return bool(tx.column(select(HOSTS.c.name).where(HOSTS.c.name == name, is_up(tx))))
 
@@ -78,14 +78,14 @@ def change(tx: Transaction, /, name: str, **values: object) -> Json:
     return get(tx, name)
 
 
-def bury(tx: Transaction, host: str, server_id: str) -> None:
+def add_tombstone(tx: Transaction, host: str, server_id: str) -> None:
     """Tell a host to end a guest for good. One that is down hears of it when it is back."""
-    unbury(tx, host, server_id)
+    remove_tombstone(tx, host, server_id)
     tx.insert(TOMBSTONES, id=server_id, host=host, revision=tx.next_revision())
     tx.hosts.add(host)
 
 
-def unbury(tx: Transaction, host: str, server_id: str) -> None:
+def remove_tombstone(tx: Transaction, host: str, server_id: str) -> None:
     """Forget a tombstone."""
     tx.delete(TOMBSTONES, TOMBSTONES.c.id == server_id, TOMBSTONES.c.host == host)
     tx.changed.add(server_id)
@@ -94,4 +94,4 @@ def unbury(tx: Transaction, host: str, server_id: str) -> None:
 def is_gone(tx: Transaction, server_id: str) -> bool:
     """Return whether every host that is up has ended a guest that it was to end."""
     waiting = tx.column(select(TOMBSTONES.c.host).where(TOMBSTONES.c.id == server_id))
-    return not any(is_heard(tx, name) for name in waiting)
+    return not any(is_alive(tx, name) for name in waiting)

@@ -21,7 +21,7 @@ TROUBLE_MS_MAX = 45_000
 """So long a host may fail at a guest, and try again, before that is the server's fault."""
 
 
-def hear(tx: Transaction, report: Report, settings: ComputeSettings, known: int) -> None:
+def handle_report(tx: Transaction, report: Report, settings: ComputeSettings, known: int) -> None:
     """Take note of how things stand on a host.
 
     Args:
@@ -40,7 +40,7 @@ def hear(tx: Transaction, report: Report, settings: ComputeSettings, known: int)
     buried = tx.rows(select(TOMBSTONES).where(TOMBSTONES.c.host == report.name))
     for stone in buried:
         if stone["revision"] <= known and stone["id"] not in report.guests:
-            hosts.unbury(tx, report.name, stone["id"])
+            hosts.remove_tombstone(tx, report.name, stone["id"])
     values = {
         "heard_ms": tx.now_ms,
         "vcpus": int(report.host.vcpus * settings.vcpus_a_processor),
@@ -74,7 +74,7 @@ def _take_guest(tx: Transaction, server: Json, found: Found | None, problem: str
         tx.changed.add(server["id"])
     if server["task_state"] == states.SUSPENDING and problem and not is_well:
         _fail(tx, server, f"It cannot be suspended: {problem}.", 500)
-        servers.tell_host(tx, server, power=Power.ON)
+        servers.notify_host(tx, server, power=Power.ON)
     elif is_troubled(tx, told) and _follows_guest(server):
         reason = f"Its host cannot run it: {problem}."
         _fail(tx, server, reason, states.TRANSIENT, vm_state=states.ERROR)
@@ -94,7 +94,7 @@ def _follows_guest(server: Json) -> bool:
 
 def _fail(tx: Transaction, server: Json, reason: str, code: int, **values: object) -> None:
     actions.end_power(tx, server["id"], reason)
-    servers.blame(tx, server["id"], reason, code, task_state="", **values)
+    servers.set_fault(tx, server["id"], reason, code, task_state="", **values)
 
 
 def _settle(tx: Transaction, server: Json, found: Found | None, *, is_well: bool) -> None:
@@ -109,8 +109,8 @@ def _settle(tx: Transaction, server: Json, found: Found | None, *, is_well: bool
     servers.change(tx, server["id"], vm_state=after.vm, task_state=after.task)
     actions.end_power(tx, server["id"])
     if after.power != before.power:
-        actions.note_done(tx, server, "guest_shutdown")
-        servers.tell_host(tx, server, power=after.power)
+        actions.record(tx, server, "guest_shutdown")
+        servers.notify_host(tx, server, power=after.power)
 
 
 def _kept(found: Found | None) -> Json:

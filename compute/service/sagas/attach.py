@@ -11,9 +11,9 @@ from atoll.failures import ConflictError, InvalidError
 from atoll.json_types import Json
 from atoll.saga import Facts, Step
 from atoll.sql.transaction import SYSTEM, Caller
-from compute.clients.networks import Asked
+from compute.clients.networks import PortRequest
 from compute.driver.interface import Phase
-from compute.errors import MissingError
+from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service import actions, quotas, servers, states
 from compute.service.sagas import devices, guests
@@ -35,7 +35,7 @@ async def disk_of_volume(
     Raises:
         Failure: there is no such volume, or a server cannot have it.
     """
-    volume = await compute.neighbours.volumes.get(project_id, volume_id)
+    volume = await compute.clients.volumes.get(project_id, volume_id)
     if volume.status != "available" and not (volume.is_multiattach and volume.status == "in-use"):
         raise InvalidError(
             f"Invalid volume: volume {volume.id} status must be available. Current status is "
@@ -90,14 +90,14 @@ def find_disk(tx: Transaction, server_id: str, volume_id: str) -> Json:
     """Return how a server has a volume of its user's.
 
     Raises:
-        MissingError: it does not.
+        NotFoundError: it does not.
     """
     servers.find(tx, server_id)
     found = tx.row(
         select(DISKS).filter_by(server_id=server_id, volume_id=volume_id, is_hidden=False)
     )
     if found is None:
-        raise MissingError(f"Instance {server_id} is not attached to volume {volume_id}")
+        raise NotFoundError(f"Instance {server_id} is not attached to volume {volume_id}")
     return found
 
 
@@ -111,16 +111,16 @@ def detach(tx: Transaction, server_id: str, volume_id: str) -> None:
     _leave(tx, server, "detach_volume", DISKS, disk["id"])
 
 
-def note_growth(tx: Transaction, server_id: str, volume_id: str, size_gib: int) -> None:
+def record_extension(tx: Transaction, server_id: str, volume_id: str, size_gib: int) -> None:
     """Tell a guest that a volume of its user's has grown."""
     is_it = (DISKS.c.server_id == server_id) & (DISKS.c.volume_id == volume_id)
     if tx.update(DISKS, is_it, ~DISKS.c.is_hidden, DISKS.c.size_gib < size_gib, size_gib=size_gib):
         server = servers.find(tx, server_id)
-        actions.note_done(tx, server, "extend_volume")
-        servers.tell_host(tx, server)
+        actions.record(tx, server, "extend_volume")
+        servers.notify_host(tx, server)
 
 
-async def plug_in(compute: Compute, caller: Caller, server_id: str, wanted: Asked) -> str:
+async def plug_in(compute: Compute, caller: Caller, server_id: str, wanted: PortRequest) -> str:
     """Give a server an interface; return the id of its port. On cancel: it goes on.
 
     Raises:
@@ -129,7 +129,7 @@ async def plug_in(compute: Compute, caller: Caller, server_id: str, wanted: Aske
     ready = server_id, "attach_interface", *_FOR_PORTS
     project_id = (await compute.read(caller, servers.find_ready, *ready))["project_id"]
     named = [wanted] if wanted.network_id or wanted.port_id else None
-    networks = compute.neighbours.networks
+    networks = compute.clients.networks
     checked = await networks.check(project_id, named, (), is_admin=caller.is_admin)
     if not checked:
         raise InvalidError("There is no network that the interface could be in.")
@@ -156,7 +156,7 @@ def unplug(tx: Transaction, server_id: str, port_id: str) -> None:
     """Begin to take an interface from a server."""
     servers.find(tx, server_id)
     if not tx.row(select(INTERFACES).filter_by(id=port_id, server_id=server_id)):
-        raise MissingError(f"Port id {port_id} could not be found.")
+        raise NotFoundError(f"Port id {port_id} could not be found.")
     server = servers.find_ready(tx, server_id, "detach_interface", *_FOR_PORTS)
     _leave(tx, server, "detach_interface", INTERFACES, port_id)
 
@@ -166,11 +166,11 @@ async def forget_lost_ports(compute: Compute, server_ids: Sequence[str]) -> int:
 
     def forget(tx: Transaction, row: Json) -> None:
         if tx.delete(INTERFACES, INTERFACES.c.id == row["id"], is_open):
-            servers.tell_host(tx, servers.find(tx, row["server_id"]))
+            servers.notify_host(tx, servers.find(tx, row["server_id"]))
 
     is_open = INTERFACES.c.server_id.in_(server_ids) & (INTERFACES.c.state == OPEN)
     rows = await compute.read(SYSTEM, Transaction.rows, select(INTERFACES).where(is_open))
-    there = await compute.neighbours.networks.ports([row["id"] for row in rows])
+    there = await compute.clients.networks.ports([row["id"] for row in rows])
     lost = [row for row in rows if row["id"] not in there]
     for row in lost:
         await compute.write(SYSTEM, forget, row)
@@ -204,7 +204,7 @@ async def _tell(job: Job, facts: Facts, state: str = OPEN) -> None:
     def run(transaction: Transaction, server: Json) -> None:
         table = _TABLES[facts["table"]]
         transaction.update(table, table.c.id == facts["id"], state=state)
-        servers.tell_host(transaction, server)
+        servers.notify_host(transaction, server)
 
     await job.write(run)
 
@@ -222,7 +222,7 @@ async def _plug(job: Job, facts: Facts) -> None:
     await _tell(job, facts)
     await guests.wait(job, has_it, f"The guest did not take the {facts['table']}", DEADLINE_S)
     if facts["table"] == DISKS.name:
-        await job.compute.neighbours.volumes.complete(facts["id"])
+        await job.compute.clients.volumes.complete(facts["id"])
 
 
 async def _unplug(job: Job, facts: Facts) -> None:

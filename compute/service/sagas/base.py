@@ -101,7 +101,7 @@ class ServerSaga(Saga):
 
     def begin(self, tx: Transaction, server: Json, action: str = "", /, **facts: object) -> int:
         """Have the saga run once this transaction is committed; return its action's number."""
-        number = actions.note(tx, server, action or self.name)
+        number = actions.start(tx, server, action or self.name)
         row = {"server_id": server["id"], "name": self.name, "course": Course.ON.value}
         tx.insert(SAGAS, action=number, facts=facts, **row)
         if self.task not in ("", server["task_state"]):
@@ -241,9 +241,9 @@ class Runner:
         elif tries >= TRIES_MAX and saga.task != states.DELETING:
             _end(tx, saga, row, facts, reason)
             if saga.task and (server := servers.find(tx, row["server_id"]))["host"]:
-                servers.blame(tx, server["id"], reason, states.TRANSIENT, vm_state=states.ERROR)
+                servers.set_fault(tx, server["id"], reason, states.TRANSIENT, vm_state=states.ERROR)
         elif is_stuck:
-            servers.blame(tx, row["server_id"], reason, states.TRANSIENT)
+            servers.set_fault(tx, row["server_id"], reason, states.TRANSIENT)
             return None
         return self._take(tx, row["server_id"])
 
@@ -256,5 +256,5 @@ def _end(tx: Transaction, saga: ServerSaga, row: Json, facts: Facts, reason: str
     if saga.task:
         servers.set_task(tx, server["id"], "", fault=None)
     if reason:
-        servers.blame(tx, server["id"], reason)
+        servers.set_fault(tx, server["id"], reason)
     (saga.fail if reason else saga.succeed)(tx, server, facts)

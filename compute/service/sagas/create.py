@@ -26,19 +26,19 @@ def create(tx: Transaction, new: NewServer) -> list[str]:
     ids = [_note(tx, new, reservation_id, index, count) for index in range(count)]
     first = servers.find(tx, ids[0])
     wanted = first["hints"].get("host", "")
-    chosen = allocations.place_each(
+    chosen = allocations.allocate_each(
         tx, replace(allocations.request_of(tx, first), host=wanted), ids
     )
     for id_, host in chosen.items():
         servers.change(tx, id_, host=host.name, zone=host.zone)
         BUILD.begin(tx, {**first, "id": id_, "host": host.name}, power=Power.ON)
     if homeless := [{**first, "id": id_} for id_ in ids if id_ not in chosen]:
-        reason = allocations.why_not(
+        reason = allocations.explain_no_host(
             tx, replace(allocations.request_of(tx, homeless[0]), host=wanted)
         )
         for server in homeless:
-            actions.note_done(tx, server, BUILD.name, reason)
-            servers.blame(tx, server["id"], reason, vm_state=states.ERROR, task_state="")
+            actions.record(tx, server, BUILD.name, reason)
+            servers.set_fault(tx, server["id"], reason, vm_state=states.ERROR, task_state="")
             for table in (DISKS, INTERFACES):
                 tx.delete(table, table.c.server_id == server["id"])
     return ids
@@ -108,7 +108,7 @@ def _give_up(tx: Transaction, server: Json, _facts: Facts) -> None:
     if server["task_state"] != states.DELETING:
         guests.undefine(tx, server)
         servers.change(tx, server["id"], vm_state=states.ERROR, host="")
-        allocations.settle(tx, server["id"])
+        allocations.reconcile(tx, server["id"])
 
 
 BUILD = ServerSaga(

@@ -29,9 +29,9 @@ def delete_softly(tx: Transaction, server_id: str) -> None:
     is_plain = server["vm_state"] in states.OF_POWER.values()
     if is_plain and server["task_state"] in ("", *states.POWER_TASKS):
         actions.end_power(tx, server_id, "The server was deleted meanwhile.")
-        actions.note_done(tx, server, "delete")
+        actions.record(tx, server, "delete")
         off = {"power": Power.OFF, "grace_s": power.grace_s(server), "acted_ms": tx.now_ms}
-        servers.tell_host(tx, server, vm_state=states.SOFT_DELETED, task_state="", **off)
+        servers.notify_host(tx, server, vm_state=states.SOFT_DELETED, task_state="", **off)
     elif server["vm_state"] != states.SOFT_DELETED:
         delete(tx, server_id)
 
@@ -43,7 +43,7 @@ async def _close_disks(job: Job, _facts: Facts) -> None:
         deletes = row["dies_with_server"] if was_used else row["source"] is not None
         await devices.close_disk(job, row, deletes=deletes)
     if server["vm_state"] in (states.SHELVED, states.OFFLOADED) and server["snapshot_id"]:
-        await job.compute.neighbours.images.delete(server["project_id"], server["snapshot_id"])
+        await job.compute.clients.images.delete(server["project_id"], server["snapshot_id"])
 
 
 def _forget(tx: Transaction, server: Json, _facts: Facts) -> None:
@@ -52,7 +52,7 @@ def _forget(tx: Transaction, server: Json, _facts: Facts) -> None:
     secrets = {"user_data": "", "password": "", "admin_password": "", "personality": []}
     gone = {"vm_state": states.DELETED, "task_state": "", "deleted_at": tx.now(), "host": ""}
     servers.change(tx, server["id"], **gone, **secrets)
-    allocations.settle(tx, server["id"])
+    allocations.reconcile(tx, server["id"])
 
 
 REMOVE = ServerSaga(

@@ -7,7 +7,7 @@ from sqlalchemy import Table
 from atoll.json_types import Json
 from atoll.saga import Facts
 from atoll.sql.transaction import SYSTEM
-from compute.clients.networks import Asked, Owner
+from compute.clients.networks import Owner, PortRequest
 from compute.clients.volumes import Attachment, Source
 from compute.service import servers
 from compute.service.hosts import hosts
@@ -42,18 +42,18 @@ async def open_port(job: Job, row: Json) -> None:
         zone=server["zone"],
         hostname=servers.hostname_of(server).partition(".")[0].lower(),
     )
-    asked = Asked(
+    asked = PortRequest(
         network_id=row["asked"]["network_id"],
         port_id="" if row["dies_with_server"] else row["id"],
         address=row["asked"]["address"],
     )
-    await job.compute.neighbours.networks.plug(row["id"], owner, asked, row["asked"]["groups"])
+    await job.compute.clients.networks.plug(row["id"], owner, asked, row["asked"]["groups"])
     await change(job, INTERFACES, row, state=OPEN)
 
 
 async def close_port(job: Job, row: Json) -> None:
     """Have an interface no longer. Its port goes, or is free if it is its user's."""
-    await job.compute.neighbours.networks.unplug(row["id"], is_ours=row["dies_with_server"])
+    await job.compute.clients.networks.unplug(row["id"], is_ours=row["dies_with_server"])
     await job.compute.write(SYSTEM, Transaction.delete, INTERFACES, INTERFACES.c.id == row["id"])
 
 
@@ -71,7 +71,7 @@ def attachment(row: Json) -> Attachment:
 
 async def open_disk(job: Job, row: Json) -> None:
     """Have the volume of a disk that a server is to have, served to the server's host."""
-    volumes, volume_id = job.compute.neighbours.volumes, row["volume_id"]
+    volumes, volume_id = job.compute.clients.volumes, row["volume_id"]
     host = job.server["host"] or (await disks(job))[0]["host"]  # a shelved one: its last
     if row["source"] is not None:
         source = dict(row["source"])
@@ -88,12 +88,12 @@ async def open_disks(job: Job, _facts: Facts) -> None:
     for row in await disks(job):
         if row["state"] == PLANNED:
             await open_disk(job, row)
-        await job.compute.neighbours.volumes.complete(row["attachment_id"])
+        await job.compute.clients.volumes.complete(row["attachment_id"])
 
 
 async def close_disk(job: Job, row: Json, *, deletes: bool = False) -> None:
     """Have a disk no longer, which no guest has any more; and perhaps not its volume."""
-    volumes = job.compute.neighbours.volumes
+    volumes = job.compute.clients.volumes
     await drop_spare(job, row)
     await volumes.detach(row["attachment_id"])
     if deletes:
@@ -111,7 +111,7 @@ async def drop_disks(job: Job, *roles: str) -> None:
 async def grow(job: Job, row: Json, size_gib: int) -> None:
     """Have a hidden disk at least so large."""
     if row["is_hidden"] and row["size_gib"] < size_gib:
-        await job.compute.neighbours.volumes.extend(row["volume_id"], size_gib)
+        await job.compute.clients.volumes.extend(row["volume_id"], size_gib)
         await change(job, DISKS, row, size_gib=size_gib)
 
 
@@ -134,7 +134,7 @@ async def fit_flavor(job: Job, facts: Facts) -> None:
         await grow(job, first, disk.size_gib - sum(row["size_gib"] for row in more))
 
 
-async def note_spare(job: Job, row: Json, host: str) -> Json:
+async def ensure_spare(job: Job, row: Json, host: str) -> Json:
     """Return the second attachment that a disk is to have. Its id is kept before it is used."""
     if row["spare"].get("host") == host:
         return dict(row["spare"])
@@ -151,7 +151,7 @@ async def note_spare(job: Job, row: Json, host: str) -> Json:
 async def drop_spare(job: Job, row: Json) -> None:
     """End the second attachment of a disk, if it has one."""
     if row["spare"]:
-        await job.compute.neighbours.volumes.detach(row["spare"]["attachment_id"])
+        await job.compute.clients.volumes.detach(row["spare"]["attachment_id"])
         await change(job, DISKS, row, spare={})
 
 
@@ -167,12 +167,12 @@ async def move(job: Job, host: str, *left: str) -> None:
     def arrive(tx: Transaction, _server: Json) -> None:
         servers.change(tx, job.id, host=host, zone=hosts.get(tx, host)["zone"])
 
-    volumes, networks = job.compute.neighbours.volumes, job.compute.neighbours.networks
+    volumes, networks = job.compute.clients.volumes, job.compute.clients.networks
     await guests.end(job, {})
     await job.write(arrive)
     for row in await disks(job):
         if row["state"] == OPEN and (row["host"] != host or row["spare"]):
-            served = await note_spare(job, row, host)
+            served = await ensure_spare(job, row, host)
             served["uri"] = await volumes.take_over(attachment(row | served))
             await volumes.complete(served["attachment_id"])
             await change(job, DISKS, row, spare={}, **served)

@@ -35,10 +35,10 @@ def evacuate(tx: Transaction, server_id: str, host: str = "", *, stops: bool = F
     server = servers.find_ready(tx, server_id, "evacuate", *movable)
     if host and hosts.get(tx, host)["name"] == server["host"]:
         raise InvalidError("The target host can't be the same one.")
-    if hosts.is_heard(tx, server["host"]):
+    if hosts.is_alive(tx, server["host"]):
         raise InvalidError(f"Compute service of {server['host']} is still in use.")
     request = replace(allocations.request_of(tx, server), host=host, leaves=server["host"])
-    host = allocations.place(tx, server_id, request)
+    host = allocations.allocate(tx, server_id, request)
     migrations.create(tx, server, migrations.EVACUATION, host)
     guests.undefine(tx, server)
     power = Power.ON if server["power"] == Power.ON and not stops else Power.OFF
@@ -86,7 +86,7 @@ def rescue_stranded(tx: Transaction, server_id: str) -> None:
     except NoHostError as error:
         reason = f"Its host does not answer. {error}"
         state = before if before == states.RESCUED else states.ERROR  # which would heal to ACTIVE
-        servers.blame(tx, server_id, reason, states.TRANSIENT, vm_state=state)
+        servers.set_fault(tx, server_id, reason, states.TRANSIENT, vm_state=state)
 
 
 def unsettled(tx: Transaction, *conditions: ColumnElement[bool]) -> list[str]:
@@ -116,13 +116,13 @@ async def _move(job: Job, facts: Facts) -> None:
 
 def _succeed(tx: Transaction, server: Json, facts: Facts) -> None:
     migrations.change(tx, server["id"], status="done")
-    allocations.settle(tx, server["id"])
+    allocations.reconcile(tx, server["id"])
     guests.follow_power(tx, server, facts)
 
 
 def _fail(tx: Transaction, server: Json, _facts: Facts) -> None:
     migrations.change(tx, server["id"], status=migrations.FAILED)
-    allocations.settle(tx, server["id"])
+    allocations.reconcile(tx, server["id"])
 
 
 _STEPS = (Step("move", _move), guests.START_FOR_GOOD)

@@ -41,7 +41,7 @@ async def wait(
         if is_so(tx, server):
             return True
         waited_ms = tx.now_ms - began_ms
-        if waited_ms > PATIENCE_MS and not hosts.is_heard(tx, server["host"]):
+        if waited_ms > PATIENCE_MS and not hosts.is_alive(tx, server["host"]):
             raise UnavailableError(f"{complaint}: its host does not answer.")
         if waited_ms > deadline_s * 1000 or reports.is_troubled(tx, server["found"]):
             reason = server["found"].get("problem") or f"nothing happened for {deadline_s:g} s"
@@ -59,7 +59,7 @@ def is_as_wanted(_work: Transaction, server: Json) -> bool:
 def _want(tx: Transaction, server: Json, **wanted: object) -> None:
     """Tell a host something new; what it failed at before no longer counts."""
     found = {name: value for name, value in server["found"].items() if name != "troubled_ms"}
-    servers.tell_host(tx, server, found=found, **wanted)
+    servers.notify_host(tx, server, found=found, **wanted)
 
 
 async def halt(job: Job, facts: Facts) -> None:
@@ -76,7 +76,7 @@ async def define(job: Job, facts: Facts) -> None:
         if server["task_state"] == states.DELETING:
             raise DeletedError
         if not server["is_defined"] or server["power"] != facts["power"]:
-            hosts.unbury(transaction, server["host"], job.id)
+            hosts.remove_tombstone(transaction, server["host"], job.id)
             anew = {"power": facts["power"], "starts": server["starts"] + 1, "grace_s": 0}
             _want(transaction, server, is_defined=True, **anew)
 
@@ -92,7 +92,7 @@ async def start(job: Job, facts: Facts) -> None:
 def undefine(tx: Transaction, server: Json) -> None:
     """Tell a server's host to end its guest for good."""
     if server["is_defined"]:
-        hosts.bury(tx, server["host"], server["id"])
+        hosts.add_tombstone(tx, server["host"], server["id"])
         servers.change(tx, server["id"], is_defined=False, found={})
 
 

@@ -30,7 +30,7 @@ def migrate(tx: Transaction, server_id: str, host: str = "") -> None:
     request = replace(
         allocations.request_of(tx, server), host=host, leaves=source["name"], live_kind=kind
     )
-    host = allocations.place(tx, server_id, request)
+    host = allocations.allocate(tx, server_id, request)
     migrations.create(tx, server, migrations.LIVE, host)
     MIGRATE.begin(tx, server, source=source["name"], destination=host)
 
@@ -38,16 +38,16 @@ def migrate(tx: Transaction, server_id: str, host: str = "") -> None:
 def cancel(tx: Transaction, migration: Json) -> None:
     """End a live migration, with the server where it was."""
     server = _under_way(tx, migration, "abort", migrations.PREPARING, migrations.RUNNING)
-    actions.note_done(tx, server, "live_migration_cancel")
+    actions.record(tx, server, "live_migration_cancel")
     migrations.abort(tx, server["id"], "The live migration was cancelled.", migrations.CANCELLED)
 
 
 def force(tx: Transaction, migration: Json) -> None:
     """Pause a server, so that its live migration ends."""
     server = _under_way(tx, migration, "force complete", migrations.RUNNING)
-    actions.note_done(tx, server, "live_migration_force_complete")
+    actions.record(tx, server, "live_migration_force_complete")
     migrations.change(tx, server["id"], is_forced=True)
-    servers.tell_host(tx, server)
+    servers.notify_host(tx, server)
 
 
 def _under_way(tx: Transaction, migration: Json, verb: str, *statuses: str) -> Json:
@@ -61,14 +61,14 @@ def _under_way(tx: Transaction, migration: Json, verb: str, *statuses: str) -> J
 
 async def _prepare(job: Job, facts: Facts) -> None:
     """Have disks and ports on both hosts, and nothing left there of an earlier stay."""
-    neighbours = job.compute.neighbours
+    clients = job.compute.clients
     await guests.wait_for_tombstones(job)
     for row in await devices.disks(job):
         if row["state"] == servers.OPEN:
-            spare = await devices.note_spare(job, row, facts["destination"])
-            spare["uri"] = await neighbours.volumes.attach_beside(devices.attachment(row | spare))
+            spare = await devices.ensure_spare(job, row, facts["destination"])
+            spare["uri"] = await clients.volumes.attach_beside(devices.attachment(row | spare))
             await devices.change(job, servers.DISKS, row, spare=spare)
-    await neighbours.networks.bind_also(await job.compute.interfaces(job.id), facts["destination"])
+    await clients.networks.bind_also(await job.compute.interfaces(job.id), facts["destination"])
 
 
 async def _transfer(job: Job, facts: Facts) -> None:
@@ -78,12 +78,12 @@ async def _transfer(job: Job, facts: Facts) -> None:
     def begin(tx: Transaction, server: Json) -> None:
         if migrations.last(tx, job.id)["status"] == migrations.PREPARING:
             migrations.change(tx, job.id, status=migrations.RUNNING)
-            hosts.unbury(tx, destination, job.id)
-            servers.tell_host(tx, server)
+            hosts.remove_tombstone(tx, destination, job.id)
+            servers.notify_host(tx, server)
             tx.hosts.add(destination)
 
     def is_decided(tx: Transaction, _server: Json) -> bool:
-        if tx.now_ms - began_ms > guests.PATIENCE_MS and not hosts.is_heard(tx, destination):
+        if tx.now_ms - began_ms > guests.PATIENCE_MS and not hosts.is_alive(tx, destination):
             raise UnavailableError("The live migration failed: the new host does not answer.")
         return bool(migrations.last(tx, job.id)["status"] != migrations.RUNNING)
 
@@ -96,7 +96,7 @@ async def _transfer(job: Job, facts: Facts) -> None:
     if decided["status"] != migrations.COMMITTED:
         raise ConflictError(decided["message"])
     ports = await job.compute.interfaces(job.id)
-    await job.compute.neighbours.networks.activate(ports, destination)  # the guest waits for it
+    await job.compute.clients.networks.activate(ports, destination)  # the guest waits for it
 
 
 async def _abort(job: Job, facts: Facts) -> None:
@@ -105,22 +105,22 @@ async def _abort(job: Job, facts: Facts) -> None:
 
 async def _tidy(job: Job, facts: Facts) -> None:
     """Have disks and ports only where the guest goes on, whichever host that is."""
-    neighbours, host = job.compute.neighbours, job.server["host"]
+    clients, host = job.compute.clients, job.server["host"]
     ports = await job.compute.interfaces(job.id)
-    await neighbours.networks.activate(ports, host)
+    await clients.networks.activate(ports, host)
     for row in await devices.disks(job):
         if row["spare"]:
-            await neighbours.volumes.complete(row["attachment_id"])
+            await clients.volumes.complete(row["attachment_id"])
             await devices.drop_spare(job, row)
     (other,) = {facts["source"], facts["destination"]} - {host}
-    await neighbours.networks.unbind(ports, other)
+    await clients.networks.unbind(ports, other)
 
 
 def _end(tx: Transaction, server: Json, facts: Facts) -> None:
     migrations.abort(tx, server["id"], facts.get("cause", ""))
     if server["host"] == facts["destination"]:
         migrations.change(tx, server["id"], status="completed")
-    allocations.settle(tx, server["id"])
+    allocations.reconcile(tx, server["id"])
 
 
 MIGRATE = ServerSaga(

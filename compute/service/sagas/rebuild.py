@@ -73,7 +73,7 @@ async def _go_on(job: Job, facts: Facts) -> None:
 async def _replace(job: Job, facts: Facts) -> None:
     await devices.move(job, job.server["host"])  # ends the old guest, and any unfinished move
     await devices.drop_disks(job, servers.RESCUE)
-    volumes, (root, *_) = job.compute.neighbours.volumes, await devices.disks(job)
+    volumes, (root, *_) = job.compute.clients.volumes, await devices.disks(job)
     if facts["image_id"]:
         await devices.grow(job, root, facts["size_gib"])
         await volumes.reimage(root["volume_id"], facts["image_id"])

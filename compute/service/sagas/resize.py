@@ -30,7 +30,7 @@ def resize(tx: Transaction, /, server_id: str, flavor_id: str, **attributes: obj
         raise InvalidError("Flavor's memory is too small for requested image.")
     _admit(tx, server, flavor)
     flavors.check_size(flavor)
-    host = allocations.place_again(
+    host = allocations.reallocate(
         tx, server, allocations.request_of(tx, {**server, "flavor": flavor})
     )
     migrations.create(tx, server, migrations.RESIZE, host)
@@ -48,7 +48,7 @@ def migrate(tx: Transaction, server_id: str, host: str = "") -> None:
     if host == server["host"]:
         raise InvalidError("The target host can't be the same one.")
     request = replace(allocations.request_of(tx, server), host=host, leaves=server["host"])
-    host = allocations.place(tx, server_id, request)
+    host = allocations.allocate(tx, server_id, request)
     migrations.create(tx, server, migrations.COLD, host)
     RESIZE.begin(tx, server, "migrate", **_facts(server, host, server["flavor"]))
 
@@ -56,7 +56,7 @@ def migrate(tx: Transaction, server_id: str, host: str = "") -> None:
 def confirm(tx: Transaction, server_id: str) -> None:
     """Keep a server's new size and host."""
     server = servers.find_ready(tx, server_id, "confirmResize", states.RESIZED)
-    actions.note_done(tx, server, "confirmResize")
+    actions.record(tx, server, "confirmResize")
     _close(tx, server, "confirmed")
 
 
@@ -65,7 +65,7 @@ def revert(tx: Transaction, server_id: str) -> None:
     server = servers.find_ready(tx, server_id, "revertResize", states.RESIZED)
     migration = migrations.last(tx, server_id)
     host, flavor = migration["source"], migration["before"]["flavor"]
-    if not hosts.is_heard(tx, host):
+    if not hosts.is_alive(tx, host):
         raise ConflictError(f"The former host of instance {server_id} does not answer.")
     _admit(tx, server, flavor)
     migrations.change(tx, server_id, status="reverting")
@@ -74,7 +74,7 @@ def revert(tx: Transaction, server_id: str) -> None:
 
 def _ready(tx: Transaction, server_id: str, action: str) -> Json:
     server = servers.find_ready(tx, server_id, action, states.ACTIVE, states.STOPPED)
-    if not hosts.is_heard(tx, server["host"]):
+    if not hosts.is_alive(tx, server["host"]):
         raise ConflictError(f"The host of instance {server_id} does not answer.")
     return server
 
@@ -102,7 +102,7 @@ def _facts(server: Json, host: str, flavor: Json) -> Json:
 async def _set_flavor(job: Job, facts: Facts) -> None:
     def run(transaction: Transaction, server: Json) -> None:
         flavor = {**facts["flavor"], "since": transaction.now()}
-        servers.tell_host(transaction, server, flavor=flavor)
+        servers.notify_host(transaction, server, flavor=flavor)
 
     await job.write(run)
 
@@ -145,7 +145,7 @@ def _await_verdict(tx: Transaction, server: Json, _facts: Facts) -> None:
 
 def _close(tx: Transaction, server: Json, status: str) -> None:
     migrations.change(tx, server["id"], status=status)
-    allocations.settle(tx, server["id"])
+    allocations.reconcile(tx, server["id"])
     guests.follow_power(tx, server, {})
 
 

@@ -25,17 +25,17 @@ async def shelve(compute: Compute, caller: Caller, server_id: str) -> None:
     """Begin to shelve a server."""
 
     def without_image(tx: Transaction) -> None:
-        fresh, _ = snapshots.look(tx, server_id, SHELVE.name)
+        fresh, _ = snapshots.find_with_disks(tx, server_id, SHELVE.name)
         servers.change(tx, server_id, snapshot_id="")
         SHELVE.begin(tx, fresh, image_id="", copy=None, **facts)
 
     await compute.read(caller, servers.find_unlocked, server_id)
-    server, disks = await compute.read(caller, snapshots.look, server_id, SHELVE.name)
+    server, disks = await compute.read(caller, snapshots.find_with_disks, server_id, SHELVE.name)
     power = Power.ON if server["power"] == Power.ON else Power.OFF
     facts = {"power": power, "offloads": compute.settings.offloads_shelved}
     if disks[0]["is_hidden"]:
         name = f"{server['name'][:247]}-shelved"
-        await snapshots.begin_with_image(compute, caller, SHELVE, server_id, name, {}, **facts)
+        await snapshots.start_with_image(compute, caller, SHELVE, server_id, name, {}, **facts)
     else:
         await compute.write(caller, without_image)
 
@@ -52,14 +52,14 @@ def unshelve(tx: Transaction, server_id: str, zone: str | None = None, host: str
     if server["host"] and (host or zone is not None):
         raise StateError(UNSHELVE.name, server_id, "vm_state", server["vm_state"])
     if zone is not None:
-        allocations.check_place(tx, zone)
+        allocations.check_target(tx, zone)
         server["hints"] |= {"zone": zone}
         servers.change(tx, server_id, hints=server["hints"])
     request = replace(allocations.request_of(tx, server), host=host)
     UNSHELVE.begin(
         tx,
         server,
-        host=server["host"] or allocations.place(tx, server_id, request),
+        host=server["host"] or allocations.allocate(tx, server_id, request),
         power=Power.ON,
         image_id=server["snapshot_id"],
         offloads=not server["host"],
@@ -75,7 +75,7 @@ async def _offload(job: Job, facts: Facts) -> None:
     if facts["offloads"] and job.server["host"]:
         await guests.end(job, facts)
         ports = await job.compute.interfaces(job.id)
-        await job.compute.neighbours.networks.unbind(ports, job.server["host"])
+        await job.compute.clients.networks.unbind(ports, job.server["host"])
 
 
 async def _move(job: Job, facts: Facts) -> None:
@@ -88,7 +88,7 @@ def _rest(tx: Transaction, server: Json, facts: Facts) -> None:
         guests.undefine(tx, server)
         zone = server["hints"].get("zone", "")
         servers.change(tx, server["id"], vm_state=states.OFFLOADED, host="", zone=zone)
-        allocations.settle(tx, server["id"])
+        allocations.reconcile(tx, server["id"])
 
 
 _OFFLOAD = Step("offload", _offload)

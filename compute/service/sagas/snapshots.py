@@ -39,14 +39,14 @@ _NOT_INHERITED = (
 )
 
 
-def look(tx: Transaction, server_id: str, action: str) -> tuple[Json, list[Json]]:
+def find_with_disks(tx: Transaction, server_id: str, action: str) -> tuple[Json, list[Json]]:
     """Return a server that can be copied now, and its disks."""
     server = servers.find(tx, server_id)
     servers.check_state(server, action, *states.OF_POWER.values())
     return server, [row for row in servers.disks_of(tx, server_id) if row["state"] == servers.OPEN]
 
 
-async def begin_snapshot(
+async def start_snapshot(
     compute: Compute,
     caller: Caller,
     server_id: str,
@@ -65,11 +65,11 @@ async def begin_snapshot(
     Raises:
         Failure: there is no such server, or there can be no image of it now.
     """
-    server, disks = await compute.read(caller, look, server_id, SNAPSHOT.name)
+    server, disks = await compute.read(caller, find_with_disks, server_id, SNAPSHOT.name)
     if await _status(compute, server["project_id"], server["snapshot_id"]) in _UNFINISHED:
         raise StateError(SNAPSHOT.name, server_id, "task_state", "image_uploading")
     if disks[0]["is_hidden"] or not by_reference:
-        return await begin_with_image(compute, caller, SNAPSHOT, server_id, name, properties)
+        return await start_with_image(compute, caller, SNAPSHOT, server_id, name, properties)
     shots = {
         await compute.read(SYSTEM, Transaction.new_id): row for row in disks if not row["is_hidden"]
     }
@@ -77,7 +77,7 @@ async def begin_snapshot(
     told = {**properties, MAPPING: mapping, "bdm_v2": "True", "root_device_name": "/dev/vda"}
     volumes = {id_: row["volume_id"] for id_, row in shots.items()}
     facts = {"snapshots": volumes, "label": f"snapshot for {name}"[:255]}
-    image_id = await begin_with_image(compute, caller, BY_REFERENCE, server_id, name, told, **facts)
+    image_id = await start_with_image(compute, caller, BY_REFERENCE, server_id, name, told, **facts)
     await wait_for_sagas(compute, server_id)  # clients look for the snapshots at once
     return image_id
 
@@ -94,7 +94,7 @@ def _mapping(snapshot_id: str, disk: Json) -> Json:
     }
 
 
-async def begin_backup(
+async def start_backup(
     compute: Compute,
     caller: Caller,
     server_id: str,
@@ -104,17 +104,17 @@ async def begin_backup(
     rotation: int,
 ) -> str:
     """Begin an image of a server, after which only its newest `rotation` of that kind stay."""
-    _, disks = await compute.read(caller, look, server_id, BACKUP.name)
+    _, disks = await compute.read(caller, find_with_disks, server_id, BACKUP.name)
     if not disks[0]["is_hidden"]:
         raise InvalidError("Backup is not supported for volume-backed instances.")
     series = {"image_type": "backup", "backup_type": kind, "instance_uuid": server_id}
     told = {**properties, **series, "backup_ms": str(compute.now_ms())}
-    return await begin_with_image(
+    return await start_with_image(
         compute, caller, BACKUP, server_id, name, told, series=series, rotation=rotation
     )
 
 
-async def begin_with_image(
+async def start_with_image(
     compute: Compute,
     caller: Caller,
     saga: ServerSaga,
@@ -125,13 +125,13 @@ async def begin_with_image(
 ) -> str:
     """Have an image without bytes, and begin the saga that fills it; return its id."""
     action = saga.name.partition(" ")[0]
-    server, (root, *_) = await compute.read(caller, look, server_id, action)
-    images, project_id = compute.neighbours.images, server["project_id"]
+    server, (root, *_) = await compute.read(caller, find_with_disks, server_id, action)
+    images, project_id = compute.clients.images, server["project_id"]
     image = await _describe(compute, server, root, name, properties)
     image_id = await images.create(project_id, replace(image, has_bytes=saga is not BY_REFERENCE))
 
     def note(tx: Transaction) -> None:
-        fresh, _ = look(tx, server_id, action)
+        fresh, _ = find_with_disks(tx, server_id, action)
         servers.change(tx, server_id, snapshot_id=image_id)
         copy = {"volume_id": root["volume_id"], "size_gib": image.size_gib, "id": tx.new_id()}
         saga.begin(tx, fresh, action, image_id=image_id, copy=copy, **facts)
@@ -148,13 +148,13 @@ async def _describe(
     compute: Compute, server: Json, disk: Json, name: str, properties: Mapping[str, str]
 ) -> NewImage:
     """Return the image that a server becomes; it keeps what is said of the one it was made from."""
-    neighbours, project_id = compute.neighbours, server["project_id"]
+    clients, project_id = compute.clients, server["project_id"]
     size_gib, memory_mib_min, said = disk["size_gib"], 0, server["image_properties"]
     if not disk["is_hidden"]:
-        size_gib = (await neighbours.volumes.get(project_id, disk["volume_id"])).size_gib
+        size_gib = (await clients.volumes.get(project_id, disk["volume_id"])).size_gib
     if server["image_id"]:
         with suppress(NotFoundError):
-            origin = await neighbours.images.get(project_id, server["image_id"])
+            origin = await clients.images.get(project_id, server["image_id"])
             memory_mib_min = origin.memory_mib_min
             said = {**origin.properties, "base_image_ref": origin.id}
     inherited = {key: value for key, value in said.items() if not key.startswith(_NOT_INHERITED)}
@@ -164,7 +164,7 @@ async def _describe(
 
 async def _status(compute: Compute, project_id: str, image_id: str) -> str:
     try:
-        return (await compute.neighbours.images.get(project_id, image_id)).status
+        return (await compute.clients.images.get(project_id, image_id)).status
     except NotFoundError:
         return "deleted"
 
@@ -172,30 +172,30 @@ async def _status(compute: Compute, project_id: str, image_id: str) -> str:
 async def drop_image(job: Job, facts: Facts) -> None:
     """Have no image of the facts' `image_id`, if they have one."""
     if facts["image_id"]:
-        await job.compute.neighbours.images.delete(job.server["project_id"], facts["image_id"])
+        await job.compute.clients.images.delete(job.server["project_id"], facts["image_id"])
 
 
 async def _copy(job: Job, facts: Facts) -> None:
     if copy := facts["copy"]:
         what = Source(volume_id=copy["volume_id"]), copy["size_gib"]
-        volumes = job.compute.neighbours.volumes
+        volumes = job.compute.clients.volumes
         await volumes.create(copy["id"], job.server["project_id"], *what, is_hidden=True)
 
 
 async def _drop_copy(job: Job, facts: Facts) -> None:
     if facts["copy"]:
-        await job.compute.neighbours.volumes.delete(facts["copy"]["id"])
+        await job.compute.clients.volumes.delete(facts["copy"]["id"])
     await drop_image(job, facts)
 
 
 async def _upload(job: Job, facts: Facts) -> None:
     if facts["copy"]:
-        await job.compute.neighbours.volumes.become_image(facts["copy"]["id"], facts["image_id"])
+        await job.compute.clients.volumes.become_image(facts["copy"]["id"], facts["image_id"])
 
 
 async def _rotate(job: Job, facts: Facts) -> None:
     """Delete old backups, and only once the new one is whole."""
-    images, project_id = job.compute.neighbours.images, job.server["project_id"]
+    images, project_id = job.compute.clients.images, job.server["project_id"]
     while (status := await _status(job.compute, project_id, facts["image_id"])) in _UNFINISHED:
         await trio.sleep(LOOK_S)
     if status != "active":
@@ -207,15 +207,15 @@ async def _rotate(job: Job, facts: Facts) -> None:
 
 
 async def _snapshot_volumes(job: Job, facts: Facts) -> None:
-    neighbours = job.compute.neighbours
+    clients = job.compute.clients
     for snapshot_id, volume_id in facts["snapshots"].items():
-        await neighbours.volumes.snapshot(snapshot_id, volume_id, name=facts["label"])
-    await neighbours.images.activate(job.server["project_id"], facts["image_id"])
+        await clients.volumes.snapshot(snapshot_id, volume_id, name=facts["label"])
+    await clients.images.activate(job.server["project_id"], facts["image_id"])
 
 
 async def _drop_snapshots(job: Job, facts: Facts) -> None:
     for snapshot_id in facts["snapshots"]:
-        await job.compute.neighbours.volumes.delete_snapshot(snapshot_id)
+        await job.compute.clients.volumes.delete_snapshot(snapshot_id)
     await drop_image(job, facts)
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import trio
 
 from atoll.failures import ConflictError, InvalidError, NotFoundError, UnavailableError
-from compute.clients.networks import Address, Asked, Interfaces, Owner, Port
+from compute.clients.networks import Address, Interfaces, Owner, Port, PortRequest
 from compute.clients.volumes import Attachment, Image, NewImage, Source
 
 
@@ -191,7 +191,7 @@ class Images:
 class Plugged:
     """A port, and whose it is."""
 
-    asked: Asked
+    asked: PortRequest
     owner: Owner | None
     ip: str
     groups: dict[str, str]
@@ -211,23 +211,23 @@ class Wires:
     def new_port(self) -> str:
         """Have one more port that no server has."""
         port_id = str(uuid.uuid4())
-        asked = Asked(network_id=self.network_id)
+        asked = PortRequest(network_id=self.network_id)
         self.ports[port_id] = Plugged(asked, None, f"10.0.0.{next(self._numbers)}", {})
         return port_id
 
     async def check(
         self,
         _project_id: str,
-        asked: Sequence[Asked] | None,
+        asked: Sequence[PortRequest] | None,
         groups: Sequence[str],
         *,
         is_admin: bool = False,
-    ) -> Sequence[Asked]:
+    ) -> Sequence[PortRequest]:
         await trio.lowlevel.checkpoint()
         for name in groups:
             self._check_group(name)
         if asked is None:
-            return (Asked(network_id=self.network_id),)
+            return (PortRequest(network_id=self.network_id),)
         for one in asked:
             if one.network_id not in ("", self.network_id):
                 raise InvalidError(f"Network {one.network_id} could not be found.")
@@ -235,7 +235,9 @@ class Wires:
                 raise InvalidError(f"Port id {one.port_id} could not be found.")
         return asked
 
-    async def plug(self, port_id: str, owner: Owner, asked: Asked, groups: Sequence[str]) -> None:
+    async def plug(
+        self, port_id: str, owner: Owner, asked: PortRequest, groups: Sequence[str]
+    ) -> None:
         await trio.lowlevel.checkpoint()
         if self.broken:
             raise ConflictError(self.broken)
