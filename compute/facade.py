@@ -14,11 +14,12 @@ from atoll.bus import Body
 from atoll.sealer import Sealer
 from atoll.sql.runner import TransactionRunner
 from atoll.sql.transaction import SYSTEM, Caller
+from atoll.usage import Usage
 from atoll.web import ServiceContext
 from compute.clients.networks import Interfaces, Networks, Port
 from compute.clients.volumes import Images
 from compute.protocol.reports import Report
-from compute.service import desired_state, interfaces
+from compute.service import desired_state, interfaces, usage
 from compute.service.bundle_key import BundleKey
 from compute.service.hosts import reports
 from compute.service.hosts.hosts import Contact
@@ -120,6 +121,10 @@ class Compute(TransactionRunner[Transaction]):
     async def interfaces(self, server_id: str) -> Interfaces:
         """Return which ports a server has, for a request to the network service."""
         return await self.read(SYSTEM, interfaces.of_server, server_id)
+
+    async def list_usage(self, deleted_since_ms: int) -> list[Usage]:
+        """Return the usage of all servers, including those deleted since a time, for metering."""
+        return await self.read(SYSTEM, usage.list_usage, deleted_since_ms)
 
     async def wait_for_hosts(self) -> None:
         """Wait for the first report, if this process has only just started."""

@@ -10,8 +10,8 @@ from atoll.registry import SERVICES
 from atoll.roles import Bootstrap
 from atoll.world import World
 from atoll.world.own_address import reachable
+from identity.bootstrap import clouds_file
 from identity.defaults import DEMO
-from identity.roster.folder import IdentityFolder
 
 SERVICE = "dashboard"
 
@@ -23,7 +23,7 @@ def prepare(config: Config, data: Path, _world: World) -> Bootstrap:
         return Bootstrap()
     (address,) = listening(config, SERVICES, names)
     url = f"{scheme_of(config)}://{reachable(address)}/{SERVICE}"
-    passwords = IdentityFolder(data).clouds
+    passwords = clouds_file(data)
     return Bootstrap(
         screen=(f"Browse   {url}", f"         as {DEMO}, whose password is in {passwords}")
     )

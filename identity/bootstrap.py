@@ -47,6 +47,11 @@ def region(config: Config) -> str:
     return config[S3Settings].region
 
 
+def clouds_file(data: Path) -> Path:
+    """Return the path of `clouds.yaml`, which holds the first users' passwords."""
+    return IdentityFolder(data).clouds
+
+
 def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     """Write `clouds.yaml`; return the lines of the start screen about OpenStack's clients."""
     found = variables(config, data, world)
@@ -57,7 +62,6 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
         raise ConfigError(
             "identity", "home", "identity runs here too; start with --services storage"
         )
-    folder = IdentityFolder(data)
     secrets = first_passwords(secret_of(data, world))
     clouds = {
         "atoll": _cloud(found, ADMIN, secrets.admin),
@@ -66,7 +70,7 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     if "OS_INTERFACE" in found:
         clouds["atoll"]["interface"] = found["OS_INTERFACE"]
     text = json.dumps({"clouds": clouds}, indent=2) + "\n"  # JSON is also valid YAML
-    write_if_changed(world, folder.clouds, text.encode())
+    write_if_changed(world, clouds_file(data), text.encode())
     credentials = shlex.quote(str(StorageFolder(data).credentials))
     return Bootstrap(
         instances=(RoleInstance("follower", "follower"),) if is_elsewhere else (),

@@ -1,63 +1,48 @@
-"""The running identity service: updates the roster after each transaction, and hashes passwords."""
+"""The running identity service, and what other services may ask of it."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Collection, Mapping
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Concatenate, ParamSpec, TypeVar
 
-import trio
-
-from atoll.failures import TooManyError
-from atoll.reconciler import Report
+from atoll.failures import NotFoundError
+from atoll.policy import Caller
 from atoll.saga import Sagas
-from atoll.sql import Database
+from atoll.sql import Database, DatabaseSettings, open_database
 from atoll.world import World
 from identity.credentials.fixed_users import FixedUsers
-from identity.credentials.passwords import FOR_PEOPLE, Cost, hash_secret
 from identity.driver.loader import Directories
+from identity.model import SCHEMA
+from identity.protocol import AccessKey, Delegation
+from identity.rbac.roles import PROJECT
 from identity.roster.file import RosterFile
 from identity.roster.folder import IdentityFolder
-from identity.roster.tokens import Tokens
-from identity.service import limits
-from identity.service.login_throttle import Guesses
-from identity.service.publisher import catch_up
+from identity.service import access_keys, limits, login, operators, projects, trusts
+from identity.service.authenticator import Authenticator
+from identity.service.methods import Proof
+from identity.service.scopes import Scope
 from identity.service.transaction import Transaction
-from identity.service.transactions import Transactions
 from identity.settings import IdentitySettings
+from identity.tokens.claim import Claim
 from storage.data_folder import StorageFolder
 
-HASHES_AT_ONCE_MAX = 2
-"""Each hash takes one core and 16 MiB for a quarter of a second."""
 CATCH_UP_INTERVAL_S = 0.5
 """How soon the roster gets changes by other processes.
 
 Changes by this process take effect at once.
 """
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
+class Identity(Authenticator):
+    """The identity service. Its methods do not authorize: the calling service does that.
 
-class Identity(Transactions):
-    """What the API and other services call.
-
-    Args:
-        database: identity's database.
-        roster: the roster, opened for writing.
-        secret: the cluster's secret.
-        settings: identity's settings.
-        world: provides clock, random numbers and threads.
-        directories: opens the directories of users and groups.
-        sagas: runs changes of several steps.
-        fixed_users: the users of `users.toml`.
+    The quota methods take the catalog type of the service that declares the quotas, such as
+    "compute", and map resource names to limits.
 
     Attributes:
-        sagas: the same.
-        fixed_users: the same.
-        roster: the same.
-        tokens: creates and reads tokens with the keys in the roster.
+        sagas: runs changes of several steps.
+        fixed_users: the users of `users.toml`.
     """
 
     def __init__(
@@ -71,92 +56,138 @@ class Identity(Transactions):
         sagas: Sagas,
         fixed_users: FixedUsers,
     ) -> None:
-        super().__init__(database, secret, settings, world, directories)
+        super().__init__(database, roster, secret, settings, world, directories)
         self.sagas = sagas
         self.fixed_users = fixed_users
-        self.roster = roster
-        self.tokens = Tokens(roster)
-        self._guesses = Guesses(settings.guesses_per_minute_max)
-        self._hashing = trio.Semaphore(HASHES_AT_ONCE_MAX)
-        self._is_shared = database.is_shared
-        self._publishing = trio.Lock()
-        self._published = 0
-        self._asked = 0
-
-    async def write(
-        self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
-    ) -> T:
-        """Run a function and commit its changes; return its result once the roster has the changes.
-
-        On cancel: the changes may have been committed.
-
-        Raises:
-            DatabaseError: the database cannot store the changes.
-            RosterError: the changes are committed, but storage workers do not see them yet.
-        """
-        result, is_stale = await self._write(lambda tx: function(tx, *args, **kwargs))
-        if is_stale:
-            await self.publish()
-        return result
 
     async def quotas(self, type_: str, project_id: str) -> dict[str, int]:
-        """Return a project's quotas: name → limit.
-
-        Args:
-            type_: type of the service that declares them.
-            project_id: id of the project.
-        """
+        """Return a project's quotas; the defaults where it has none of its own."""
         return await self.read(limits.of_project, type_, project_id)
 
-    async def publish(self) -> None:
-        """Update the roster from the tables. Concurrent callers share one update."""
-        self._asked += 1
-        ticket = self._asked
-        async with self._publishing:
-            if self._published < ticket:
-                covers = self._asked
-                await self.read(catch_up, self.roster)
-                self._published = covers
-
-    async def catch_up(self) -> None:
-        """Apply changes that other processes have made so far, if they share the database."""
-        if self._is_shared:
-            await self.publish()
-
-    async def refresh_roster(self) -> Report:
-        """Apply changes by other processes, also those of commands on this machine."""
-        await self.publish()
-        return {}
-
-    async def hash_password(self, password: str) -> str:
-        """Return the hash of a password, to be stored."""
-        cost = Cost(self.settings.password_cost_log2, FOR_PEOPLE.r, FOR_PEOPLE.p)
-        return await self.run_slow(hash_secret, password, cost, self.world.random)
-
-    def admit_guess(self, whose: str, address: str) -> None:
-        """Check that another attempt at a secret is allowed.
+    async def set_quotas(
+        self, type_: str, project_id: str, quotas: Mapping[str, int], *, register: bool = False
+    ) -> None:
+        """Set a project's own quotas, all or none.
 
         Args:
-            whose: the user or credential, as named by the client.
+            register: whether to register unknown resources first, as unlimited by default.
 
         Raises:
-            TooManyError: there were too many wrong attempts recently.
+            InvalidError: the project does not exist.
+            ForbiddenError: a resource is not registered.
         """
-        wait_s = self._guesses.wait_s(whose, address, self.world.clock.monotonic_s())
-        if wait_s > 0:
-            raise TooManyError("Too many failed attempts; try again later.", wait_s)
 
-    def note_guess(self, whose: str, address: str) -> None:
-        """Count a wrong attempt."""
-        self._guesses.note(whose, address, self.world.clock.monotonic_s())
+        def run(tx: Transaction) -> None:
+            if register:
+                limits.declare(tx, type_, dict.fromkeys(quotas, -1))
+            limits.set_of_project(tx, type_, project_id, quotas)
 
-    async def run_slow(self, work: Callable[..., T], *arguments: object) -> T:
-        """Run work that hashes secrets.
+        await self.write(run)
 
-        Only a few run at once, so that other work gets CPU time.
+    async def reset_quotas(self, type_: str, project_id: str) -> None:
+        """Delete a project's own quotas, so that the defaults apply again."""
+        await self.write(limits.reset_project, type_, project_id)
+
+    async def set_default_quotas(self, type_: str, quotas: Mapping[str, int]) -> None:
+        """Set the quotas of all projects that have none of their own."""
+        await self.write(limits.set_defaults, type_, quotas)
+
+    async def projects_with_quotas(self, resources: Collection[str]) -> set[str]:
+        """Return the ids of the projects that have their own quota for one of the resources."""
+        return {
+            limit["project_id"]
+            for limit in await self.read(limits.list_all)
+            if limit["project_id"] and limit["resource_name"] in resources
+        }
+
+    async def check_project(self, project_id: str) -> None:
+        """Raise `NotFoundError` unless a project exists."""
+        await self.read(projects.get, project_id)
+
+    async def project_names(self) -> dict[str, str]:
+        """Return the names of all projects by id."""
+        return await self._database.read(projects.names)
+
+    async def default_domain_users(self) -> dict[str, str]:
+        """Return the ids of the default domain's users by name."""
+        users = await self.read(operators.users_of_default_domain)
+        return {user["name"]: user["id"] for user in users}
+
+    async def create_trust(self, delegation: Delegation, roles: Collection[str]) -> str:
+        """Create a trust from a user to themselves with the named roles; return its id.
+
+        A service uses it to act for the user after the user's token has expired.
+
+        Raises:
+            ForbiddenError: no role is given.
         """
-        async with self._hashing:
-            return await self.world.threads.run(work, *arguments)
+        attributes = {
+            "trustor_user_id": delegation.user_id,
+            "trustee_user_id": delegation.user_id,
+            "project_id": delegation.project_id,
+            "impersonation": True,
+            "roles": [{"name": name} for name in sorted(roles)],
+        }
+        return str((await self.write(trusts.create, attributes, ""))["id"])
+
+    async def delete_trust(self, user_id: str, trust_id: str) -> None:
+        """Delete a trust and the user's access keys that depend on it; idempotent."""
+
+        def run(tx: Transaction) -> None:
+            for key in access_keys.keys_of(tx, user_id):
+                if key.delegation_id == trust_id:
+                    access_keys.remove(tx, access_keys.credential_id(key.access))
+            with suppress(NotFoundError):
+                trusts.delete(tx, trust_id)
+
+        await self.write(run)
+
+    def issue_token(self, delegation: Delegation) -> str:
+        """Return a new project-scoped token with delegated rights.
+
+        Raises:
+            UnknownCallerError: the user, the delegation or its roles are gone.
+        """
+        user_id, project_id, trust_id, credential_id = delegation
+        proof = Proof(user_id, ("token",), application_credential_id=credential_id)
+        return login.issue(self, proof, Scope(PROJECT + project_id, trust_id)).token
+
+    async def access_key(self, delegation: Delegation) -> AccessKey:
+        """Return the access key of a delegation, and create it on first use."""
+        user_id, project_id, trust_id, credential_id = delegation
+        delegation_id = trust_id or credential_id
+
+        def run(tx: Transaction) -> AccessKey:
+            for key in access_keys.keys_of(tx, user_id):
+                if (key.delegation_id, key.project_id) == (delegation_id, project_id):
+                    return key
+            return access_keys.create_key(tx, user_id, project_id, delegation_id)
+
+        key = await self.write(run)
+        await self.publish()  # another request or process may have created it just now
+        return key
+
+
+def delegation_of(caller: Caller) -> Delegation | None:
+    """Return the rights of a caller's token; None for an OAuth consumer, who cannot delegate."""
+    claim = caller.facts["claim"]
+    if not isinstance(claim, Claim) or claim.access_token_id:
+        return None
+    return Delegation(
+        claim.user_id, caller.project_id, claim.trust_id, claim.application_credential_id
+    )
+
+
+async def read_project_names(
+    settings: DatabaseSettings, data: Path, world: World
+) -> dict[str, str]:
+    """Return the names of all projects by id, for commands that run without the service.
+
+    Raises:
+        DatabaseError: the database does not answer.
+    """
+    async with open_database(SCHEMA, settings, data, world) as database:
+        return await database.read(projects.names)
 
 
 @asynccontextmanager

@@ -1,15 +1,14 @@
-"""What the cloud counts: for each type of things, their metrics, and how to look at all there are.
+"""The metered resource types: their meters, and how to poll the service that owns them.
 
-A plug-in adds a type by an entry point in the group `atoll.meters`. Its name is the type, and its
-object a `Source`; `metering.collect` turns it on. Between looks, a service may tell of changes by
-`atoll.usage.tell_usage`.
+A plug-in adds a type with an entry point in the group `atoll.meters`. The entry point's name is the
+resource type and its object a `Source`; the setting `metering.collect` enables it. Between polls, a
+service can report changes with `atoll.usage.tell_usage`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from importlib.metadata import entry_points
 from typing import Final
 
@@ -17,37 +16,23 @@ from atoll.errors import RefusedError
 from atoll.usage import Usage
 from atoll.web import ServiceContext
 from atoll.world import wall_ms
+from metering.protocol import METERS
+from metering.protocol import Meter as Meter
 
 GROUP: Final = "atoll.meters"
 GONE_MS: Final = 24 * 3_600_000
-"""How long ago a server may have ended for its service to tell of it once more."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Meter:
-    """A metric that the cloud counts.
-
-    Attributes:
-        paid_unit: of what is shown and paid for.
-        divisor: how many units make a paid one.
-        has_duration: whether amounts last, and so are paid for by the hour. Events do not.
-    """
-
-    unit: str
-    paid_unit: str = ""
-    divisor: int = 1
-    has_duration: bool = True
+"""How long polls still return a deleted server, in case its notification was lost."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Source:
-    """Things of one type.
+    """A metered resource type.
 
     Attributes:
-        meters: name of each of their metrics.
-        look: returns all that there are.
-        service: name of the service that they belong to; without it they are not counted.
-        attributes: names of what `Usage.about` says of them.
+        meters: its meters by metric name.
+        look: the poll, which returns the usage of every resource of the type.
+        service: the service that owns the resources. They are metered only if it is enabled.
+        attributes: the keys of `Usage.about`, which become attributes of the Gnocchi resource.
     """
 
     meters: Mapping[str, Meter]
@@ -56,131 +41,102 @@ class Source:
     attributes: Sequence[str] = ("display_name",)
 
 
-async def look_at_servers(context: ServiceContext) -> Sequence[Usage]:
-    """Return what servers use."""
-    from atoll.sql.transaction import SYSTEM
-    from compute.facade import Compute
-    from compute.service import usage as metered
+# Each poll imports its service itself, so that a disabled service is never loaded.
 
-    since_ms = wall_ms(context.world.clock) - GONE_MS
-    return await context.service(Compute).read(SYSTEM, metered.list_usage, since_ms)
+
+async def look_at_servers(context: ServiceContext) -> Sequence[Usage]:
+    """Return the usage of all servers, including recently deleted ones."""
+    from compute.facade import Compute
+
+    return await context.service(Compute).list_usage(wall_ms(context.world.clock) - GONE_MS)
 
 
 async def look_at_volumes(context: ServiceContext) -> Sequence[Usage]:
-    """Return what volumes use."""
-    from atoll.sql.transaction import SYSTEM
+    """Return the usage of all volumes."""
     from volume.facade import Volumes
-    from volume.service import metered
 
-    return await context.service(Volumes).read(SYSTEM, metered.list_usage)
+    return await context.service(Volumes).list_usage()
 
 
 async def look_at_images(context: ServiceContext) -> Sequence[Usage]:
-    """Return what images use."""
-    from image import service
+    """Return the usage of all images."""
     from image.facade import Images
 
-    return await context.service(Images).database.read(service.list_usage)
+    return await context.service(Images).list_usage()
 
 
 async def look_at_addresses(context: ServiceContext) -> Sequence[Usage]:
-    """Return what floating IPs use."""
-    from atoll.sql.transaction import SYSTEM
+    """Return the usage of all floating IPs."""
     from net.facade import Net
-    from net.service import floating_ips
 
-    return await context.service(Net).read(SYSTEM, floating_ips.list_usage)
+    return await context.service(Net).floating_ip_usage()
 
 
 async def look_at_labels(context: ServiceContext) -> Sequence[Usage]:
-    """Return what the metering labels of routers have counted."""
-    from atoll.sql.transaction import SYSTEM
+    """Return the traffic that routers have counted for Neutron's metering labels."""
     from net.facade import Net
-    from net.service.extensions import metering
 
-    return await context.service(Net).read(SYSTEM, metering.list_usage)
+    return await context.service(Net).metering_label_usage()
 
 
 async def look_at_accounts(context: ServiceContext) -> Sequence[Usage]:
-    """Return what projects keep in the store."""
+    """Return the objects, bytes and requests of each project's object storage account."""
     from identity.facade import Identity
-    from identity.service import projects
 
-    found = []
-    served = await context.store.served()
-    for project in await context.service(Identity).read(projects.list_all):
-        held = await context.store.project(project["id"]).usage()
-        if held is not None:
-            found.append(
+    usages = []
+    requests = await context.store.served()
+    for project_id, name in (await context.service(Identity).project_names()).items():
+        stored = await context.store.project(project_id).usage()
+        if stored is not None:
+            usages.append(
                 Usage(
                     kind="swift_account",
-                    id=f"AUTH_{project['id']}",
-                    project_id=project["id"],
+                    id=f"AUTH_{project_id}",
+                    project_id=project_id,
                     amounts={
-                        "storage.objects": held.objects,
-                        "storage.objects.size": held.size_bytes,
+                        "storage.objects": stored.objects,
+                        "storage.objects.size": stored.size_bytes,
                     },
-                    events={"storage.api.request": served.get(project["id"], 0)},
-                    about={"display_name": project["name"]},
+                    events={"storage.api.request": requests.get(project_id, 0)},
+                    about={"display_name": name},
                 )
             )
-    return found
+    return usages
 
 
-_BYTES: Final = partial(Meter, unit="B", paid_unit="GiB", divisor=2**30)
 BUILT_IN: Final[Mapping[str, Source]] = {
     "instance": Source(
-        meters={
-            "instance": Meter(unit="instance"),
-            "vcpus": Meter(unit="vcpu"),
-            "memory": Meter(unit="MiB", paid_unit="GiB", divisor=1024),
-            "disk.root.size": Meter(unit="GiB"),
-        },
+        meters=METERS["instance"],
         look=look_at_servers,
         service="compute",
         attributes=("display_name", "flavor_name"),
     ),
-    "volume": Source(
-        meters={"volume.size": Meter(unit="GiB")}, look=look_at_volumes, service="volume"
-    ),
-    "image": Source(meters={"image.size": _BYTES()}, look=look_at_images, service="image"),
-    "floating_ip": Source(
-        meters={"ip.floating": Meter(unit="ip")}, look=look_at_addresses, service="network"
-    ),
-    "network_meter": Source(
-        meters={"network.meter": Meter(unit="label"), "bandwidth": _BYTES(has_duration=False)},
-        look=look_at_labels,
-        service="network",
-    ),
-    "swift_account": Source(
-        meters={
-            "storage.objects": Meter(unit="object"),
-            "storage.objects.size": _BYTES(),
-            "storage.api.request": Meter(unit="request", has_duration=False),
-        },
-        look=look_at_accounts,
-    ),
+    "volume": Source(meters=METERS["volume"], look=look_at_volumes, service="volume"),
+    "image": Source(meters=METERS["image"], look=look_at_images, service="image"),
+    "floating_ip": Source(meters=METERS["floating_ip"], look=look_at_addresses, service="network"),
+    "network_meter": Source(meters=METERS["network_meter"], look=look_at_labels, service="network"),
+    "swift_account": Source(meters=METERS["swift_account"], look=look_at_accounts),
 }
 
 
 def find_sources(wanted: Sequence[str], services: Mapping[str, object]) -> dict[str, Source]:
-    """Return the sources that an operator wants, as far as their services run.
+    """Return the sources of the named resource types, except those whose service is disabled.
 
     Raises:
-        RefusedError: one is not there, or its plug-in cannot be loaded.
+        RefusedError: a type is unknown, or its plug-in cannot be loaded.
     """
-    plugged = {one.name: one for one in entry_points(group=GROUP)}
-    found = {}
-    for kind in wanted:
-        source = BUILT_IN.get(kind)
-        if source is None and kind in plugged:
+    plugins = {one.name: one for one in entry_points(group=GROUP)}
+    sources = {}
+    for type_ in wanted:
+        source = BUILT_IN.get(type_)
+        if source is None and type_ in plugins:
             try:
-                source = plugged[kind].load()
+                source = plugins[type_].load()
             except Exception as error:
-                raise RefusedError(f"metering.collect: {kind}: {error}") from error
+                raise RefusedError(f"metering.collect: {type_}: {error}") from error
         if not isinstance(source, Source):
-            there_are = ", ".join(sorted({*BUILT_IN, *plugged}))
-            raise RefusedError(f"metering.collect: there is no {kind!r}; there are {there_are}")
+            known = ", ".join(sorted({*BUILT_IN, *plugins}))
+            raise RefusedError(f"metering.collect: unknown type {type_!r}; choose from {known}")
         if not source.service or source.service in services:
-            found[kind] = source
-    return found
+            sources[type_] = source
+    return sources

@@ -17,7 +17,6 @@ from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service import quotas
 from compute.service.quotas import QUOTAS
-from identity.service import limits
 
 _OF_NETWORKS = {
     "floating_ips": "floatingip",
@@ -155,7 +154,7 @@ async def set_quotas(compute: Compute, call: Call[Any]) -> ResponseBody:
         await compute.write(SYSTEM, quotas.set_of_user, project_id, user_id, wanted)
     else:
         for kind, some in _by_service(wanted).items():
-            await compute.clients.identity.write(limits.set_of_project, kind, project_id, some)
+            await compute.clients.identity.set_quotas(kind, project_id, some)
     return {"quota_set": await _limits(compute, call, project_id, user_id)}
 
 
@@ -163,9 +162,7 @@ async def reset_quotas(compute: Compute, call: Call[None]) -> None:
     """Give a project the default quotas, or a user those of the project."""
     await compute.write(SYSTEM, quotas.reset_users, call.project_in_path(), _user(call))
     if not _user(call):
-        await compute.clients.identity.write(
-            limits.reset_project, "compute", call.project_in_path()
-        )
+        await compute.clients.identity.reset_quotas("compute", call.project_in_path())
 
 
 async def get_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
@@ -180,7 +177,7 @@ async def set_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Set the default quotas."""
     await get_quota_class(compute, call)
     for kind, some in _by_service(_wanted(call)).items():
-        await compute.clients.identity.write(limits.set_defaults, kind, some)
+        await compute.clients.identity.set_default_quotas(kind, some)
     return {"quota_class_set": await _limits(compute, call, "")}
 
 

@@ -35,7 +35,6 @@ from compute.service.flavors import is_new
 from compute.service.transaction import Transaction
 from identity.defaults import ADMIN, DEMO
 from identity.facade import Identity
-from identity.service.operators import users_of_default_domain
 from image import service as images_service
 from image.facade import Images
 from image.service import QUEUED
@@ -150,12 +149,12 @@ def _first_key(secret: bytes) -> Ed25519PrivateKey:
 async def _keep_key(identity: Identity, compute: Compute, key: Ed25519PrivateKey) -> None:
     """Have the key pair of the first users."""
     public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
-    users = await identity.read(users_of_default_domain)
+    users = await identity.default_domain_users()
 
     def run(transaction: Transaction) -> None:
-        for user in users:
-            if user["name"] in (ADMIN, DEMO):
-                key_pairs.ensure(transaction, user["id"], FIRST_KEY_PAIR, f"{public} first server")
+        for name, user_id in users.items():
+            if name in (ADMIN, DEMO):
+                key_pairs.ensure(transaction, user_id, FIRST_KEY_PAIR, f"{public} first server")
 
     await compute.write(SYSTEM, run)
 

@@ -22,8 +22,8 @@ from dashboard.formatting import money, parse_time
 from dashboard.page_context import PageContext, Thing, View
 from dashboard.responses import HEADERS
 from dashboard.routing import page, route
+from metering.protocol import METERS, Meter
 from metering.settings import MeteringSettings
-from metering.sources import BUILT_IN, Meter
 
 DAY_S: Final = 86_400
 MONTH_HOURS: Final = 730
@@ -116,7 +116,7 @@ async def find_cost(visit: PageContext) -> Cost | None:
         return None
     used = [Used(id=type_, name=kind.label, kind=kind) for type_, kind in KINDS.items()]
     for one in used:  # each stands for all things of its kind, which metering adds up far faster
-        for metric, meter in BUILT_IN[one.id].meters.items():
+        for metric, meter in METERS[one.id].items():
             if price := Decimal(str(settings.prices.get(metric, 0))):
                 for _, days in await _sums(visit, one.id, metric, period_of(month), ["project_id"]):
                     for day, hours in days.items():
@@ -126,7 +126,7 @@ async def find_cost(visit: PageContext) -> Cost | None:
 
 def monthly_prices(visit: PageContext, sizes: Sequence[Thing]) -> Mapping[str, str]:
     """Return what a server of each flavor costs while it runs; nothing where that is free."""
-    settings, meters = visit.dashboard.config[MeteringSettings], BUILT_IN["instance"].meters
+    settings, meters = visit.dashboard.config[MeteringSettings], METERS["instance"]
 
     def hourly(size: Thing) -> float:
         had = {
@@ -189,7 +189,7 @@ async def find_usage(visit: PageContext, month: str) -> list[Used]:
     period, prices = period_of(month), visit.dashboard.config[MeteringSettings].prices
     found: dict[str, Used] = {}
     for type_, kind in KINDS.items():
-        for metric, meter in BUILT_IN[type_].meters.items():
+        for metric, meter in METERS[type_].items():
             price = Decimal(str(prices.get(metric, 0)))
             if not price and metric != kind.metric:
                 continue

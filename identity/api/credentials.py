@@ -21,10 +21,10 @@ from identity.credentials.signatures import is_ec2_signature, is_s3_signature
 from identity.driver.query import select, where
 from identity.errors import ForbiddenError, MissingError, UnknownCallerError
 from identity.facade import Identity
+from identity.protocol import AccessKey
 from identity.rbac.roles import PROJECT
 from identity.roster.bearer import find_delegation
 from identity.service import access_keys, users
-from identity.service.access_keys import Key
 from identity.service.login import issue
 from identity.service.methods import Proof
 from identity.service.scopes import Scope
@@ -95,7 +95,7 @@ async def list_keys(identity: Identity, call: Call[None]) -> ResponseBody:
     return {**(answer or {}), "credentials": [_show_key(call, by_id[one["id"]]) for one in page]}
 
 
-def _keys_of(tx: Transaction, user_id: str) -> list[Key]:
+def _keys_of(tx: Transaction, user_id: str) -> list[AccessKey]:
     users.find(tx, user_id)
     return access_keys.keys_of(tx, user_id)
 
@@ -124,7 +124,7 @@ async def delete_key(identity: Identity, call: Call[None]) -> ResponseBody:
     return None
 
 
-def _own_key(tx: Transaction, call: Call[None]) -> Key:
+def _own_key(tx: Transaction, call: Call[None]) -> AccessKey:
     call.allow(user=call.path["user_id"])
     users.find(tx, call.path["user_id"])
     key = access_keys.get_key(tx, call.path["access_key"])
@@ -133,7 +133,7 @@ def _own_key(tx: Transaction, call: Call[None]) -> Key:
     return key
 
 
-def _show_key(call: Call[Any], key: Key) -> Json:
+def _show_key(call: Call[Any], key: AccessKey) -> Json:
     path = f"/v3/users/{key.user_id}/credentials/OS-EC2/{key.access}"
     return {
         "access": key.access,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from hashlib import sha256
-from typing import Any, NamedTuple
+from typing import Any
 
 from sqlalchemy import ColumnElement, delete, func, insert, select, update
 from sqlalchemy.exc import IntegrityError
@@ -20,6 +20,7 @@ from atoll.sql.integrity import is_duplicate
 from atoll.sql.paging import read_page
 from identity.errors import ForbiddenError, InvalidError, MissingError, duplicate, expected
 from identity.model.delegation import credentials
+from identity.protocol import AccessKey
 from identity.roster.entries import Kind as Letter
 from identity.service import projects
 from identity.service.transaction import Transaction
@@ -32,24 +33,6 @@ from storage.auth.keys import (
 )
 
 EC2 = "ec2"
-
-
-class Key(NamedTuple):
-    """An access key.
-
-    Attributes:
-        access: the id of the key.
-        secret: the secret that signs requests.
-        user_id: the user whose key it is.
-        project_id: the project that it is for.
-        delegation_id: the trust or application credential with which it was created, if any.
-    """
-
-    access: str
-    secret: str
-    user_id: str
-    project_id: str
-    delegation_id: str = ""
 
 
 def credential_id(access: str) -> str:
@@ -151,7 +134,9 @@ def key_entries(tx: Transaction, condition: ColumnElement[bool]) -> set[str]:
     return {Letter.KEY + _read_key(one["blob"])["access"] for one in found}
 
 
-def create_key(tx: Transaction, user_id: str, project_id: str, delegation_id: str = "") -> Key:
+def create_key(
+    tx: Transaction, user_id: str, project_id: str, delegation_id: str = ""
+) -> AccessKey:
     """Create an access key for a user in a project.
 
     Raises:
@@ -160,10 +145,10 @@ def create_key(tx: Transaction, user_id: str, project_id: str, delegation_id: st
     """
     access = new_access_key(tx.random.randbytes(ACCESS_KEY_RANDOM_BYTES))
     secret = new_secret_key(tx.random.randbytes(SECRET_KEY_RANDOM_BYTES))
-    return add_key(tx, Key(access, secret, user_id, project_id, delegation_id))
+    return add_key(tx, AccessKey(access, secret, user_id, project_id, delegation_id))
 
 
-def add_key(tx: Transaction, key: Key) -> Key:
+def add_key(tx: Transaction, key: AccessKey) -> AccessKey:
     """Store an access key; raises the errors of `create`."""
     blob = {"access": key.access, "secret": key.secret, "trust_id": key.delegation_id or None}
     create(
@@ -178,7 +163,7 @@ def add_key(tx: Transaction, key: Key) -> Key:
     return key
 
 
-def get_key(tx: Transaction, access: str) -> Key:
+def get_key(tx: Transaction, access: str) -> AccessKey:
     """Return an access key.
 
     Raises:
@@ -190,16 +175,18 @@ def get_key(tx: Transaction, access: str) -> Key:
     return _key(found[0])
 
 
-def keys_of(tx: Transaction, user_id: str) -> list[Key]:
+def keys_of(tx: Transaction, user_id: str) -> list[AccessKey]:
     """Return the access keys of a user."""
     condition = (credentials.c.user_id == user_id) & (credentials.c.type == EC2)
     return [_key(one) for one in find(tx, condition)]
 
 
-def _key(ref: Json) -> Key:
+def _key(ref: Json) -> AccessKey:
     blob = _read_key(ref["blob"])
     delegation_id = blob.get("trust_id") or blob.get("app_cred_id") or ""
-    return Key(blob["access"], blob["secret"], ref["user_id"], ref["project_id"], delegation_id)
+    return AccessKey(
+        blob["access"], blob["secret"], ref["user_id"], ref["project_id"], delegation_id
+    )
 
 
 def _read_key(text: str) -> dict[str, Any]:

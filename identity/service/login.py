@@ -11,10 +11,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from identity.errors import MoreMethodsError, UnknownCallerError, expected
-from identity.facade import Identity
 from identity.rbac.roles import RECEIPT
 from identity.roster.bearer import Bearer, RefusedBearerError, bearer_of_claim, find_user
 from identity.service import trusts, users
+from identity.service.authenticator import Authenticator
 from identity.service.methods import METHODS, Proof
 from identity.service.options import MFA_ENABLED, MFA_RULES
 from identity.service.scopes import Scope, find_scope
@@ -39,7 +39,7 @@ class Issued(NamedTuple):
 
 
 async def log_in(
-    identity: Identity, auth: Mapping[str, Any], address: str, receipt: str = ""
+    identity: Authenticator, auth: Mapping[str, Any], address: str, receipt: str = ""
 ) -> Issued:
     """Return a token for a user who proves their identity.
 
@@ -78,7 +78,7 @@ async def log_in(
     return issued
 
 
-def issue(identity: Identity, proof: Proof, scope: Scope) -> Issued:
+def issue(identity: Authenticator, proof: Proof, scope: Scope) -> Issued:
     """Return a token for an authenticated user in a scope.
 
     Raises:
@@ -114,7 +114,7 @@ def issue(identity: Identity, proof: Proof, scope: Scope) -> Issued:
     return Issued(identity.tokens.seal(claim), claim, bearer)
 
 
-def issue_receipt(identity: Identity, error: MoreMethodsError) -> tuple[str, Claim]:
+def issue_receipt(identity: Authenticator, error: MoreMethodsError) -> tuple[str, Claim]:
     """Return a receipt for the methods that a login has proven so far, and its content."""
     now_s = int(identity.now_s())
     expires_s = now_s + identity.settings.receipt_lifetime_s
@@ -122,7 +122,7 @@ def issue_receipt(identity: Identity, error: MoreMethodsError) -> tuple[str, Cla
     return identity.tokens.seal(claim), claim
 
 
-def _with_receipt(identity: Identity, proof: Proof, receipt: str) -> Proof:
+def _with_receipt(identity: Authenticator, proof: Proof, receipt: str) -> Proof:
     """Add the methods that an earlier login of the same user has proven.
 
     Raises:

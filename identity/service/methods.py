@@ -14,12 +14,12 @@ from identity.credentials.totp import is_passcode
 from identity.driver.interface import ReadOnlyError, User
 from identity.driver.remote import Question
 from identity.errors import ForbiddenError, MissingError, UnknownCallerError, expected
-from identity.facade import Identity
 from identity.model.delegation import application_credentials, credentials
 from identity.rbac.roles import SYSTEM
 from identity.roster.bearer import RefusedBearerError
 from identity.roster.entries import Kind as Letter
 from identity.service import access_keys, projects, users
+from identity.service.authenticator import Authenticator
 from identity.service.transaction import Transaction
 
 NOBODY = "$scrypt$ln=14,r=8,p=5$AAAAAAAAAAAAAAAAAAAAAA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
@@ -52,11 +52,11 @@ class Proof(NamedTuple):
     is_system: bool = False
 
 
-Method: TypeAlias = Callable[[Identity, Mapping[str, Any], str], Awaitable[Proof]]
+Method: TypeAlias = Callable[[Authenticator, Mapping[str, Any], str], Awaitable[Proof]]
 """Takes the client's data for the method, and the client's address."""
 
 
-async def by_password(identity: Identity, data: Mapping[str, Any], address: str) -> Proof:
+async def by_password(identity: Authenticator, data: Mapping[str, Any], address: str) -> Proof:
     """Authenticate a user by name or id, and password.
 
     Raises:
@@ -74,7 +74,7 @@ async def by_password(identity: Identity, data: Mapping[str, Any], address: str)
 
 
 async def check_password(
-    identity: Identity, wanted: Mapping[str, Any], password: str, address: str
+    identity: Authenticator, wanted: Mapping[str, Any], password: str, address: str
 ) -> User:
     """Return the user with this password, even if the password has expired.
 
@@ -110,7 +110,7 @@ async def check_password(
 
 
 async def _is_password(
-    identity: Identity, user: User | None, password: str, *, is_outsider: bool
+    identity: Authenticator, user: User | None, password: str, *, is_outsider: bool
 ) -> bool:
     """Tell whether a password is a user's. It takes the same time if there is no such user."""
     if user is not None and is_outsider:
@@ -120,7 +120,7 @@ async def _is_password(
     return await identity.run_slow(is_secret, password, kept)
 
 
-async def by_token(identity: Identity, data: Mapping[str, Any], _address: str) -> Proof:
+async def by_token(identity: Authenticator, data: Mapping[str, Any], _address: str) -> Proof:
     """Authenticate a user by a valid token. The new token expires when that one does.
 
     Raises:
@@ -147,7 +147,7 @@ async def by_token(identity: Identity, data: Mapping[str, Any], _address: str) -
 
 
 async def by_application_credential(
-    identity: Identity, data: Mapping[str, Any], address: str
+    identity: Authenticator, data: Mapping[str, Any], address: str
 ) -> Proof:
     """Authenticate a user by an application credential, given by its id, or by its user and name.
 
@@ -173,7 +173,7 @@ async def by_application_credential(
     )
 
 
-async def by_totp(identity: Identity, data: Mapping[str, Any], address: str) -> Proof:
+async def by_totp(identity: Authenticator, data: Mapping[str, Any], address: str) -> Proof:
     """Authenticate a user by a one-time password from the user's device.
 
     Raises:

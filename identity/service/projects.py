@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sqlalchemy import false, select, true
+from sqlalchemy import Connection, false, select, true
 
 from atoll.json_types import Json
 from atoll.listing import Page
@@ -70,6 +70,12 @@ def domain_named(tx: Transaction, name: str) -> Json:
     if not found:
         raise MissingError("domain", name)
     return as_domain(found[0])
+
+
+def names(connection: Connection) -> dict[str, str]:
+    """Return the names of all projects by id, without domains."""
+    query = select(projects.c.id, projects.c.name).where(projects.c.is_domain == false())
+    return {row.id: row.name for row in connection.execute(query)}
 
 
 def list_all(tx: Transaction, page: Page = ALL) -> list[Json]:

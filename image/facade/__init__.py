@@ -16,6 +16,7 @@ from atoll.json_types import Json
 from atoll.quotas import Limits
 from atoll.sql import Database
 from atoll.sql.transaction import Caller
+from atoll.usage import Usage
 from atoll.world import World
 from image.service import images, locations, quotas
 from image.service.attributes import check_names
@@ -55,6 +56,10 @@ class Images:
     def now(self) -> str:
         """Return the time as the API shows it."""
         return self.data.now()
+
+    async def list_usage(self) -> list[Usage]:
+        """Return the usage of all images, for metering."""
+        return await self.database.read(images.list_usage)
 
     def new_id(self) -> str:
         """Return an id for an image or a task."""

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TypeVar
 
-from sqlalchemy import Connection, select
+from sqlalchemy import Connection
 
 from atoll.cluster import secret_of
 from atoll.config import Config, load_config
@@ -18,8 +18,7 @@ from atoll.sql import Database, DatabaseSettings, open_database
 from atoll.sql.opening import FOLDER
 from atoll.sql.transaction import SYSTEM
 from atoll.world import World, moment, real_world
-from identity.model import SCHEMA as IDENTITY
-from identity.model.people import projects
+from identity.facade import read_project_names
 from metering.model import SCHEMA
 from metering.service.counters import used
 from metering.service.ledger import month_of
@@ -34,33 +33,25 @@ T = TypeVar("T")
 
 
 class Tables:
-    """What metering keeps.
+    """Read access to metering's database.
 
-    Args:
-        metering: its tables.
-        identity: those of projects.
-        config: the settings.
-        world: clocks and random numbers.
-        signer: knows the key.
+    Attributes:
+        signer: verifies the signatures in the ledger.
     """
 
     def __init__(
-        self, metering: Database, identity: Database, config: Config, world: World, signer: Signer
+        self, database: Database, data: Path, config: Config, world: World, signer: Signer
     ) -> None:
         self.settings = config[MeteringSettings]
         self.signer = signer
-        self._metering = metering
-        self._identity = identity
+        self._metering = database
+        self._data = data
+        self._config = config
         self._world = world
 
     async def names(self) -> Mapping[str, str]:
-        """Return the projects that there are: id → name."""
-
-        def run(connection: Connection) -> dict[str, str]:
-            found = select(projects.c.id, projects.c.name).where(projects.c.is_domain.is_(False))
-            return {row.id: row.name for row in connection.execute(found)}
-
-        return await self._identity.read(run)
+        """Return the names of all projects by id."""
+        return await read_project_names(self._config[DatabaseSettings], self._data, self._world)
 
     async def costs(self, month: str | None, project_id: str | None) -> list[Cost]:
         """Return what was used until now in a month, by default the present one."""
@@ -103,8 +94,5 @@ async def open_tables(data: Path) -> AsyncIterator[Tables]:
     secret = secret_of(data, world)
     if not settings.url and not (data / FOLDER / f"{SCHEMA.name}.sqlite").exists():
         raise OperatorError(f"{data}: nothing was metered on this node")
-    async with (
-        open_database(SCHEMA, settings, data, world) as metering,
-        open_database(IDENTITY, settings, data, world) as identity,
-    ):
-        yield Tables(metering, identity, config, world, Signer(secret))
+    async with open_database(SCHEMA, settings, data, world) as database:
+        yield Tables(database, data, config, world, Signer(secret))

@@ -12,7 +12,6 @@ from sqlalchemy import Table
 from atoll.quotas import below_usage, quota_details
 from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, Route
-from identity.service import limits
 from net.api.bodies import Body
 from net.errors import BadRequest
 from net.facade import Net
@@ -58,8 +57,7 @@ class Quotas:
     async def list_quotas(self, net: Net, call: Call[None]) -> ResponseBody:
         """List the projects that have quotas of their own."""
         call.allow()
-        own = await net.identity.read(limits.list_all)
-        ids = {one["project_id"] for one in own if one["resource_name"] in self.defaults} - {None}
+        ids = await net.identity.projects_with_quotas(self.defaults)
         return {
             "quotas": [
                 {"project_id": id_, "tenant_id": id_, **await self._limits(net, id_)}
@@ -91,12 +89,12 @@ class Quotas:
             if too_low := below_usage(wanted, used):
                 name = too_low[0]
                 raise BadRequest("quota", f"the limit of {name} is below the {used[name]} in use")
-        await net.identity.write(limits.set_of_project, self.service, project_id, wanted)
+        await net.identity.set_quotas(self.service, project_id, wanted)
         return await self.get_quota(net, call)
 
     async def reset_quota(self, net: Net, call: Call[None]) -> ResponseBody:
         """Give a project the quotas of all others."""
-        await net.identity.write(limits.reset_project, self.service, call.project_in_path())
+        await net.identity.reset_quotas(self.service, call.project_in_path())
         return None
 
     async def _limits(self, net: Net, project_id: str) -> dict[str, int]:

@@ -9,10 +9,13 @@ from atoll.agent.loop import wake_up
 from atoll.sealer import Sealer
 from atoll.sql import notify
 from atoll.sql.runner import TransactionRunner
-from atoll.sql.transaction import Caller
+from atoll.sql.transaction import SYSTEM, Caller
+from atoll.usage import Usage
 from atoll.web import ServiceContext
 from atoll.world import wall_ms
 from identity.facade import Identity
+from net.service import floating_ips
+from net.service.extensions import metering
 from net.service.hosts.delivery import commit_changes, is_pending
 from net.service.transaction import Transaction
 
@@ -67,6 +70,14 @@ class Net(TransactionRunner[Transaction]):
             epoch=self.epoch,
             sealer=self._sealer,
         )
+
+    async def floating_ip_usage(self) -> list[Usage]:
+        """Return the usage of all floating IPs, for metering."""
+        return await self.read(SYSTEM, floating_ips.list_usage)
+
+    async def metering_label_usage(self) -> list[Usage]:
+        """Return the traffic that each metering label has counted on each router."""
+        return await self.read(SYSTEM, metering.list_usage)
 
     async def wait_for_hosts(self, id_: str) -> None:
         """Wait until hosts have a router or network as it is now, but not for one that is late."""

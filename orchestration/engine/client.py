@@ -11,7 +11,7 @@ import trio
 from atoll.client.internal import InternalClient, ServiceError
 from atoll.web.operations import Operations, Reply
 from identity.facade import Identity
-from identity.service.access_keys import Key
+from identity.protocol import AccessKey
 from orchestration.resources.references import find_id
 from orchestration.resources.resource_type import RefusedError
 from orchestration.service.trusts import Rights, key_of, token_of
@@ -35,7 +35,7 @@ class Asker:
         self.identity = identity
         self.rights = rights
         self._operations = operations
-        self._key: Key | None = None
+        self._key: AccessKey | None = None
         self._key_wanted = trio.Lock()
         self._token = token
         self._until_s = identity.now_s() + TOKEN_LIFE_S if token else 0.0
@@ -52,7 +52,7 @@ class Asker:
             self._until_s = now_s + TOKEN_LIFE_S
         return self._token
 
-    async def key(self) -> Key:
+    async def key(self) -> AccessKey:
         """Return an access key, the same each time."""
         async with self._key_wanted:
             self._key = self._key or await key_of(self.identity, self.rights)

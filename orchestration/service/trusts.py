@@ -9,22 +9,14 @@ ends with it.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from atoll.failures import ForbiddenError, NotFoundError
+from atoll.failures import ForbiddenError
 from atoll.policy import Caller
 from identity.errors import UnknownCallerError
-from identity.facade import Identity
-from identity.rbac.roles import PROJECT
-from identity.service import access_keys, trusts
-from identity.service.access_keys import Key
-from identity.service.login import issue
-from identity.service.methods import Proof
-from identity.service.scopes import Scope
-from identity.service.transaction import Transaction
-from identity.tokens.claim import Claim
+from identity.facade import Identity, delegation_of
+from identity.protocol import AccessKey, Delegation
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,6 +43,11 @@ class Rights:
         """Return the rights as they are kept."""
         return asdict(self)
 
+    @property
+    def delegation(self) -> Delegation:
+        """The rights as identity takes them."""
+        return Delegation(self.user_id, self.project_id, self.trust_id, self.credential_id)
+
 
 def read_rights(stored: Mapping[str, Any]) -> Rights:
     """Return rights that were kept."""
@@ -63,14 +60,14 @@ def held_by(caller: Caller) -> Rights:
     Raises:
         ForbiddenError: they are for nothing but the caller's own requests.
     """
-    claim = caller.facts["claim"]
-    if not isinstance(claim, Claim) or claim.access_token_id:
+    delegation = delegation_of(caller)
+    if delegation is None:
         raise ForbiddenError("Rights that an OAuth consumer has cannot be used for stacks.")
     return Rights(
-        user_id=claim.user_id,
+        user_id=delegation.user_id,
         project_id=caller.project_id,
-        trust_id=claim.trust_id,
-        credential_id=claim.application_credential_id,
+        trust_id=delegation.trust_id,
+        credential_id=delegation.application_credential_id,
         is_withheld=caller.is_withheld,
     )
 
@@ -84,15 +81,8 @@ async def hand_over(identity: Identity, caller: Caller) -> Rights:
     held = held_by(caller)
     if held.trust_id or held.credential_id:
         return held
-    ref = {
-        "trustor_user_id": held.user_id,
-        "trustee_user_id": held.user_id,
-        "project_id": caller.project_id,
-        "impersonation": True,
-        "roles": [{"name": name} for name in sorted(caller.roles)],
-    }
-    trust = await identity.write(trusts.create, ref, "")
-    return replace(held, trust_id=trust["id"], is_own=True)
+    trust_id = await identity.create_trust(held.delegation, caller.roles)
+    return replace(held, trust_id=trust_id, is_own=True)
 
 
 def token_of(identity: Identity, rights: Rights) -> str:
@@ -101,39 +91,18 @@ def token_of(identity: Identity, rights: Rights) -> str:
     Raises:
         ForbiddenError: they are no more.
     """
-    proof = Proof(rights.user_id, ("token",), application_credential_id=rights.credential_id)
-    scope = Scope(PROJECT + rights.project_id, rights.trust_id)
     try:
-        return issue(identity, proof, scope).token
+        return identity.issue_token(rights.delegation)
     except UnknownCallerError as error:
         raise ForbiddenError(f"The stack's user has no rights any more: {error.reason}") from error
 
 
-async def key_of(identity: Identity, rights: Rights) -> Key:
+async def key_of(identity: Identity, rights: Rights) -> AccessKey:
     """Return an access key with some rights, which is made when it is first needed."""
-    delegation = rights.trust_id or rights.credential_id
-
-    def run(transaction: Transaction) -> Key:
-        for key in access_keys.keys_of(transaction, rights.user_id):
-            if (key.delegation_id, key.project_id) == (delegation, rights.project_id):
-                return key
-        return access_keys.create_key(transaction, rights.user_id, rights.project_id, delegation)
-
-    key = await identity.write(run)
-    await identity.publish()  # somebody else may have made it just now
-    return key
+    return await identity.access_key(rights.delegation)
 
 
 async def give_back(identity: Identity, rights: Rights) -> None:
     """Delete a stack's own trust, and its access keys; it is no error if they are gone."""
-    if not rights.is_own:
-        return
-
-    def run(transaction: Transaction) -> None:
-        for key in access_keys.keys_of(transaction, rights.user_id):
-            if key.delegation_id == rights.trust_id:
-                access_keys.remove(transaction, access_keys.credential_id(key.access))
-        with suppress(NotFoundError):
-            trusts.delete(transaction, rights.trust_id)
-
-    await identity.write(run)
+    if rights.is_own:
+        await identity.delete_trust(rights.user_id, rights.trust_id)

@@ -29,6 +29,6 @@ def test_plug_ins_add_types(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sources, "entry_points", lambda group: points)
     found = find_sources(("instance", "volume", "gpu"), SERVICES)
     assert found == {"instance": BUILT_IN["instance"], "gpu": PLUGGED}, "no volumes run here"
-    for name, reason in (("broken", "absent"), ("wrong", "there is no"), ("gpus", "there is no")):
+    for name, reason in (("broken", "absent"), ("wrong", "unknown type"), ("gpus", "unknown type")):
         with pytest.raises(RefusedError, match=f"metering.collect: .*{reason}"):
             find_sources((name,), SERVICES)

@@ -12,8 +12,6 @@ from atoll.json_types import Json
 from atoll.quotas import limit_of, quota_details
 from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, enclosed
-from identity.service import limits
-from identity.service.transaction import Transaction as IdentityWork
 from volume.api.bodies import SIZE_GIB_MAX, Open, OptionalText
 from volume.api.calls import caller_of, operation, told
 from volume.facade import Volumes
@@ -85,19 +83,14 @@ async def get_defaults(state: Volumes, call: Call[None]) -> ResponseBody:
 async def set_quotas(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Set quotas of a project."""
     asked, project_id = await _asked(state, call), call.project_in_path("target_id")
-
-    def run(identity: IdentityWork) -> None:
-        limits.declare(identity, KIND, dict.fromkeys(asked, -1))
-        limits.set_of_project(identity, KIND, project_id, asked)
-
-    await state.identity.write(run)
+    await state.identity.set_quotas(KIND, project_id, asked, register=True)
     return {"quota_set": await _of(state, call, project_id)}
 
 
 async def reset_quotas(state: Volumes, call: Call[None]) -> Response:
     """Give a project the quotas of all others."""
     caller_of(call)
-    await state.identity.write(limits.reset_project, KIND, call.project_in_path("target_id"))
+    await state.identity.reset_quotas(KIND, call.project_in_path("target_id"))
     return Response()
 
 
@@ -108,7 +101,7 @@ async def get_class(state: Volumes, call: Call[None]) -> ResponseBody:
 
 async def set_class(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Set the default quotas."""
-    await state.identity.write(limits.set_defaults, KIND, await _asked(state, call))
+    await state.identity.set_default_quotas(KIND, await _asked(state, call))
     return {"quota_class_set": await _of(state, call, "")}
 
 

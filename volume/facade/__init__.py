@@ -21,6 +21,7 @@ from atoll.failures import Failure, UnavailableError
 from atoll.json_types import Json
 from atoll.reconciler import Report as DutyReport
 from atoll.sql.transaction import SYSTEM, Caller
+from atoll.usage import Usage
 from atoll.web import ServiceContext
 from atoll.world import wall_ms
 from identity.facade import Identity
@@ -35,6 +36,7 @@ from volume.service import (
     disk_swap,
     image_cache,
     messages,
+    metered,
     reconcile,
     snapshots,
     tasks,
@@ -239,6 +241,10 @@ class Volumes(Tables):
     async def get(self, project_id: str, volume_id: str) -> Volume:
         """Return a volume that a project sees; raises NotFoundError if there is none."""
         return await self.read(Caller(project_id=project_id, is_admin=False), _volume, volume_id)
+
+    async def list_usage(self) -> list[Usage]:
+        """Return the usage of all volumes, for metering."""
+        return await self.read(SYSTEM, metered.list_usage)
 
     async def host_of(self, volume_id: str) -> str:
         """Return `Volume.host`, also of a hidden volume."""

@@ -9,7 +9,6 @@ from pydantic import Field
 from atoll.failures import ConflictError, InvalidError
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, enclosed
-from identity.service import projects
 from volume import model
 from volume.api.bodies import Closed, Name
 from volume.api.calls import VERSION, action, caller_of, operation, told, transaction
@@ -89,7 +88,7 @@ def get_default(tx: Transaction, call: Call[None]) -> ResponseBody:
 async def set_default(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Set the default type of a project."""
     caller, project_id = caller_of(call), call.path["target_id"]
-    await state.identity.read(projects.get, project_id)
+    await state.identity.check_project(project_id)
 
     def change(tx: Transaction) -> Json:
         kind = types.named(tx, told(call).volume_type)

@@ -1,0 +1,122 @@
+"""What a login needs besides the tables: the roster, token keys, hashing and the login throttle."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Concatenate, ParamSpec, TypeVar
+
+import trio
+
+from atoll.failures import TooManyError
+from atoll.reconciler import Report
+from atoll.sql import Database
+from atoll.world import World
+from identity.credentials.passwords import FOR_PEOPLE, Cost, hash_secret
+from identity.driver.loader import Directories
+from identity.roster.file import RosterFile
+from identity.roster.tokens import Tokens
+from identity.service.login_throttle import Guesses
+from identity.service.publisher import catch_up
+from identity.service.transaction import Transaction
+from identity.service.transactions import Transactions
+from identity.settings import IdentitySettings
+
+HASHES_AT_ONCE_MAX = 2
+"""Each hash takes one core and 16 MiB for a quarter of a second."""
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Authenticator(Transactions):
+    """Runs transactions, keeps the roster up to date with them, and hashes passwords.
+
+    Attributes:
+        roster: the copy of users, roles and keys against which tokens are validated.
+        tokens: creates and reads tokens with the keys in the roster.
+    """
+
+    def __init__(
+        self,
+        database: Database,
+        roster: RosterFile,
+        secret: bytes,
+        settings: IdentitySettings,
+        world: World,
+        directories: Directories,
+    ) -> None:
+        super().__init__(database, secret, settings, world, directories)
+        self.roster = roster
+        self.tokens = Tokens(roster)
+        self._guesses = Guesses(settings.guesses_per_minute_max)
+        self._hashing = trio.Semaphore(HASHES_AT_ONCE_MAX)
+        self._is_shared = database.is_shared
+        self._publishing = trio.Lock()
+        self._published = 0
+        self._requested = 0
+
+    async def write(
+        self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """Run a function and commit its changes; return its result once the roster has the changes.
+
+        On cancel: the changes may have been committed.
+
+        Raises:
+            DatabaseError: the database cannot store the changes.
+            RosterError: the changes are committed, but storage workers do not see them yet.
+        """
+        result, is_stale = await self._write(lambda tx: function(tx, *args, **kwargs))
+        if is_stale:
+            await self.publish()
+        return result
+
+    async def publish(self) -> None:
+        """Update the roster from the tables. Concurrent callers share one update."""
+        self._requested += 1
+        ticket = self._requested
+        async with self._publishing:
+            if self._published < ticket:
+                covers = self._requested
+                await self.read(catch_up, self.roster)
+                self._published = covers
+
+    async def catch_up(self) -> None:
+        """Apply changes that other processes have made so far, if they share the database."""
+        if self._is_shared:
+            await self.publish()
+
+    async def refresh_roster(self) -> Report:
+        """Apply changes by other processes, also those of commands on this machine."""
+        await self.publish()
+        return {}
+
+    async def hash_password(self, password: str) -> str:
+        """Return the hash of a password, to be stored."""
+        cost = Cost(self.settings.password_cost_log2, FOR_PEOPLE.r, FOR_PEOPLE.p)
+        return await self.run_slow(hash_secret, password, cost, self.world.random)
+
+    def admit_guess(self, whose: str, address: str) -> None:
+        """Check that another attempt at a secret is allowed.
+
+        Args:
+            whose: the user or credential, as named by the client.
+
+        Raises:
+            TooManyError: there were too many wrong attempts recently.
+        """
+        wait_s = self._guesses.wait_s(whose, address, self.world.clock.monotonic_s())
+        if wait_s > 0:
+            raise TooManyError("Too many failed attempts; try again later.", wait_s)
+
+    def note_guess(self, whose: str, address: str) -> None:
+        """Count a wrong attempt."""
+        self._guesses.note(whose, address, self.world.clock.monotonic_s())
+
+    async def run_slow(self, function: Callable[..., T], *arguments: object) -> T:
+        """Run a function that hashes secrets, in a thread.
+
+        Only a few run at once, so that other work gets CPU time.
+        """
+        async with self._hashing:
+            return await self.world.threads.run(function, *arguments)

@@ -1,0 +1,49 @@
+"""The built-in meters, and the units in which they are measured and billed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Meter:
+    """A metric that the cloud records for each resource of a type.
+
+    Attributes:
+        unit: the unit of the measures.
+        paid_unit: the unit that reports show and prices refer to, if it is another.
+        divisor: how many units make one paid unit.
+        has_duration: true for amounts that are billed by the hour, false for counts of events.
+    """
+
+    unit: str
+    paid_unit: str = ""
+    divisor: int = 1
+    has_duration: bool = True
+
+
+_BYTES: Final = partial(Meter, unit="B", paid_unit="GiB", divisor=2**30)
+METERS: Final[Mapping[str, Mapping[str, Meter]]] = {
+    "instance": {
+        "instance": Meter(unit="instance"),
+        "vcpus": Meter(unit="vcpu"),
+        "memory": Meter(unit="MiB", paid_unit="GiB", divisor=1024),
+        "disk.root.size": Meter(unit="GiB"),
+    },
+    "volume": {"volume.size": Meter(unit="GiB")},
+    "image": {"image.size": _BYTES()},
+    "floating_ip": {"ip.floating": Meter(unit="ip")},
+    "network_meter": {
+        "network.meter": Meter(unit="label"),
+        "bandwidth": _BYTES(has_duration=False),
+    },
+    "swift_account": {
+        "storage.objects": Meter(unit="object"),
+        "storage.objects.size": _BYTES(),
+        "storage.api.request": Meter(unit="request", has_duration=False),
+    },
+}
+"""The meters of each built-in resource type, by metric name."""
