@@ -181,10 +181,12 @@ class Listing:
             return [part[0] for part in parts], [part[2] or default for part in parts]
         if not directions:
             return keys, [default] * len(keys)
-        if self.strict_sort and len(directions) not in (1, len(keys)):
+        if not self.strict_sort:
+            return keys, directions + ["asc"] * (len(keys) - len(directions))
+        if len(directions) not in (1, len(keys)):
             raise InvalidError("Give one sort_dir, or one for each sort_key.")
-        rest = directions[0] if self.strict_sort else "asc"
-        return keys, directions + [rest] * (len(keys) - len(directions))
+        directions = [direction or "asc" for direction in directions]  # `sort_dir=` in Glance
+        return keys, directions * (len(keys) // len(directions))
 
 
 def next_query(query: Iterable[tuple[str, str]], marker: str) -> str:

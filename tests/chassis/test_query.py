@@ -62,6 +62,7 @@ def test_replacing_keeps_the_other_parameters():
             {"strict_sort": True},
             [("name", True), ("ram", True)],
         ),
+        ("sort_dir=", {"strict_sort": True, "descending": True}, [("age", False)]),
         ("sort=mb", {"aliases": {"mb": "ram"}, "columns": {"ram": "mib"}}, [("mib", False)]),
     ],
 )
