@@ -85,10 +85,10 @@ def write_blocks(
 
     Args:
         at: where the first block goes.
-        index: of the first entry.
+        index: the index of the first entry.
         kind: DATA or PAGE.
-        address: of the first block in the volume; 0 for pages.
-        lag: of the first entry.
+        address: the address of the first block in the volume; 0 for pages.
+        lag: the lag of the first entry.
         data: the blocks.
     """
     view = ffi.from_buffer(_BYTES, data)
@@ -221,7 +221,7 @@ class PageMap:
 
         Args:
             address: the first block.
-            count: of blocks, at least 1.
+            count: the number of blocks, at least 1.
             clears: the range is only to be cleared.
         """
         invariant(address >= 0 and 0 < count <= BLOCKS_MAX - address, "the map is so large")
@@ -402,8 +402,7 @@ class Front:
         """Serve for a moment, while nobody else uses the map or the log.
 
         Args:
-            page_map: of the volume; writes change it.
-            files: that blocks are read from.
+            page_map: the map of the volume; writes change it.
             tail: where writes go; none may be served without it.
             budget_us: for how long.
 

@@ -18,7 +18,6 @@ class RebalanceReport:
     """What a rebalance did, or would do.
 
     Attributes:
-        version: of the ring that came out.
         replicas: copies of a partition now, on average.
         replicas_wanted: copies of a partition after further rebalances.
         partitions_moved: partitions that got a device that they did not have before; all on the

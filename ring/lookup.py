@@ -27,7 +27,8 @@ class Ring:
         lineage: 32 hex digits shared by all rings that derive from the same first ring, and by no
             others.
         version: grows with each change of the ring; within a lineage the highest version is valid.
-        checksum: of the file, in hex; two rings of one lineage and version must agree on it.
+        checksum: the checksum of the file, in hex; two rings of one lineage and version must agree
+            on it.
         data: the file's bytes, if the ring was read from a file.
     """
 

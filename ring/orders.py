@@ -37,8 +37,8 @@ def build(order: Order) -> bytes:
 def build_apart(orders: Sequence[Order]) -> list[bytes]:
     """Do the same in another process. If that fails, it is done here, and raises the cause."""
     if "numpy" not in sys.modules:
-        command, said = [sys.executable, "-P", "-m", __name__], msgpack.packb(orders)
-        done = subprocess.run(command, input=said, capture_output=True, timeout=DEADLINE_S)
+        command, request = [sys.executable, "-P", "-m", __name__], msgpack.packb(orders)
+        done = subprocess.run(command, input=request, capture_output=True, timeout=DEADLINE_S)
         if not done.returncode:
             return list(msgpack.unpackb(done.stdout))
     return [build(one) for one in orders]

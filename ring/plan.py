@@ -37,7 +37,6 @@ class Tier:
         key: (), (region,), (region, zone), (region, zone, node), (region, zone, node, id).
         children: the domains directly within it, by key; a device has none.
         device_count: devices within.
-        weight: of the devices within.
         weighted: replicas by weight alone.
         wanted: replicas if dispersion comes first.
         target: replicas that it should hold.

@@ -88,7 +88,7 @@ class Auditor:
 
     Args:
         world: clock and threads.
-        index: of the device, open for reading.
+        index: the index of the device, open for reading.
         replica: the same device, for writing.
         duty: is charged for what is read.
     """

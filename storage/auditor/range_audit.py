@@ -61,7 +61,7 @@ def next_used(snapshot: Snapshot, ring: bytes, tables: Sequence[str], number: in
         ring: key of the ring.
         tables: the tables with its entries; for objects, keys begin with the key of the policy's
             ring.
-        number: of the first range to look at.
+        number: the number of the first range to look at.
     """
     found = [_range_behind(snapshot, SUMS, ring, number.to_bytes(2), number, 0)]
     start = leading_bytes(number)[:2]

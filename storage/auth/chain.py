@@ -14,10 +14,6 @@ class Authenticators:
 
     Args:
         makers: the others; their tokens have different prefixes.
-
-    Attributes:
-        token_prefixes: of all of them.
-        challenges: of all of them.
     """
 
     def __init__(self, makers: Sequence[Authenticator]) -> None:

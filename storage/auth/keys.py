@@ -25,13 +25,12 @@ class AccessKey(NamedTuple):
         identity_policies: JSON documents that say what the user may do; None if only the user's
             groups decide that.
         session_policies: for a session, JSON documents that restrict its rights.
-        role_arn: of the role that was assumed, if any.
+        role_arn: the ARN of the role that was assumed, if any.
         arn: the ARN by which policies refer to the session of a role or federated user; empty for
             all others, whose identity determines it.
         id: the unique id in IAM, which is never used again; empty if IAM does not know the user.
         issued_s: when the session began, in seconds since 1970; None for a key that does not
             expire.
-        tags: of the user or role.
     """
 
     access_key: str

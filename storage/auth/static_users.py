@@ -29,9 +29,8 @@ class StaticUsers:
 
     Args:
         users: by name.
-        secret: of the cluster; tokens made with another secret are invalid.
+        secret: the secret of the cluster; tokens made with another secret are invalid.
         clock: physical time, which decides when tokens expire.
-        token_lifetime_s: of new tokens.
 
     Attributes:
         token_prefixes: what the tokens begin with.

@@ -32,7 +32,7 @@ class Claim(NamedTuple):
     Attributes:
         user: name.
         expires_s: in seconds since 1970.
-        fingerprint: of the key that the user had when the token was made.
+        fingerprint: the fingerprint of the key that the user had when the token was made.
     """
 
     user: str
@@ -44,7 +44,7 @@ class TokenMaker:
     """Creates and verifies tokens.
 
     Args:
-        secret: of the cluster, at least 16 bytes.
+        secret: the secret of the cluster, at least 16 bytes.
         prefix: the prefix of every token, such as "AUTH_tk".
 
     Raises:

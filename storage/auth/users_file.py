@@ -66,7 +66,6 @@ class User(NamedTuple):
         roles: some of `ROLES`.
         groups: further names by which access rules may include the user.
         access_key: for S3; empty if the file has none for the user.
-        secret_key: of the access key.
     """
 
     name: str
@@ -91,7 +90,6 @@ class Credentials(NamedTuple):
         key: the secret.
         account: storage account.
         access_key: for S3.
-        secret_key: of the access key.
     """
 
     user: str
@@ -105,7 +103,7 @@ def create_users_file(path: Path, world: World) -> Credentials:
     """Write a file with one administrator, who gets random keys; replaces an existing file.
 
     Args:
-        path: of the file; only its owner can read it.
+        path: the path of the file; only its owner can read it.
         world: disk and randomness.
 
     Raises:

@@ -45,7 +45,7 @@ class Checkpoints:
 
     Args:
         world: has the disk.
-        folder: of the index, whose journal is clean.
+        folder: the folder of the index, whose journal is clean.
         env: its LMDB environment, which does not sync.
     """
 

@@ -56,7 +56,7 @@ class NameDigest(NamedTuple):
     """Summary of all records of a name.
 
     Attributes:
-        name_hash: of account, container and object.
+        name_hash: the hash of account, container and object.
         digest: XOR of the digests of its records.
         changed: the latest change of any of them.
     """
@@ -70,7 +70,7 @@ class CollectionDigest(NamedTuple):
     """Summary of a container or account with its rows.
 
     Attributes:
-        name_hash: of the container or account.
+        name_hash: the hash of the container or account.
         rows: digest of its rows; None if it is deleted.
         versions: digest of its rows of versions.
         latest: the latest change of the record.
@@ -205,7 +205,7 @@ class Copy(NamedTuple):
     """A record as another device has it.
 
     Attributes:
-        name_hash: of account, container and object.
+        name_hash: the hash of account, container and object.
         record: with the location of the payload on that device.
         payload: the bytes, if they are in the index and undamaged.
     """

@@ -21,7 +21,7 @@ class NamePage(NamedTuple):
     """A page of names of which a device has records.
 
     Attributes:
-        names: of objects, each with a flag whether it moved to another storage policy.
+        names: the names of objects, each with a flag whether it moved to another storage policy.
         next: where the next page begins; empty if there is none.
     """
 

@@ -36,10 +36,10 @@ class DeviceDescription:
     """The description of a device.
 
     Attributes:
-        cluster_id: of the cluster that it belongs to.
+        cluster_id: the id of the cluster that it belongs to.
         device_id: 32 hex digits; after it is emptied, the device gets a new one.
         number: its id in the rings.
-        map_size_bytes: of the index; never changes.
+        map_size_bytes: the maximum size of the index; never changes.
         is_filled: false while the device is new in a cluster that has data already, and so has no
             vote.
         has_index: false until the index is created; if the index is missing later, it was lost.
@@ -58,7 +58,6 @@ class DeviceFolder:
     """The folder of one device.
 
     Args:
-        disk: that the folder is on.
         root: its path.
         open_index: opens the index of a device.
     """
@@ -83,7 +82,7 @@ class DeviceFolder:
         Args:
             world: for a new device id.
             number: its id in the rings.
-            map_size_bytes: of the index; never changes.
+            map_size_bytes: the maximum size of the index; never changes.
             is_filled: false if the cluster may already hold data that this device should have.
         """
         self.payloads.format()
@@ -222,7 +221,7 @@ class FolderWatch:
     """Notices when a device in use is failed or removed.
 
     Args:
-        device_id: that the device had when it was opened.
+        device_id: the id that the device had when it was opened.
     """
 
     def __init__(self, folder: DeviceFolder, device_id: str) -> None:

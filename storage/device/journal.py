@@ -69,12 +69,11 @@ class Journal:
     """Writes a journal. All methods block, and raise DiskError.
 
     Args:
-        disk: that it is on.
-        path: of its file, which is made if it is missing.
+        path: the path of its file, which is made if it is missing.
         random: draws keys.
 
     Attributes:
-        size_bytes: of the records since `begin`.
+        size_bytes: the size of the records since `begin`.
     """
 
     def __init__(self, disk: Disk, path: Path, random: Random) -> None:

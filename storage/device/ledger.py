@@ -64,7 +64,7 @@ class Mark(NamedTuple):
     """What a device has of one version of a name.
 
     Attributes:
-        name_hash: of account, container and object.
+        name_hash: the hash of account, container and object.
         version_id: as in the record.
         payload_id: identifies the write and its payload.
         changed: timestamp of the last change.
@@ -85,7 +85,8 @@ class States(NamedTuple):
 
     Attributes:
         seal: hash of the states; equal states have equal seals.
-        states: of the ranges in which the device ever had anything; empty if the caller knows them.
+        states: the states of the ranges in which the device ever had anything; empty if the caller
+            knows them.
     """
 
     seal: bytes

@@ -233,7 +233,7 @@ class LmdbIndex:
     """An LMDB environment with all tables.
 
     Args:
-        folder: of the environment; `create` creates it.
+        folder: the folder of the environment; `create` creates it.
         map_size_bytes: from the device's description; the same for every process.
         writable: only for the disk process.
         create: whether to create missing tables.

@@ -52,7 +52,6 @@ class PayloadFolder:
     """The payload files of one device.
 
     Args:
-        disk: that the folder is on.
         root: the device's folder.
     """
 

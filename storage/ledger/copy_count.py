@@ -21,7 +21,7 @@ class Shape(NamedTuple):
     """The copies and fragments that a range should have.
 
     Attributes:
-        copies: of records, and of payloads that are not erasure coded.
+        copies: the number of copies of records, and of payloads that are not erasure coded.
         data_count: k if payloads may be erasure coded, else 0.
         parity_count: m.
     """
@@ -41,8 +41,10 @@ class RangeStock:
     """The copies and fragments that a range has.
 
     Attributes:
-        copies: of the entry that has the fewest, tombstones included; None if there are no entries.
-        fragments: of the erasure coded payload that has the fewest; None if there is none.
+        copies: the number of copies of the entry that has the fewest, tombstones included; None if
+            there are no entries.
+        fragments: the number of fragments of the erasure coded payload that has the fewest; None if
+            there is none.
         distances: how many objects there are for each number of failures from loss.
     """
 
@@ -267,7 +269,7 @@ class Stock:
         distances: how many objects there are for each number of failures from loss.
         silent: devices that did not answer; what they may hold is not counted.
         unreadable: how many partitions lie on silent devices only; they also count as short.
-        open: of volumes; only commands count these.
+        open: the open segments of volumes; only commands count these.
     """
 
     rings: list[RingStock] = field(default_factory=list)

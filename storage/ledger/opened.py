@@ -48,7 +48,7 @@ class Opened:
         is_running: whether a cloud is running on any of them.
         cluster: the cluster that they belong to.
         rings: the same rings as in `placement`.
-        node: which node it is, if there is only one below the folder.
+        node: the node, if there is only one below the folder.
         roots: the folders of `devices`, by number.
     """
 

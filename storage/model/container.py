@@ -153,7 +153,7 @@ def dated_container(record: ContainerRecord, changed: bytes) -> ContainerRecord:
     """Return a record with its real times in the metadata, if its timestamps are ahead of them.
 
     Args:
-        record: that was just given its timestamp.
+        record: the record that was just given its timestamp.
         changed: the time of the change that clients should see.
     """
     written = changed if record.created == record.changed else record.written

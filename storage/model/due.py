@@ -51,7 +51,7 @@ def owed_row_key(prefix: bytes, changed: bytes) -> bytes:
     """Return the key of a device's note that the row of a write may be missing.
 
     Args:
-        prefix: of the keys of the object's records.
+        prefix: the prefix of the keys of the object's records.
         changed: timestamp of the write.
     """
     at_s = milliseconds(changed) // 1000 + ROW_PATIENCE_S

@@ -62,7 +62,6 @@ class EtagMismatchError(StoreError):
     """The payload's MD5 is not the one that the caller announced.
 
     Attributes:
-        etag: of the body that arrived.
         announced: the ETag that the caller announced.
     """
 

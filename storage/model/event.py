@@ -42,10 +42,9 @@ class Event(NamedTuple):
         kind: the name that S3 has for it: "ObjectCreated:Put"; empty if S3 has none.
         account: storage account.
         container: name of the container.
-        container_id: of the container's present generation.
         version: in hexadecimal, or `null`; empty if no versions are kept.
-        size_bytes: of the object; 0 if it was deleted.
-        etag: of the object; empty if it was deleted.
+        size_bytes: the size of the object; 0 if it was deleted.
+        etag: the ETag of the object; empty if it was deleted.
         requester: the user who sent the request; empty for anonymous users and for the system.
         source: address that the request came from.
     """
@@ -71,7 +70,7 @@ class Occasion(NamedTuple):
         operation: as S3 calls it.
         requester: the user who sent the request.
         source: address that the request came from.
-        request_id: of the request; the occasion is not valid for writes of other requests.
+        request_id: the id of the request; the occasion is not valid for writes of other requests.
         is_reseller: whether the user sets the quotas of accounts and is therefore exempt from them.
     """
 

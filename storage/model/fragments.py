@@ -51,7 +51,7 @@ class Layout(NamedTuple):
         data_count: k.
         parity_count: m.
         piece_bytes: size of the pieces, except those of the last segment.
-        size_bytes: of the payload; at least 1.
+        size_bytes: the size of the payload; at least 1.
     """
 
     data_count: int
@@ -142,13 +142,13 @@ class Fragment(NamedTuple):
 
     Attributes:
         policy: storage policy.
-        name_hash: of account, container and object.
-        write_id: of the write that the fragment belongs to.
+        name_hash: the hash of account, container and object.
+        write_id: the id of the write that the fragment belongs to.
         number: 0 to k - 1 for data, k to k + m - 1 for parity.
         data_count: k.
         parity_count: m.
         piece_bytes: see `Layout`.
-        size_bytes: of the whole payload.
+        size_bytes: the size of the whole payload.
         identity: BLAKE3 of the archive.
         is_damaged: whether the archive failed its check and is in quarantine.
     """
@@ -195,7 +195,7 @@ class FragmentDebt(NamedTuple):
         stamp: distinguishes a new reason to check the write from an earlier one.
         created: timestamp of the write's record; empty if the device had none.
         is_null: whether that record was a null version.
-        devices: that may have fragments, besides those of the ring.
+        devices: the devices that may have fragments, besides those of the ring.
     """
 
     key: bytes

@@ -143,8 +143,6 @@ def prove_absent(snapshot: Snapshot, table: str, key: bytes, prefix: bytes | Non
 
     Args:
         snapshot: in which it was not found.
-        table: that was searched.
-        key: that was not found.
         prefix: if given, check that no key with this prefix exists at or after `key`.
 
     Raises:

@@ -64,7 +64,6 @@ def fate_of(timestamp: Timestamp, held: ObjectRecord | None, *, is_conditional: 
     everything acknowledged before it.
 
     Args:
-        timestamp: that the write was sent with.
         held: the record of the same version that a majority has now.
         is_conditional: whether the write was judged on the present state, or its timestamp is not
             known to have been above everything acknowledged before it.

@@ -69,8 +69,8 @@ class Chain:
     """Follows a chain of links. The caller passes in each record on the way.
 
     Args:
-        etag: that the first object must have, if any. If the first record is a dynamic link, its
-            own ETag is compared, as if it were an ordinary object.
+        etag: the ETag that the first object must have, if any. If the first record is a dynamic
+            link, its own ETag is compared, as if it were an ordinary object.
     """
 
     def __init__(self, etag: str = "") -> None:

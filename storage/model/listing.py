@@ -115,7 +115,6 @@ def list_rows(source: Source, query: Query) -> list[Entry]:
     """Return the entries of one page.
 
     Args:
-        source: of rows.
         query: what to list; the limit is at most `LIMIT_MAX`.
     """
     if query.path is not None:

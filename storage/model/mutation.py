@@ -36,7 +36,7 @@ class PutObject(NamedTuple):
 
     Attributes:
         policy: storage policy.
-        name_hash: of account, container and object.
+        name_hash: the hash of account, container and object.
         record: with the location of the payload on this device.
         payload: the bytes, if the location is inline.
         expected: if given, the `changed` of the version that the writer judged; `ZERO` if it saw
@@ -46,7 +46,8 @@ class PutObject(NamedTuple):
             then the device refuses the write if the name may have some.
         leaves: only with a tombstone, if given: the `changed` of the version that becomes current.
         authority: see `Authority`.
-        ballot: of the round of agreement that the write belongs to; empty for none. See `Promise`.
+        ballot: the ballot of the round of agreement that the write belongs to; empty for none. See
+            `Promise`.
     """
 
     policy: int
@@ -121,7 +122,7 @@ class PutRow(NamedTuple):
         account_hash: name hash of the account.
         owner_hash: name hash of the container; for a row of an account, that of the account again.
         owner_id: id that the living owner must have; or the id of a container's versions.
-        row: of several rows of a name, the one with the newest timestamp wins.
+        row: the row; of several rows of a name, the one with the newest timestamp wins.
         judged: the container's `latest` as the writer knew it. The row is refused if versioning was
             switched since. Empty if that does not matter.
     """
@@ -269,7 +270,7 @@ class ClearFragmentDebt(NamedTuple):
     """Remove the note that a write's fragments must be checked, unless there is a new reason.
 
     Attributes:
-        stamp: of the debt when it was read.
+        stamp: the stamp of the debt when it was read.
     """
 
     key: bytes
@@ -296,8 +297,8 @@ class DropCollection(NamedTuple):
     The answer's detail is zero once everything is removed.
 
     Attributes:
-        name_hash: of the container or account.
-        latest: that its record must have.
+        name_hash: the hash of the container or account.
+        latest: the latest timestamp that its record must have.
     """
 
     name_hash: bytes
@@ -320,7 +321,7 @@ class OweRow(NamedTuple):
     """Note that the row of a write may be missing in the listing. `ClearDue` removes the note.
 
     Attributes:
-        key: of the note; see `storage.model.due.owed_row_key`.
+        key: the key of the note; see `storage.model.due.owed_row_key`.
         container: its name.
         created: timestamp of the version that was written.
     """
@@ -354,8 +355,8 @@ class PutRows(NamedTuple):
         account_hash: name hash of the account.
         owner_hash: name hash of the container.
         owner_id: as in `PutRow`.
-        digest: of all these rows together, as others have them; if it differs, the answer is a
-            conflict.
+        digest: the digest of all these rows together, as others have them; if it differs, the
+            answer is a conflict.
         entries: packed; see `storage.container.stretch`.
     """
 

@@ -75,7 +75,7 @@ class Location(NamedTuple):
 
     Attributes:
         where: the kind of place.
-        seal: of the payload's file; empty for other places.
+        seal: the seal of the payload's file; empty for other places.
     """
 
     where: int = Where.NOWHERE
@@ -88,13 +88,14 @@ class ObjectRecord(NamedTuple):
     Attributes:
         account: storage account.
         container: name of the container.
-        container_id: of the container it was written to; creating a container anew changes its id.
-        write_id: of the write; never changes.
+        container_id: the id of the container it was written to; creating a container anew changes
+            its id.
+        write_id: the id of the write; never changes.
         created: timestamp of the write.
         changed: timestamp of the last change of metadata; `created` if there was none. It is later
             than the change itself if another process had to finish it; see `modified`.
         state: see `State`.
-        size_bytes: of the object as its readers see it.
+        size_bytes: the size of the object as its readers see it.
         etag: MD5 of the payload in hexadecimal; for a composite, defined by its writer.
         content_type: as the client gave it.
         metadata: set by the client; names are in lower case, without the front door's prefix.
@@ -211,7 +212,7 @@ def dated(record: ObjectRecord, written: Timestamp, changed: Timestamp) -> Objec
     """Return a record with its real times in the metadata, if its timestamps are ahead of them.
 
     Args:
-        record: that was just given its timestamps.
+        record: the record that was just given its timestamps.
         written: the time to show for `created`.
         changed: the time to show for `changed`.
     """

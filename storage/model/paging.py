@@ -198,7 +198,6 @@ def count_ranges(
     """Count rows range by range, so that replicas can find where they differ.
 
     Args:
-        source: of rows.
         start: the first name to count.
         stops: the end of each range, exclusive; an empty name is no bound. If None, a range ends
             after `RANGE_ROWS` rows, and there are at most `RANGES_MAX` ranges.

@@ -47,7 +47,7 @@ def collection_id(name_hash: bytes, generation: int) -> bytes:
     Processes that create the same name at the same time get the same id.
 
     Args:
-        name_hash: of the container or account.
+        name_hash: the hash of the container or account.
         generation: 1 at first, one more after each deletion.
     """
     return blake3(name_hash + generation.to_bytes(8)).digest(COLLECTION_ID_SIZE_BYTES)

@@ -69,7 +69,7 @@ class Policy:
         number: never changes; part of the key of every record.
         names: as clients may write it, the preferred name first; case does not matter.
         kind: see `Kind`.
-        copies: of a replicated policy; 0 for erasure coding.
+        copies: the number of copies of a replicated policy; 0 for erasure coding.
         data_count: k of an erasure coded policy; otherwise 0.
         parity_count: m of an erasure coded policy; otherwise 0.
         reads: see `Reads`.
@@ -349,7 +349,7 @@ def first_policies(texts: Iterable[str], copies: int = 1) -> Policies:
 
     Args:
         texts: see `parse_policy`; the first one is the default unless another one has that option.
-        copies: of the only policy, if no text is given.
+        copies: the number of copies of the only policy, if no text is given.
 
     Raises:
         PolicyError: they make no sense.

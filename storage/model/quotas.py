@@ -28,7 +28,7 @@ class Amount:
     """An amount of storage.
 
     Attributes:
-        size_bytes: of all objects together.
+        size_bytes: the size of all objects together.
         objects: number of objects.
     """
 

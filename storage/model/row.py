@@ -57,10 +57,11 @@ class Row(NamedTuple):
     """What a listing shows of one name.
 
     Attributes:
-        timestamp: of the record or report that it is made from; the newest row of a name wins.
+        timestamp: the timestamp of the record or report that it is made from; the newest row of a
+            name wins.
         deleted: whether the name is deleted; the row stays until it is reclaimed.
         objects: 1 for an object; the number of objects for a container.
-        size_bytes: of the object, or of all objects of the container.
+        size_bytes: the size of the object, or of all objects of the container.
         policy: storage policy.
         extra: further facts: see `MODIFIED`, `VERSION`, `CREATED`, `COUNTED`, `MARKER`.
     """

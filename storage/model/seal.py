@@ -20,11 +20,7 @@ unpack_body = msgpack.unpackb
 
 
 class DamagedError(Exception):
-    """A stored value, or the absence of one, failed its check; the disk is at fault.
-
-    Attributes:
-        key: that was looked for.
-    """
+    """A stored value, or the absence of one, failed its check; the disk is at fault."""
 
     def __init__(self, table: str, key: bytes, reason: str) -> None:
         self.table = table

@@ -50,7 +50,7 @@ class VersionEntry(NamedTuple):
     """One line of a listing of versions.
 
     Attributes:
-        name: of the object, or the rolled-up prefix.
+        name: the name of the object, or the rolled-up prefix.
         version: its write id, or `NULL_VERSION`; empty for a rolled-up prefix.
         is_latest: whether it is the newest version of its name.
         is_delete_marker: whether it is a delete marker.
@@ -86,7 +86,7 @@ def object_row(record: ObjectRecord | None, timestamp: Timestamp, policy: int) -
 
     Args:
         record: the current version; None if none is visible.
-        timestamp: of the latest write to the name.
+        timestamp: the timestamp of the latest write to the name.
         policy: storage policy.
     """
     if record is None or record.state != State.DATA:

@@ -27,7 +27,6 @@ class NewNode:
         address: "host:port" at which the other nodes reach it; never changes.
         listen: "host:port" of its front doors.
         devices: how many devices it has.
-        weight: of each device.
         region: the region it is in.
         zone: its zone in the region; 0 gives it a zone of its own.
     """

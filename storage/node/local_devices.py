@@ -58,9 +58,9 @@ class LocalDevices:
     """All devices of this node.
 
     Args:
-        cluster: that the devices must belong to.
-        identity: which node it is.
-        replicas: of the whole cluster, by number; this class maintains those of this node.
+        cluster: the cluster that the devices must belong to.
+        replicas: the replicas of the whole cluster, by number; this class maintains those of this
+            node.
         open_index: opens a device's index.
         past: the commit history of all devices.
 

@@ -83,15 +83,14 @@ class Node:
 
     Attributes:
         cluster: the cluster's identity and secrets.
-        identity: which node this is.
-        clock: of this process; draws timestamps.
+        clock: the clock of this process; draws timestamps.
         devices: this node's devices that were usable when it was opened, by number.
         replicas: all devices of the cluster, by number.
         placement: says which devices hold a name, according to the rings.
         store: the engine.
         peers: the other nodes.
         local: the devices of this node, kept up to date.
-        epochs: which versions of the rings are in use by requests.
+        epochs: tracks which versions of the rings are in use by requests.
         follower: keeps the rings up to date.
         folder: the node's data folder.
         past: the commit history of all devices.

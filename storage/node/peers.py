@@ -58,7 +58,7 @@ class Known:
     Attributes:
         peer: the connections to it.
         devices: device number → device id, as it last reported.
-        epoch: of its rings, as it last reported.
+        epoch: the epoch of its rings, as it last reported.
         clock_ahead_s: how far its clock is ahead of ours.
         latest_ahead_s: how far the latest timestamp that it knows is ahead of our clock.
         heard_at: when it last reported, by trio's clock.
@@ -80,10 +80,9 @@ class Peers:
     Args:
         world: network, random numbers.
         cluster: secrets.
-        node: which node this is.
-        replicas: of the cluster, by number; this class maintains those of other nodes.
+        replicas: the replicas of the cluster, by number; this class maintains those of other nodes.
         settings: for the connections.
-        epochs: which versions of the rings are in use by requests.
+        epochs: tracks which versions of the rings are in use by requests.
         tls: if given, connections use TLS.
         past: the commit history of all devices; None for a process that only reports status.
         look_back: is called when a node has reported the past of our devices, before we work with

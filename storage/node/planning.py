@@ -26,7 +26,6 @@ class Arrival(NamedTuple):
 
     Attributes:
         ring: name of its ring.
-        device: that receives it.
     """
 
     ring: str
@@ -44,7 +43,6 @@ class Plan:
         copies_min: the lowest number of copies that any partition has at any moment; for erasure
             coding, of fragments beyond those that a read needs. Nothing is removed before its
             successor is verified.
-        power: of each ring.
     """
 
     file: RingsFile
@@ -57,7 +55,7 @@ def plan_change(rings: Rings, cluster_id: str, edit: Edit, now_hours: float) -> 
     """Return the plan for an edit of the devices.
 
     Args:
-        rings: of the cluster; no change may be under way.
+        rings: the rings of the cluster; no change may be under way.
         edit: is applied to each ring.
         now_hours: hours since 1970.
 
@@ -131,7 +129,7 @@ def bytes_by_device(
 
     Args:
         sizes: payload bytes of each partition of objects, by ring and partition.
-        policies: of the cluster; a fragment has only a part of a payload's bytes.
+        policies: the policies of the cluster; a fragment has only a part of a payload's bytes.
     """
     shares = {one.ring_name: one.data_count if one.is_erasure else 1 for one in policies.all}
     found: Counter[int] = Counter()

@@ -46,7 +46,6 @@ async def ask_nodes(
     """Return the reports of all nodes in the rings, by address; None for a node that is silent.
 
     Args:
-        identity: which node this is.
         rings: the current ones.
         peers: the other nodes.
         ask: asks this node's supervisor.

@@ -75,7 +75,7 @@ def plan(config: Config, devices: int, copies: int = 1) -> NewPlacement:
     Args:
         config: settings.
         devices: how many devices there are.
-        copies: of everything, unless the configuration sets another number.
+        copies: the number of copies of everything, unless the configuration sets another number.
 
     Raises:
         RefusedError: there are too few devices, or the policies are invalid.

@@ -21,8 +21,8 @@ class NodeIdentity:
 
     Attributes:
         node_id: 32 hex digits.
-        number: of the node in the cluster, below `NODES_MAX`. No two living nodes share one,
-            because it is part of the timestamps that a node draws.
+        number: the number of the node in the cluster, below `NODES_MAX`. No two living nodes share
+            one, because it is part of the timestamps that a node draws.
         address: "host:port" where the other nodes reach it, as in the rings' entries for its
             devices; empty if the node is the only one, which then owns all devices.
     """

@@ -45,10 +45,9 @@ class RingsFile:
     """Everything that decides where a cluster's data lies.
 
     Attributes:
-        cluster_id: of the cluster; empty if the rings never changed.
+        cluster_id: the id of the cluster; empty if the rings never changed.
         epoch: grows by one with each step of each change; the highest one is valid.
         floor: requests that use an older epoch are refused.
-        stage: of the change under way.
         joined: how many newcomers of each partition have a vote already.
         left: how many of the leavers of each partition have lost their vote already.
         rings: ring files by name; they say who votes.

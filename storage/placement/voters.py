@@ -52,7 +52,7 @@ class Placement:
         accounts: ring of accounts.
         containers: ring of containers.
         objects: ring of each storage policy, by the policy's number.
-        policies: of the cluster; without them, all objects are replicated.
+        policies: the policies of the cluster; without them, all objects are replicated.
         coming: during a change, the placement that the cluster is moving to.
         way: how far that change has come.
 

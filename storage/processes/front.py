@@ -34,7 +34,7 @@ class Front:
         exposition: returns the metrics as text.
         swift_claims: tells whether Swift claims a request for any other path.
         iam: IAM and STS, if enabled.
-        clock: of the node; while it is off, all clients are refused.
+        clock: the clock of the node; while it is off, all clients are refused.
     """
 
     def __init__(

@@ -108,7 +108,7 @@ class Shown(NamedTuple):
     """What readers see of a sealed object, whose stored bytes differ from what they read.
 
     Attributes:
-        etag: of the object; None to use the MD5 of the stored bytes.
+        etag: the ETag of the object; None to use the MD5 of the stored bytes.
     """
 
     size_bytes: int
@@ -379,8 +379,8 @@ class Engine(Protocol):
             container: as `container` returned it.
             attributes: see `Attributes`.
             manifest: at least one byte.
-            size_bytes: of the object as its readers see it.
-            etag: of the object as its readers see it.
+            size_bytes: the size of the object as its readers see it.
+            etag: the ETag of the object as its readers see it.
             condition: see `put_object`.
             versioned: see `Versioning`.
 

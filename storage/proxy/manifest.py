@@ -36,11 +36,11 @@ class Segment(NamedTuple):
 
     Attributes:
         number: the part number of the upload, or the place counted from 1; ascending in a manifest.
-        container: of the object; empty if the bytes are inline in the manifest.
-        write_id: that the object must have, so that no other version is read; empty if any object
-            with this ETag will do.
+        container: the container of the object; empty if the bytes are inline in the manifest.
+        write_id: the id that the object must have, so that no other version is read; empty if any
+            object with this ETag will do.
         size_bytes: how much it contributes to the composite.
-        checksum: of the object, raw, in the composite's algorithm; empty for none.
+        checksum: the checksum of the object, raw, in the composite's algorithm; empty for none.
         start: first byte used, counted in the object or in the inline bytes.
     """
 

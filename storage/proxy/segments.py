@@ -185,7 +185,6 @@ class CompositePayload:
     """The bytes of a composite.
 
     Args:
-        account: of the composite and its segments.
         unseal: has the keys of sealed segments.
         depth: how many other composites contain it.
 

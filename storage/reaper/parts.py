@@ -35,7 +35,7 @@ class PartSweeper:
         world: clock.
         store: the engine.
         placement: the rings.
-        indexes: of the devices of this node, by number.
+        indexes: the indexes of the devices of this node, by number.
         age_s_min: younger uploads are left alone, because their requests may still be running.
     """
 

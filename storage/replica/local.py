@@ -71,8 +71,6 @@ class LocalReplica:
     Args:
         number: the device's id in the rings.
         index: open for reading.
-        payloads: of the same device.
-        client: of its disk process.
         world: threads and disk.
 
     Attributes:

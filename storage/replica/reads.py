@@ -113,8 +113,7 @@ class Debt(NamedTuple):
     """A report that a device owes to an account: what a container holds now.
 
     Attributes:
-        key: of the outbox entry.
-        stamp: of the entry when it was read.
+        stamp: the stamp of the entry when it was read.
         account: name of the account.
         container: name of the container.
     """

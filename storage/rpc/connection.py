@@ -81,12 +81,10 @@ class Connection:
 
     Args:
         wire: after its handshake.
-        hello: of the other side.
-        address: of the other side, for messages.
+        address: the address of the other side, for messages.
         settings: limits.
 
     Attributes:
-        hello: of the other side.
         is_open: whether it accepts new work. After that, calls under way and those of its `users`
             still go on.
         users: how many callers still have calls to make that belong together.

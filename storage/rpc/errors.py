@@ -28,7 +28,6 @@ class PeerRefusedError(NotSentError):
 
     Attributes:
         reason: what differs between the two.
-        address: of the other side.
     """
 
     def __init__(self, address: str, reason: str, *, by_peer: bool) -> None:

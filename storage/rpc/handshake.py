@@ -46,7 +46,7 @@ class Handshake:
     Args:
         wire: new, with `HANDSHAKE_BYTES_MAX` as its limit.
         random: for the nonce.
-        address: of the other side, for messages.
+        address: the address of the other side, for messages.
     """
 
     def __init__(self, wire: Wire, identity: Identity, random: Random, address: str) -> None:
@@ -60,7 +60,7 @@ class Handshake:
         """Do the caller's part; return the server's hello.
 
         Args:
-            node_id: that the server must have, if any.
+            node_id: the id that the server must have, if any.
             message_bytes_max: the limit after the handshake.
 
         Raises:

@@ -31,7 +31,7 @@ class Hello(NamedTuple):
     """How a side describes itself.
 
     Attributes:
-        salt_fingerprint: of the salt that places names; see `salt_fingerprint`.
+        salt_fingerprint: the fingerprint of the salt that places names; see `salt_fingerprint`.
         rings: lineage and version of each ring that it has, by name.
         versions: the protocol versions that it supports, the preferred one first.
         nonce: new for each connection.
@@ -97,7 +97,7 @@ def find_difference(ours: Hello, theirs: Hello, node_id: str | None = None) -> s
     Args:
         ours: the hello of this side.
         theirs: the hello of the other side.
-        node_id: that the other side must have, if any.
+        node_id: the id that the other side must have, if any.
     """
     if not set(ours.versions) & set(theirs.versions):
         spoken, known = _listed(theirs.versions), _listed(ours.versions)

@@ -30,7 +30,7 @@ class Peer:
         world: network and random numbers.
         address: "host:port", or the path of a Unix socket.
         settings: limits.
-        node_id: that the other side must have, if any.
+        node_id: the id that the other side must have, if any.
         tls: if given, connections use TLS.
     """
 

@@ -42,10 +42,10 @@ class RemoteReplica:
 
     Args:
         number: the device's id in the rings.
-        device_id: that the device must have.
+        device_id: the id that the device must have.
         peer: its node.
         read_ahead: memory for pieces that are fetched in advance; shared by the whole process.
-        epochs: which rings the requests of this process use.
+        epochs: tracks which rings the requests of this process use.
         read_deadline_s: time limit for the answer to a read.
         write_deadline_s: time limit for the answer to a piece of an upload.
     """

@@ -22,8 +22,8 @@ class RemoteUpload:
 
     Args:
         connection: counts this upload among its users.
-        number: of the upload on the other side.
-        place: of the device, for messages.
+        number: the number of the upload on the other side.
+        place: the name of the device, for messages.
         deadline_s: time limit for the answer to a piece.
     """
 

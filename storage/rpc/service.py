@@ -45,7 +45,7 @@ class ReplicaService:
 
     Args:
         exports: the devices, by number; may change at any time.
-        epochs: of this process; calls that use outdated rings are refused.
+        epochs: the epochs of this process; calls that use outdated rings are refused.
     """
 
     def __init__(self, exports: Mapping[int, Export], epochs: Epochs | None = None) -> None:

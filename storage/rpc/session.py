@@ -27,12 +27,8 @@ class Session:
     """The other side of a connection, and what is open for it here.
 
     Args:
-        hello: of the other side.
         wire: to the other side.
         settings: limits.
-
-    Attributes:
-        hello: of the other side.
     """
 
     def __init__(self, hello: Hello, wire: Wire, settings: RpcSettings) -> None:

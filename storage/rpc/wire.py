@@ -179,7 +179,6 @@ async def until_end(
     Args:
         work: the task.
         reasons: if the other side or the network is at fault, the reason is appended here.
-        scope: of all tasks of the connection.
     """
     try:
         await work()

@@ -20,7 +20,7 @@ async def configured_buckets(
 
     Args:
         engine: the store.
-        kind: of the document, see `Configurations.get`.
+        kind: the type of the document, see `Configurations.get`.
         first: the first name to consider.
     """
     claims = await engine.container(SYSTEM_ACCOUNT, BUCKET_NAMES)

@@ -244,7 +244,6 @@ class S3Error(Exception):
 
     Attributes:
         code: one of `ERRORS`.
-        status: of the HTTP response.
         message: for people.
         extra: further elements of the error document, in order, which give details, such as Key,
             BucketName, ArgumentName, StringToSign.

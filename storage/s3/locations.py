@@ -24,7 +24,7 @@ def choose_policy(
         policies: the cluster's policies.
         region: the only region.
         constraint: the location constraint; may be empty.
-        storage_class: of the request; may be empty.
+        storage_class: the storage class of the request; may be empty.
 
     Raises:
         S3Error: InvalidLocationConstraint, or InvalidStorageClass: the name is unknown.

@@ -31,7 +31,7 @@ class ServedRequests:
     """Counts the requests that one worker answers.
 
     Args:
-        name: of this worker, unique in the cluster and the same after a restart.
+        name: the name of this worker, unique in the cluster and the same after a restart.
     """
 
     def __init__(self, engine: Engine, name: str) -> None:

@@ -88,7 +88,7 @@ class Mixture:
         operations: the operations to choose from; common ones appear several times.
         names: the names that they work on.
         is_owned: whether only one client writes to each name.
-        sizes: of payloads, in bytes.
+        sizes: the sizes of payloads, in bytes.
         pause_s_max: the longest pause between two operations; shorter ones cause more conflicts.
     """
 

@@ -16,7 +16,6 @@ class RequestBody:
     """The body of an upload.
 
     Args:
-        receive: of the ASGI request.
         length_bytes: the declared length, or None if it is unknown until the end.
         size_bytes_max: the limit for uploads without a declared length.
     """

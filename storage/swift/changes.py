@@ -101,7 +101,6 @@ def new_attributes(
     """Return the attributes of a new object.
 
     Args:
-        headers: of the PUT.
         object_name: determines the content type if the headers do not.
         rules: the limits of metadata.
         now_s: physical time, in seconds since 1970.
@@ -142,7 +141,8 @@ def copied_headers(
     """Return the headers for storing a copy: the source's, overridden by the request's.
 
     Args:
-        headers: of the request. With X-Fresh-Metadata, the source's metadata is not copied.
+        headers: the headers of the request. With X-Fresh-Metadata, the source's metadata is not
+            copied.
         source: the object to copy.
         content_type: the source's content type, used if the request has none.
     """

@@ -89,7 +89,6 @@ class Copies:
 
     Args:
         gate: checks the permission for the location that is not in the request's path.
-        objects: of the same API.
         uploads: stores manifests.
         rules: the limits of metadata.
         settings: limits.

@@ -50,7 +50,7 @@ def info_document(
         settings: limits and names.
         policies: the storage policies.
         realms: the clusters with which containers can be synchronized.
-        rate_limits: of the node, if there are any.
+        rate_limits: the rate limits of the node, if there are any.
     """
     document: dict[str, object] = {
         "swift": {

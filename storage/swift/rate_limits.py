@@ -30,7 +30,7 @@ class SwiftRateLimits:
     """Delays or refuses requests.
 
     Args:
-        limits: of the node; None if there are none.
+        limits: the limits of the node; None if there are none.
     """
 
     def __init__(self, limits: RateLimits | None) -> None:

@@ -35,7 +35,7 @@ class SwiftSettings:
         slo_segments_max: most objects that a static large object is made of.
         slo_manifest_bytes_max: largest manifest of a static large object.
         cross_domain_policy: what /crossdomain.xml says; empty for no such file.
-        forbidden_characters: that no path may have; empty for none.
+        forbidden_characters: characters that no path may have; empty for none.
         forbidden_pattern: a regular expression that no path may match; empty for none.
         path_length_max: most characters of a path; 0 for no limit but those of the names.
         storage_domains: hosts below which an account, or a container and an account, are hosts of
@@ -45,19 +45,20 @@ class SwiftSettings:
         storage_domain_drops_version: whether "/v1" is taken off the path of such requests.
         cname_lookup_depth: how many CNAME records may lead from a host to one below a storage
             domain, which it then stands for; 0 for none.
-        cname_name_servers: that are asked for them, such as "10.0.0.1" or "[::1]:5353"; by default
-            those of the machine.
-        service_prefix: of accounts such as "SERVICE_demo" for "SERVICE": whoever administers
-            "AUTH_demo" may use them, but only with the token of a service beside the own one.
-        service_group: whose users are services; so is who has a role of this name.
+        cname_name_servers: the DNS servers that are asked for them, such as "10.0.0.1" or
+            "[::1]:5353"; by default those of the machine.
+        service_prefix: the prefix of accounts such as "SERVICE_demo" for "SERVICE": whoever
+            administers "AUTH_demo" may use them, but only with the token of a service beside the
+            own one.
+        service_group: the group whose users are services; so is who has a role of this name.
         sync_realms_file: tells which clusters containers may be kept alike in, in the form of
             Swift's container-sync-realms.conf; without it there are none.
-        sync_cluster: which of them this one is, as "//REALM/CLUSTER"; `/info` tells it.
+        sync_cluster: this cluster's name among them, as "//REALM/CLUSTER"; `/info` tells it.
         read_only: whether nothing can be written.
         read_only_accounts: accounts that nothing can be written to.
         writable_accounts: accounts that can be written to all the same.
         read_only_allows_deletes: whether objects and containers may be deleted nevertheless.
-        operator_networks: of clients that /recon/ and /endpoints/ answer.
+        operator_networks: the networks of clients that /recon/ and /endpoints/ answer.
         storage_url: where clients reach this API from outside, such as "https://store.example";
             empty takes the address that the client used.
     """

@@ -58,7 +58,6 @@ class ManifestDeletions:
 
     Args:
         gate: checks the permission for each object.
-        objects: of the same API.
         rates: the rate limits, which apply to each object.
         settings: limits.
     """

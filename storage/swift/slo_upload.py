@@ -30,7 +30,6 @@ class ManifestUploads:
     """Handles `multipart-manifest=put`.
 
     Args:
-        objects: of the same API.
         rules: the limits of metadata.
         settings: limits.
     """

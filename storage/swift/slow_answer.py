@@ -37,7 +37,7 @@ async def answer_slowly(
         request: the request to answer.
         report: the report, which the work fills in.
         work: does the work; it raises a SwiftError or StoreError if the whole operation fails.
-        status: of the response; with 202, the response begins before the work.
+        status: the status of the response; with 202, the response begins before the work.
     """
     accepted = choose_report_format(request.headers.get(b"accept", b""))
     form = accepted or ReportFormat("text/plain")

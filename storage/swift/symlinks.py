@@ -68,7 +68,7 @@ class NewLink(NamedTuple):
     """A link that a request creates.
 
     Attributes:
-        headers: of the request, with a content type.
+        headers: the headers of the request, with a content type.
         system: further system metadata for the record of the link.
     """
 

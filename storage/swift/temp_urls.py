@@ -56,7 +56,7 @@ class TempUrls:
     """Admits requests by their temporary URLs.
 
     Args:
-        engine: of the store; provides the keys.
+        engine: the engine of the store; provides the keys.
         clock: physical time, which decides when URLs expire.
     """
 

@@ -89,7 +89,7 @@ async def _see_to_name(
 
     Args:
         store: the engine.
-        container_id: of the container; if another one has its name now, nothing is done.
+        container_id: the id of the container; if another one has its name now, nothing is done.
         records: the records that one device has of the name.
         versions: timestamps of other versions whose rows may be missing.
         newest: the newest timestamp among all these rows.

@@ -117,7 +117,6 @@ class Backups:
         """Take the account.
 
         Args:
-            account: that has the container.
             world: the clock and randomness.
             cloud: its id; rehearsals in another cloud prove nothing about this copy.
             is_alone: the caller never makes and removes at once, and needs no signs.

@@ -86,7 +86,7 @@ class VolumeClient:
 
         Args:
             new: the name of the clone, which appears whole or not at all.
-            size_bytes: of the clone, if it is to be larger.
+            size_bytes: the size of the clone, if it is to be larger.
             into: the pool of the clone, if it is another.
         """
         told = await self._ask(
@@ -123,7 +123,7 @@ class VolumeClient:
         """Give a detached volume the size and content of a snapshot.
 
         Args:
-            snapshot: of the source; None for its present state.
+            snapshot: the snapshot of the source; None for its present state.
             source: a volume that is related by cloning; None for the volume itself.
         """
         return _volume(await self._ask("revert", name=name, snapshot=snapshot, source=source))

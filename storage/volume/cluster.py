@@ -122,7 +122,7 @@ class Cluster(Protocol):
         registers: has what volumes there are.
         segments: has the closed segments.
         lender: has the images that volumes begin with.
-        methods: that this process answers; its parts add theirs.
+        methods: the methods that this process answers; its parts add theirs.
     """
 
     node: str

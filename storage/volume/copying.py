@@ -39,11 +39,7 @@ class Frozen(NamedTuple):
 
 
 class Scratch:
-    """Scratch volumes for those of `atoll volume`. Methods raise as those of `VolumeClient`.
-
-    Attributes:
-        client: of the scratch pool.
-    """
+    """Scratch volumes for those of `atoll volume`. Methods raise as those of `VolumeClient`."""
 
     def __init__(self, world: World, data: Path) -> None:
         self.client = VolumeClient(world.network, data, SCRATCH_POOL)

@@ -70,7 +70,7 @@ class Images:
 
     Args:
         world: the real one.
-        folder: of a running node; it also holds what has to be a file but is a stream.
+        folder: the folder of a running node; it also holds what has to be a file but is a stream.
     """
 
     def __init__(self, world: World, folder: Path) -> None:

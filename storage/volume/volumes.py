@@ -85,7 +85,6 @@ class Volumes:
             world: clock, random numbers, disk and threads.
             cluster: gets the methods that other nodes call.
             nursery: runs open volumes.
-            layout: of logs.
             reserve_bytes: with less room, a device takes no objects.
         """
         self.world = world

@@ -50,7 +50,6 @@ class DiskClient:
 
     Args:
         world: for its network.
-        address: of the disk process.
     """
 
     def __init__(self, world: World, address: str) -> None:

@@ -180,10 +180,10 @@ class Writer:
 
     Args:
         index: open for writing.
-        payloads: of the same device.
         reclaim_age_s: after how many seconds a tombstone may be reclaimed.
         reserve_bytes: with less free space than this, only deletions are accepted.
-        clock: of the device's node; without it, no timestamp is refused for being in the future.
+        clock: the clock of the device's node; without it, no timestamp is refused for being in the
+            future.
         drift_ms_max: how far a timestamp may be ahead of the clock.
     """
 

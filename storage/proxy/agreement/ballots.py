@@ -37,7 +37,7 @@ class Ballot:
     """What the leader of a round may write, once.
 
     Attributes:
-        timestamp: of the record that is written under it.
+        timestamp: the timestamp of the record that is written under it.
         voters: the devices that gave their promise.
         is_spent: whether something was written.
     """

@@ -19,7 +19,6 @@ class EngineContext:
     Attributes:
         world: time, randomness and threads.
         clock: draws the timestamps of this process.
-        hasher: of paths.
         placement: the rings.
         voters: the devices.
         settings: limits and deadlines.

@@ -12,7 +12,7 @@ class Name(NamedTuple):
 
     Attributes:
         policy: storage policy.
-        hash: of account, container and object.
+        hash: the hash of account, container and object.
         voters: the devices that hold its records.
     """
 

@@ -79,7 +79,7 @@ class Repairs:
         age_s_min: a younger write may still be under way.
         deadline_s: for a device's answer to a write.
         pace: limits the bytes that are moved.
-        epochs: which rings the requests of this process use.
+        epochs: tracks which rings the requests of this process use.
 
     Attributes:
         made: fragments restored so far.

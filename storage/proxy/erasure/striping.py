@@ -177,11 +177,10 @@ async def announce(
     """Publish a fragment's file and name it in the device's index.
 
     Args:
-        device: that the file is on.
         upload: the complete file.
         fragment: write id and number.
-        description: of the object. It leaves out what an amendment may change, so that a file that
-            is written again is identical.
+        description: the description of the object. It leaves out what an amendment may change, so
+            that a file that is written again is identical.
         deadline_s: for the index.
 
     Raises:

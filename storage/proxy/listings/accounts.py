@@ -196,7 +196,7 @@ class Accounts:
         """Deliver the reports that devices owe; return how many.
 
         Args:
-            devices: that owe them; by default all.
+            devices: the devices that owe them; by default all.
             rest_s: skip containers that were written to more recently than this. While rows arrive,
                 the replicas differ, and a report has to count the rows of all of them.
 

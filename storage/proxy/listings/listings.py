@@ -122,7 +122,7 @@ async def _list(
 
     Args:
         voters: the devices.
-        numbers: of the devices that hold the rows.
+        numbers: the numbers of the devices that hold the rows.
         ask: has one replica do the listing.
         work: does the listing from a source of rows for each collection.
         page: how rows are fetched; the walk sets its start and direction.

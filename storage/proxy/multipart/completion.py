@@ -38,8 +38,8 @@ class CompletedPart(NamedTuple):
     """A part that a completion request names.
 
     Attributes:
-        etag: that the part must have: MD5 in hexadecimal.
-        checksum: that the part must have, as base64; empty for none.
+        etag: the ETag that the part must have: MD5 in hexadecimal.
+        checksum: the checksum that the part must have, as base64; empty for none.
     """
 
     number: int
@@ -80,9 +80,8 @@ def assemble(
     """Return manifest, ETag and attributes of the completed object.
 
     Args:
-        upload: that is completed.
         request: the completion request.
-        records: of the newest attempt at each uploaded part.
+        records: the records of the newest attempt at each uploaded part.
         limits: minimum size of a part and maximum size of an object, in bytes.
 
     Raises:

@@ -20,8 +20,7 @@ class InvalidPartOrderError(MultipartError):
     """The part numbers of a completion do not ascend, or it names no parts.
 
     Attributes:
-        number: of the first part that is out of order; 0 if no part is named.
-        etag: that the completion names.
+        number: the number of the first part that is out of order; 0 if no part is named.
     """
 
     def __init__(self, number: int, etag: str) -> None:
@@ -31,11 +30,7 @@ class InvalidPartOrderError(MultipartError):
 
 
 class InvalidPartError(MultipartError):
-    """A part that a completion names was not uploaded, or has another ETag or checksum.
-
-    Attributes:
-        etag: that the completion names.
-    """
+    """A part that a completion names was not uploaded, or has another ETag or checksum."""
 
     def __init__(self, number: int, etag: str) -> None:
         self.number = number
@@ -47,7 +42,7 @@ class PartChecksumMissingError(MultipartError):
     """The completion does not name the checksum of each part, but must; S3: InvalidRequest.
 
     Attributes:
-        number: of the first part without a checksum.
+        number: the number of the first part without a checksum.
     """
 
     def __init__(self, number: int) -> None:
@@ -74,7 +69,7 @@ class EntityTooLargeError(MultipartError):
     """The parts together are larger than an object may be.
 
     Attributes:
-        size_bytes: of all parts.
+        size_bytes: the size of all parts.
         size_bytes_max: the maximum.
     """
 
@@ -96,7 +91,7 @@ class ChecksumMismatchError(MultipartError):
     """The object has another checksum than the completion announced; S3: BadDigest.
 
     Attributes:
-        checksum: of the object, as base64.
+        checksum: the checksum of the object, as base64.
     """
 
     def __init__(self, checksum: str) -> None:

@@ -79,7 +79,6 @@ class PartPage(NamedTuple):
     """A page of an upload's parts.
 
     Attributes:
-        upload: that the parts belong to.
         parts: number and record of each part, by number; checksums are in the record's `system`.
         is_truncated: whether more parts follow.
     """
@@ -131,7 +130,6 @@ class Multipart:
 
         Args:
             bucket: where the object will be.
-            attributes: of the future object.
             plan: the checksum of the future object; then every part needs a checksum of that
                 algorithm.
             initiator: who began the upload; shown in listings.
@@ -251,8 +249,9 @@ class Multipart:
 
         Args:
             parts: at least one, ascending. If a number is repeated, its last entry counts.
-            checksum: that the object must have, as base64, with or without `-` and the part count.
-            size_bytes: that the object must have.
+            checksum: the checksum that the object must have, as base64, with or without `-` and the
+                part count.
+            size_bytes: the size that the object must have.
             condition: see `Engine.put_composite`; if it refuses, the upload remains.
             versioned: see `Engine.put_composite`.
 

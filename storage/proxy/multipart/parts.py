@@ -30,7 +30,6 @@ class Part(NamedTuple):
     """One attempt at uploading a part, as the listing shows it.
 
     Attributes:
-        name: of the object that holds it.
         written: timestamp of the attempt; the newest attempt at a part counts.
     """
 
@@ -175,7 +174,6 @@ class Parts:
         """Return the name of the first part that follows all parts of an upload.
 
         Args:
-            container: of parts.
             marker: name of any part of that upload; empty to start at the beginning.
         """
         past = marker and upload_prefix(*upload_of(marker)) + _PAST_ATTEMPTS

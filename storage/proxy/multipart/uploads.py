@@ -50,9 +50,9 @@ class Completion(NamedTuple):
     """The result of a completion.
 
     Attributes:
-        write_id: of the object; identifies its version.
+        write_id: the id of the object; identifies its version.
         is_null: whether it is the null version.
-        checksum: of the object, as base64; empty if the upload has no plan for one.
+        checksum: the checksum of the object, as base64; empty if the upload has no plan for one.
     """
 
     write_id: bytes
@@ -67,15 +67,14 @@ class Upload(NamedTuple):
 
     Attributes:
         key: name of the future object.
-        id: of the upload, 56 characters.
-        bucket_id: of the bucket in which it began; a new bucket of the same name has another id.
+        id: the id of the upload, 56 characters.
+        bucket_id: the id of the bucket in which it began; a new bucket of the same name has another
+            id.
         initiator: who began it, as the front door says.
-        attributes: of the future object.
         plan: the checksum that the object will have.
         state: see `UploadState`.
         claim: identifies one claim.
         lease_ms: when the claim expires, in milliseconds since 1970.
-        completion: of a completed upload.
         forget_at_s: when a completed upload is forgotten, in seconds since 1970.
         changed: timestamp of this state.
     """
@@ -237,7 +236,6 @@ class Uploads:
         """Delete an upload's record if it belongs to an earlier bucket; return whether it did.
 
         Args:
-            container: of uploads.
             bucket: the present one.
         """
         record = await self._engine.object(container, name)

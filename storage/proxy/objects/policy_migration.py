@@ -77,7 +77,7 @@ class NameMigration:
         On cancel: the name lives in either policy.
 
         Args:
-            container: that moves, with its present record.
+            container: the container that moves, with its present record.
             object_name: as clients have it.
             spend: waits for the budget of the bytes that are copied.
 

@@ -230,7 +230,7 @@ class OpenPayload:
 
     Args:
         voters: the devices.
-        numbers: of those that may have the payload.
+        numbers: the numbers of those that may have the payload.
         policy: storage policy.
     """
 

@@ -49,13 +49,9 @@ class QuotaLease:
 
     Args:
         world: clock and random.
-        ledgers: of all quotas.
-        usages: of all quotas.
-        scope: which quota.
         deadline_s: the longest that a request may take.
 
     Attributes:
-        scope: which quota.
         users: how many writes use the lease now.
     """
 

@@ -61,7 +61,6 @@ class _Limited:
     Attributes:
         limit: as the writer read it.
         counts_objects: whether the number of objects counts too, not only the bytes.
-        lease: that the write takes from.
         taken: what the write took from the lease.
     """
 
@@ -205,8 +204,7 @@ class Quotas:
         """Begin a write and return its charge. Enter the charge's context immediately.
 
         Args:
-            container: that is written to.
-            size_bytes: of the object, if known.
+            size_bytes: the size of the object, if known.
 
         Raises:
             QuotaExceededError: too little is left.

@@ -46,7 +46,6 @@ class Attempts:
     Attributes:
         has_rounds: false if one replica decides alone. Otherwise a writer should first see without
             a round whether it must fail anyway, so that it disturbs no other rounds.
-        failure: of the last attempt.
     """
 
     def __init__(self, agreement: Agreement, target: Target, *, is_judged: bool) -> None:

@@ -26,9 +26,8 @@ async def forward(voters: Voters, name: Name, mark: ObjectRecord, ballot: Ballot
 
     Args:
         voters: the devices.
-        name: that moves.
         mark: see `storage.model.object.forwarding_mark`.
-        ballot: of the round that checked that the new policy holds everything.
+        ballot: the ballot of the round that checked that the new policy holds everything.
 
     Raises:
         OutvotedError: another round came between, or too few devices took the mark.
@@ -53,9 +52,8 @@ async def obey(
 
     Args:
         voters: the devices.
-        name: that has the mark.
         versions: what replicas hold of each version. A mark that does not count is removed from it.
-        ballot: of the round, if any.
+        ballot: the ballot of the round, if any.
 
     Raises:
         MovedError: the name has moved.

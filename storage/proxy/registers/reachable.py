@@ -83,9 +83,8 @@ class Reachable:
         """Return the newest record of an object or version on the devices that answer.
 
         Args:
-            container: that holds the object.
             name: where its records are.
-            version: that is asked for; None for the current one.
+            version: the version that is asked for; None for the current one.
             error: why no majority answered; raised if the policy requires a majority.
         """
         if isinstance(error, MovedError) or not self.allows(container):

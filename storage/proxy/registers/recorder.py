@@ -140,7 +140,7 @@ class Recorder:
             record: without timestamps.
             judge: judges the current record.
             versioned: whether the name may have versions to take care of.
-            locations: of the payload, by device, if it is in files.
+            locations: the locations of the payload, by device, if it is in files.
             payload: the bytes of a small payload.
             is_exact: whether the write fails if the judged record was replaced since.
 

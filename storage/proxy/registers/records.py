@@ -23,7 +23,7 @@ class Records:
 
     Attributes:
         context: the cluster.
-        key_locks: of the names that this process is changing.
+        key_locks: the locks of the names that this process is changing.
         reachable: answers readers if no majority does.
         ballots: begins rounds of agreement.
         containers: reads and changes the records of containers.

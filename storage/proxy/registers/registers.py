@@ -145,8 +145,7 @@ class Registers:
         """Return what a writer has to know of a name with versions, as a majority holds it.
 
         Args:
-            version_id: of another version to read.
-            ballot: of the round, if any.
+            ballot: the ballot of the round, if any.
 
         Raises:
             UnavailableError: too few replicas answer, or take what one of them holds.
@@ -212,8 +211,8 @@ class Registers:
         """Make replicas agree on the versions of a name, one by one, newest first.
 
         Args:
-            version_id: of a version that must be settled, besides the newest; None for all.
-            ballot: of the round, if any.
+            version_id: the id of a version that must be settled, besides the newest; None for all.
+            ballot: the ballot of the round, if any.
 
         Returns:
             What a majority holds of each version, for all versions that are settled.
@@ -278,7 +277,7 @@ class Registers:
         Args:
             looked: the state of the name; finished records are added to it.
             found: what replicas hold of the version.
-            ballot: of the round, if any; it is spent if a record had to be finished.
+            ballot: the ballot of the round, if any; it is spent if a record had to be finished.
 
         Raises:
             UnavailableError: too few replicas accept a record that only some hold.

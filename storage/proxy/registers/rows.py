@@ -64,7 +64,7 @@ class NameRows:
 
         Args:
             record: the current version; None if none is visible.
-            timestamp: of the latest write to the name.
+            timestamp: the timestamp of the latest write to the name.
         """
         row = object_row(record, timestamp, self._policy)
         return self._put(self._container_id, self._name, row)
@@ -87,7 +87,7 @@ class NameRows:
 
         Args:
             records: all records of the name.
-            created: of further versions to include, even if they do not exist.
+            created: the creation times of further versions to include, even if they do not exist.
             timestamp: newer than all present rows.
         """
         seen = {one.created: one for one in records if one.is_visible}
@@ -106,7 +106,6 @@ class NameRows:
         """Return the mutations that take back all rows written with a record, by their timestamp.
 
         Args:
-            record: that is taken back.
             versions: creation times of the name's versions, whose rows the record may have changed.
         """
         owner, owner_id = (
@@ -139,7 +138,7 @@ class Listing(NamedTuple):
     Attributes:
         container_hash: name hash of the container.
         rows: their new content.
-        numbers: of the devices that hold them.
+        numbers: the numbers of the devices that hold them.
     """
 
     container_hash: bytes
@@ -203,7 +202,6 @@ class Rows:
 
         Args:
             policy: storage policy.
-            record: that is taken back.
             versions: creation times of the name's versions.
             since: if a new version is gone for good, the time of that. A round may have listed the
                 version under the round's ballot.

@@ -56,8 +56,6 @@ class UnsettledError(Exception):
     """Some replicas may have taken a write, but no majority confirmed it. A round has to find out.
 
     Attributes:
-        record: that was sent.
-        rows: that were sent with it.
         timestamps: all timestamps that it was sent with. The value tells whether the timestamp is
             known to be greater than everything acknowledged before the write began.
     """
@@ -158,8 +156,6 @@ class Writes:
 
         Args:
             asks: by device.
-            rows: that belong to the record.
-            record: that is written.
             is_fresh: whether its timestamp is known to be greater than everything acknowledged
                 before.
 

@@ -82,7 +82,8 @@ class Acl(NamedTuple):
         """Tell whether the list grants a caller a permission.
 
         Args:
-            canonical_id: of the account on whose behalf the caller may act; empty for none.
+            canonical_id: the canonical id of the account on whose behalf the caller may act; empty
+                for none.
             permission: the needed permission.
             is_known: whether the caller has an account.
             is_public: whether grants to the public are valid.

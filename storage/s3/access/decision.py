@@ -115,7 +115,7 @@ def caller_of(identity: Identity | None, role_arn: str = "", arn: str = "") -> C
 
     Args:
         identity: the caller's identity, or None.
-        role_arn: of the role that was assumed, if any.
+        role_arn: the ARN of the role that was assumed, if any.
         arn: the ARN of a session that has its own name.
     """
     if identity is None:
@@ -194,7 +194,8 @@ def _permits(facts: Facts, canonical_id: str, *, is_known: bool = False) -> bool
 
     Args:
         facts: the facts for the decision.
-        canonical_id: of an account on whose behalf the caller may act; empty for none.
+        canonical_id: the canonical id of an account on whose behalf the caller may act; empty for
+            none.
         is_known: whether the caller has an account.
     """
     acl, permission = facts.acl, permission_for(facts.question.action)

@@ -27,7 +27,6 @@ class LogTarget(NamedTuple):
 
     Attributes:
         bucket: name of the target bucket.
-        prefix: of the names of log objects.
         date_source: "EventTime" or "DeliveryTime" if the names contain source and date, and so
             which date; otherwise empty.
     """

@@ -26,7 +26,6 @@ class Asked(NamedTuple):
     """The requested encryption of a new object.
 
     Attributes:
-        mode: whose master key is used.
         kms_key: id of the key as given by the client; empty for other modes.
         context: the encryption context: JSON in Base64, as sent by the client; empty for none.
         bucket_key: whether the client asked for a bucket key. It has no effect here, but is

@@ -160,7 +160,7 @@ def open_keyring(secrets: Sequence[str], path: Path | None, world: World) -> Key
 
     Args:
         secrets: the cluster's secrets, in hex; see `atoll.cluster`.
-        path: of the key file, if there is one.
+        path: the path of the key file, if there is one.
         world: provides the disk.
 
     Raises:

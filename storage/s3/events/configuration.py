@@ -56,7 +56,7 @@ class Rule(NamedTuple):
     Attributes:
         id: the rule's id.
         arn: the target's ARN.
-        kinds: of events, without "s3:"; may end in an asterisk.
+        kinds: the types of events, without "s3:"; may end in an asterisk.
         prefix: a prefix that the object's name must have.
         suffix: a suffix that the object's name must have.
     """

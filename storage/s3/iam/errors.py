@@ -40,7 +40,6 @@ class IamError(Exception):
 
     Attributes:
         code: one of `STATUS`.
-        status: of the HTTP response.
         message: for people.
     """
 

@@ -25,7 +25,6 @@ def answer_document(action: str, version: str, result: Fields, request_id: str) 
 
     Args:
         action: the called operation.
-        version: of the API.
         result: the content of the result element, which is left out if there is no content.
         request_id: as in the header x-amzn-RequestId.
     """

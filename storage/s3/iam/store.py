@@ -48,7 +48,7 @@ class Snapshot:
 
     Attributes:
         directory: must not be changed.
-        write_id: of its object; empty if there is none yet.
+        write_id: the id of its object; empty if there is none yet.
         bearers: cache of looked-up keys with their rights: id → key, or token → key for sessions.
     """
 

@@ -55,7 +55,6 @@ class Session(NamedTuple):
     Attributes:
         origin: see `Origin`.
         account: storage account.
-        name: of the user or role.
         id: id of the user or role. The session becomes invalid when it is deleted.
         title: name of a role's session or of a federated user; empty for a user's own session.
         expires_s: when it expires, in seconds since 1970.

@@ -84,7 +84,7 @@ def write_condition(headers: RequestHeaders) -> Condition | None:
     S3 only supports "If-None-Match: *". Here the header may also contain tags, as in HTTP.
 
     Args:
-        headers: of the request: If-None-Match or If-Match, with tags or "*".
+        headers: the headers of the request: If-None-Match or If-Match, with tags or "*".
 
     Raises:
         S3Error: NotImplemented, the request has both headers.

@@ -32,9 +32,9 @@ class Caller(NamedTuple):
     Attributes:
         account: the account's id, as in ARNs; empty for an anonymous caller.
         canonical_id: the account's id in access control lists; empty for an anonymous caller.
-        arn: of the user, role session or account root; empty for an anonymous caller.
+        arn: the ARN of the user, role session or account root; empty for an anonymous caller.
         is_root: whether the caller has an owner's rights in the account.
-        role_arn: of the role that was assumed, if any.
+        role_arn: the ARN of the role that was assumed, if any.
     """
 
     account: str

@@ -48,7 +48,6 @@ def plan_parts(
 
     Args:
         segments: sizes of its parts; none for a plain object.
-        limits: of the other store.
     """
     can_stay = all(limits.part_bytes_min <= size for size in segments[:-1])
     can_stay &= all(0 < size <= limits.part_bytes_max for size in segments)

@@ -66,7 +66,6 @@ class RemoteBucket:
         """Send a request for an object. On cancel: it is unknown whether it was carried out.
 
         Args:
-            method: of HTTP.
             key: name of the object.
             query: parameters.
             headers: lower-case name → value.

@@ -76,7 +76,6 @@ class PostPolicy(NamedTuple):
 
         Args:
             fields: name in lower case → value, with expanded variables.
-            bucket: that the form is sent to.
             now_s: seconds since 1970.
 
         Raises:

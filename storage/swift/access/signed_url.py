@@ -26,7 +26,7 @@ class SignedUrl:
         is_read: whether the request only reads.
         link_query: the query string with which other objects under the prefix can be read, too;
             empty if the URL is for a single object.
-        link_prefix: that prefix.
+        link_prefix: the prefix that `link_query` covers.
     """
 
     ticket: Ticket

@@ -58,7 +58,6 @@ class BulkUpload:
 
     Args:
         gate: checks the permission for each container.
-        objects: of the same API.
         rates: the rate limits, which apply to each file.
         rules: the limits of metadata.
         settings: limits.

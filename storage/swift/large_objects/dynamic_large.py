@@ -79,7 +79,7 @@ class Joined(NamedTuple):
     """A dynamic large object in its current state.
 
     Attributes:
-        record: of the manifest, but with the size and ETag of the joined segments.
+        record: the record of the manifest, but with the size and ETag of the joined segments.
         opening: opens the joined segments.
     """
 

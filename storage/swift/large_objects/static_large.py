@@ -149,7 +149,7 @@ class StaticLargeObjects:
 
         Args:
             caller: must be allowed to read the segments.
-            container: of the object; the segments are in the same account.
+            container: the container of the object; the segments are in the same account.
             pieces: the entries of the client's manifest.
             etag: the ETag that the object must have, or None.
             condition: see `storage.proxy.engine.Engine.put_object`.

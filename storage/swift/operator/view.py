@@ -53,7 +53,7 @@ class OperatorView:
     """Answers tools in the operator's networks, and nobody else.
 
     Args:
-        engine: of the store; knows the containers' storage policies.
+        engine: the engine of the store; knows the containers' storage policies.
         view: provides information about the node.
         settings: contain the operator's networks.
     """

@@ -36,7 +36,7 @@ async def note(
     Args:
         engine: the store.
         container: its name.
-        name: of the object; empty for the whole container.
+        name: the name of the object; empty for the whole container.
         marker: the last name in the container that has been processed.
     """
     notes = await ensure_container(engine, SYSTEM_ACCOUNT, SYNCHRONIZED)

@@ -35,7 +35,6 @@ class Receiver:
     """Stores what other clusters send.
 
     Args:
-        objects: of the same API.
         rules: the limits of metadata.
         settings: limits.
         realms: the realms that this cluster belongs to.

@@ -79,7 +79,6 @@ class Forms:
     """Handles forms.
 
     Args:
-        objects: of the same API.
         rules: the limits of metadata.
         settings: limits.
         clock: physical time, which decides when forms expire.

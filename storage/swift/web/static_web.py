@@ -40,8 +40,6 @@ class StaticWeb:
 
     Args:
         gate: checks the reader's permissions.
-        containers: of the same API.
-        objects: of the same API.
         settings: limits.
     """
 

@@ -80,9 +80,9 @@ class Snapshot:
     Attributes:
         name: unique in the volume.
         id: tells it from others that had the name.
-        size_bytes: of the volume at that time.
+        size_bytes: the size of the volume at that time.
         made_s: when, in seconds since 1970.
-        root: of its map; None until that is stored. The log has it as long.
+        root: the root of its map; None until that is stored. The log has it as long.
     """
 
     name: str
@@ -100,7 +100,6 @@ class Attachment:
     Attributes:
         name: as its maker chose it.
         token: the secret in the name of its export.
-        node: that serves it.
         is_read_only: whether writes are refused.
         is_remote: whether its clients may be on other machines.
     """
@@ -124,13 +123,12 @@ class Register:
         made_s: when, in seconds since 1970.
         revision: grows with each change.
         claimed_bytes: a size that it is about to get; it counts for the quota already.
-        attachments: that have not ended.
         generation: grows whenever the owner may have changed; it fences all earlier ones.
         owner: the node that may open it; empty if any may.
         writer: the node that opened it and did not close it. It may serve under a lease, and have
             answered writes that only its own memory has.
         watermark: the name of the writer's `Watermark`; empty if an earlier release wrote.
-        root: of the map, at `position`.
+        root: the root of the map, at `position`.
         position: how many entries of the log the root covers.
         synced: the log is at least so long.
         log: the open segments, in their order.

@@ -41,7 +41,7 @@ class Log:
 
     Attributes:
         lock: held by whoever calls a method that appends, or that says so.
-        map: of the volume as it is now.
+        map: the map of the volume as it is now.
         end: the position behind the last entry.
         changed: no entry from this position on changes the map.
         spans: serial → first and last position of segments that have ended, and last.
@@ -63,7 +63,6 @@ class Log:
         """Go on behind what there is.
 
         Args:
-            copies: of segments.
             reader: reads pages of the map.
             nursery: runs the segments; it is cancelled when the log fails.
             naming: draws the name of a new segment.

@@ -36,7 +36,6 @@ class Recovered:
     """What a log holds.
 
     Attributes:
-        map: of the volume at its end.
         end: the position behind the last entry.
         log: its segments, which have all ended.
         frozen: position → the map there, for snapshots that have no root yet.

@@ -11,7 +11,6 @@ class Throttle:
     """Tells how long requests have to wait.
 
     Attributes:
-        limits: that it keeps.
         is_idle: whether there are none.
     """
 

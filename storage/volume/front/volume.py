@@ -56,7 +56,6 @@ class Volume:
 
     Attributes:
         lease: under which it is served.
-        log: that it writes.
         tickets: node → what its writes have to carry; see `storage.volume.front.routing`.
         scattering: where its clients have waited for scattered blocks.
         used_at: when a client last asked for something, by trio's clock.

@@ -30,7 +30,7 @@ class Watermark:
     """The watermark of an open volume. It has to be raised before a client gets its answer.
 
     Attributes:
-        name: of its region; the register records it.
+        name: the name of its region; the register records it.
         positions: the fields of `Promised`, as 64-bit words.
     """
 

@@ -45,7 +45,8 @@ class Links:
     """Two connections to each node: a forwarded write must not wait in front of its own copy.
 
     Attributes:
-        line_addresses: of the nodes that take lines. With TLS none does: native code has none.
+        line_addresses: the addresses of the nodes that take lines. With TLS none does: native code
+            has none.
     """
 
     def __init__(self, world: World, node: Node, tls: NodesSettings) -> None:

@@ -94,7 +94,6 @@ class StoreObjects:
 
     Args:
         node: has the store.
-        policy: that it is made with.
     """
 
     def __init__(self, node: Node, name: str, policy: int = 0) -> None:

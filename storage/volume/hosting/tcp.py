@@ -27,7 +27,7 @@ async def listen(
     If the remembered one is taken, it moves to another only if its clients can find that.
 
     Raises:
-        OSError: that cannot be.
+        OSError: the port cannot be bound.
     """
     ports = [port] if port else [PORTS[world.random.randrange(len(PORTS))] for _ in range(ATTEMPTS)]
     known = port

@@ -83,7 +83,6 @@ class Agreement:
     """What was agreed on.
 
     Attributes:
-        export: that is served.
         has_chunks: whether the client understands structured replies.
         has_status: whether it may ask which bytes are holes.
     """

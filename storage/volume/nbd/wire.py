@@ -133,7 +133,7 @@ class Request(NamedTuple):
     """One command.
 
     Attributes:
-        flags: of `Flag`.
+        flags: a combination of `Flag`.
         command: a number of `Command`, or an unknown one.
         cookie: comes back with the reply.
         offset: in bytes.

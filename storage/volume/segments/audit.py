@@ -29,7 +29,6 @@ class Audit(NamedTuple):
     """How copies are looked at.
 
     Attributes:
-        layout: of segments.
         read: reads them.
         wanted: how many there should be.
         reads_blocks: whether blocks are verified, or only the entries about them.

@@ -67,7 +67,7 @@ class BaseSegment:
     """A segment that still lies in its image. Methods raise as `Found.read`.
 
     Attributes:
-        offset: of its first block in the image.
+        offset: the offset of its first block in the image.
     """
 
     def __init__(self, image: Found, number: int) -> None:

@@ -46,8 +46,7 @@ class Writable:
     """A copy that takes writes. Its methods raise FailedError once it does not.
 
     Attributes:
-        file: that it lies in.
-        index: of the entry that has to come next.
+        index: the index of the entry that has to come next.
         refusal: why it takes nothing any more.
     """
 
@@ -139,7 +138,6 @@ class SegmentFiles:
         Args:
             world: has the disk.
             root: the device's folder.
-            layout: of segments.
             reserve_bytes: with less room, the device takes no objects.
         """
         self.root = root
@@ -174,8 +172,7 @@ class SegmentFiles:
         """Make a copy, whose name lasts and whose room is reserved.
 
         Args:
-            name: that no file ever had.
-            index: of the first entry that it will get.
+            index: the index of the first entry that it will get.
             margin: room for so many segments has to stay free.
 
         Raises:

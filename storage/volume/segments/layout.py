@@ -29,7 +29,7 @@ class Layout:
     """The dimensions of logs; only tests have others than these.
 
     Attributes:
-        blocks: that a segment has room for, and entries.
+        blocks: the number of blocks that a segment has room for, and entries.
         numbers: how many segments a family can have at a time.
         log_segments: a log that is longer gets a new root.
     """

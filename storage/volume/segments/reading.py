@@ -75,7 +75,7 @@ class _Source:
     Attributes:
         version: differs if it lies elsewhere.
         far: the ways to read a number of blocks from a slot on.
-        offset: of slot 0 in `file`.
+        offset: the offset of slot 0 in `file`.
         slots: the slot of each block, 0 if it is gone; None if each is in its own.
         users: the cache, and threads that read.
         missed: parts that scattered reads have waited for.

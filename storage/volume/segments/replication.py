@@ -68,7 +68,7 @@ class OpenSegment:
 
     Attributes:
         key: under which its entries count.
-        name: of its files, once it is opened.
+        name: the name of its files, once it is opened.
         number: by which maps name it, once it is opened.
         home: the copy to write to, once it is opened; `grow` has to follow each write.
         start: the position of its first entry in the log.

@@ -35,7 +35,6 @@ async def walk(
 
     Args:
         reader: reads the pages; its errors are raised.
-        roots: of maps.
         on_data: gets the places of data.
         on_pages: gets those of pages.
         within: if given, only what lies in these segments is visited and followed.
