@@ -117,7 +117,7 @@ class Simulation:
         with self._change() as work:
             network_id = self._routed(work, "10.1.0.0/24")
         with self._change() as work:
-            cascade.remove_all(work, networks.NETWORKS.own(work, network_id))
+            cascade.remove_all(work, networks.NETWORKS.get_owned(work, network_id))
 
     def _reading(self) -> None:
         one, other = ({"port_id": port["id"], "ip_address": None} for port in self._ports[:2])
@@ -141,10 +141,10 @@ class Simulation:
     def _follow(self) -> None:
         for number, host in enumerate(HOSTS, 1):
             with self._work() as work:
-                agents.greet(work, host, {"address": f"192.0.2.{number}"})
-                told = delivery.tell(work, "0" * 32, host, 0, self._known[host])
+                agents.register(work, host, {"address": f"192.0.2.{number}"})
+                told = delivery.changes_since(work, "0" * 32, host, 0, self._known[host])
                 self._known[host] = told["revision"]
-                agents.hear(
+                agents.handle_report(
                     work,
                     host,
                     {"epoch": 0, "done": {one["id"]: one["revision"] for one in told["documents"]}},

@@ -112,9 +112,13 @@ class TableOperations(ABC, Generic[W]):
             InvalidError: a value is missing, or refers to something that does not exist.
         """
         ref = ref if "id" in ref else {"id": self.new_id(work), **ref}
-        self._execute(work, insert(self.table).values(self._values(ref)), ref)
+        self.insert(work, ref)
         self.touch(work, ref["id"])
         return self.get(work, ref["id"])
+
+    def insert(self, work: W, ref: Ref) -> None:
+        """Insert a resource that has an id, without reading it back; raises like `create`."""
+        self._execute(work, insert(self.table).values(self.column_values(ref)), ref)
 
     def change(self, work: W, old: Ref, new: Ref) -> Ref:
         """Change attributes of a resource and return it.
@@ -125,7 +129,7 @@ class TableOperations(ABC, Generic[W]):
         """
         ref = {**old, **new}
         is_it = self.table.c.id == old["id"]
-        self._execute(work, update(self.table).where(is_it).values(self._values(ref)), ref)
+        self._execute(work, update(self.table).where(is_it).values(self.column_values(ref)), ref)
         self.touch(work, old["id"])
         return self.get(work, old["id"])
 
@@ -162,7 +166,7 @@ class TableOperations(ABC, Generic[W]):
             return InvalidError(f"The {self.name} refers to something that is not there.")
         return InvalidError(f"The {self.name} lacks a value that it needs.")
 
-    def _values(self, ref: Ref) -> dict[str, Any]:
+    def column_values(self, ref: Ref) -> dict[str, Any]:
         """Return the column values to store.
 
         Null stands for the column's value when nothing was given.

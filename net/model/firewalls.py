@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from sqlalchemy import Column, Integer, String, Table
+from sqlalchemy import Column, Integer, String
 
 from atoll.sql.columns import (
     flag,
     number,
     text,
 )
+from atoll.sql.typed_table import TypedTable
+from net.model import rows
 from net.model.columns import METADATA, link, reference, standard
 
 ENDS = ("source", "destination")
 
-firewall_rules = Table(
+firewall_rules = TypedTable[rows.FirewallRuleRow](
     "firewall_rule",
     METADATA,
     *standard(),
@@ -25,14 +27,14 @@ firewall_rules = Table(
     *(Column(f"{end}_ip_address", String(64)) for end in ENDS),
     *(Column(f"{end}_port", String(11)) for end in ENDS),
 )
-firewall_policies = Table(
+firewall_policies = TypedTable[rows.FirewallPolicyRow](
     "firewall_policy",
     METADATA,
     *standard(),
     flag("shared", default=False),
     flag("audited", default=False),
 )
-firewall_entries = Table(
+firewall_entries = TypedTable[rows.FirewallEntryRow](
     "firewall_entry",
     METADATA,
     reference("firewall_policy", name="policy_id", is_key=True),
@@ -40,7 +42,7 @@ firewall_entries = Table(
     reference("firewall_rule", name="rule_id", dies_with=False),
 )
 """The rules of policies, in their order."""
-firewall_groups = Table(
+firewall_groups = TypedTable[rows.FirewallGroupRow](
     "firewall_group",
     METADATA,
     *standard(),
@@ -49,7 +51,7 @@ firewall_groups = Table(
     link("ingress_firewall_policy_id"),
     link("egress_firewall_policy_id"),
 )
-firewall_ports = Table(
+firewall_ports = TypedTable[rows.FirewallPortRow](
     "firewall_port",
     METADATA,
     reference("port", is_key=True),

@@ -16,9 +16,11 @@ from atoll.sql.columns import (
     number,
     text,
 )
+from atoll.sql.typed_table import TypedTable
+from net.model import rows
 from net.model.columns import METADATA, array, mapping, reference
 
-deliveries = Table(
+deliveries = TypedTable[rows.DeliveryRow](
     "delivery",
     METADATA,
     key(),
@@ -40,7 +42,7 @@ gone_ports = Table(
 )
 """Guests' ports that were deleted, until their hosts have heard of it."""
 
-hosts = Table(
+hosts = TypedTable[rows.HostRow](
     "host",
     METADATA,
     key(),

@@ -9,7 +9,6 @@ from sqlalchemy import (
     Integer,
     LargeBinary,
     String,
-    Table,
 )
 
 from atoll.sql.columns import (
@@ -18,18 +17,13 @@ from atoll.sql.columns import (
     number,
     text,
 )
+from atoll.sql.typed_table import TypedTable
+from net.model import rows
 from net.model.columns import METADATA, array, link, mapping, reference, standard
 
 
-def _part(name: str, *columns: Column[Any]) -> Table:
-    return Table(
-        name,
-        METADATA,
-        *standard(),
-        reference("loadbalancer"),
-        flag("admin_state_up", default=True),
-        *columns,
-    )
+def _part() -> tuple[Column[Any], ...]:
+    return (*standard(), reference("loadbalancer"), flag("admin_state_up", default=True))
 
 
 def _tls(*references: str) -> tuple[Column[Any], ...]:
@@ -42,7 +36,7 @@ def _tls(*references: str) -> tuple[Column[Any], ...]:
     )
 
 
-balancers = Table(
+balancers = TypedTable[rows.BalancerRow](
     "loadbalancer",
     METADATA,
     *standard(),
@@ -61,8 +55,10 @@ balancers = Table(
 )
 """One without `router_id` has a namespace of its own."""
 
-listeners = _part(
+listeners = TypedTable[rows.ListenerRow](
     "listener",
+    METADATA,
+    *_part(),
     text("protocol", 16),
     number("protocol_port"),
     link("default_pool_id"),
@@ -81,8 +77,10 @@ listeners = _part(
     flag("hsts_preload", default=False),
 )
 
-pools = _part(
+pools = TypedTable[rows.PoolRow](
     "pool",
+    METADATA,
+    *_part(),
     text("protocol", 16),
     text("lb_algorithm", 32),
     mapping("session_persistence"),
@@ -90,8 +88,10 @@ pools = _part(
     *_tls("tls", "ca_tls", "crl"),
 )
 
-members = _part(
+members = TypedTable[rows.MemberRow](
     "member",
+    METADATA,
+    *_part(),
     reference("pool"),
     text("address", 64),
     number("protocol_port"),
@@ -102,8 +102,10 @@ members = _part(
     Column("monitor_port", Integer),
 )
 
-monitors = _part(
+monitors = TypedTable[rows.MonitorRow](
     "healthmonitor",
+    METADATA,
+    *_part(),
     reference("pool"),
     text("type", 16),
     number("delay"),
@@ -117,8 +119,10 @@ monitors = _part(
     Column("domain_name", String(255)),
 )
 
-l7policies = _part(
+l7policies = TypedTable[rows.L7PolicyRow](
     "l7policy",
+    METADATA,
+    *_part(),
     reference("listener"),
     text("action", 32),
     number("position"),
@@ -128,8 +132,10 @@ l7policies = _part(
     Column("redirect_http_code", Integer),
 )
 
-l7rules = _part(
+l7rules = TypedTable[rows.L7RuleRow](
     "l7rule",
+    METADATA,
+    *_part(),
     reference("l7policy"),
     text("type", 16),
     text("compare_type", 16),
@@ -137,10 +143,10 @@ l7rules = _part(
     text("value"),
     flag("invert", default=False),
 )
-flavor_profiles = Table(
+flavor_profiles = TypedTable[rows.FlavorProfileRow](
     "flavor_profile", METADATA, *standard(), text("provider_name", 64), text("flavor_data")
 )
-balancer_flavors = Table(
+balancer_flavors = TypedTable[rows.BalancerFlavorRow](
     "balancer_flavor",
     METADATA,
     *standard(),

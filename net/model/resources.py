@@ -21,9 +21,11 @@ from atoll.sql.columns import (
     number,
     text,
 )
+from atoll.sql.typed_table import TypedTable
+from net.model import rows
 from net.model.columns import METADATA, array, link, mapping, reference, standard
 
-networks = Table(
+networks = TypedTable[rows.NetworkRow](
     "network",
     METADATA,
     *standard(),
@@ -39,7 +41,7 @@ networks = Table(
     array("dhcp_hosts"),
 )
 
-subnets = Table(
+subnets = TypedTable[rows.SubnetRow](
     "subnet",
     METADATA,
     *standard(),
@@ -59,7 +61,7 @@ subnets = Table(
     array("service_types"),
 )
 
-ports = Table(
+ports = TypedTable[rows.PortRow](
     "port",
     METADATA,
     *standard(),
@@ -82,7 +84,7 @@ ports = Table(
     UniqueConstraint("network_id", "mac_address"),
 )
 
-fixed_ips = Table(
+fixed_ips = TypedTable[rows.FixedIpRow](
     "fixed_ip",
     METADATA,
     reference("port", is_key=True),
@@ -94,7 +96,9 @@ fixed_ips = Table(
 )
 """Addresses of ports; `position` sorts like the address, which finds the next free one."""
 
-groups = Table("security_group", METADATA, *standard(), flag("stateful", default=True))
+groups = TypedTable[rows.SecurityGroupRow](
+    "security_group", METADATA, *standard(), flag("stateful", default=True)
+)
 
 
 def _matching() -> tuple[Column[Any], ...]:
@@ -109,7 +113,7 @@ def _matching() -> tuple[Column[Any], ...]:
     )
 
 
-rules = Table(
+rules = TypedTable[rows.SecurityRuleRow](
     "security_group_rule",
     METADATA,
     *standard(),
@@ -131,7 +135,7 @@ port_groups = Table(
     Index(None, "security_group_id"),
 )
 
-routers = Table(
+routers = TypedTable[rows.RouterRow](
     "router",
     METADATA,
     *standard(),
@@ -148,7 +152,7 @@ routers = Table(
     array("availability_zone_hints"),
 )
 
-floating_ips = Table(
+floating_ips = TypedTable[rows.FloatingIpRow](
     "floating_ip",
     METADATA,
     *standard(),
@@ -162,7 +166,7 @@ floating_ips = Table(
     UniqueConstraint("port_id", "fixed_ip_address", "floating_network_id"),
 )
 
-subnet_pools = Table(
+subnet_pools = TypedTable[rows.SubnetPoolRow](
     "subnet_pool",
     METADATA,
     *standard(),
@@ -185,7 +189,7 @@ tags = Table(
 )
 
 
-default_rules = Table(
+default_rules = TypedTable[rows.DefaultRuleRow](
     "default_rule",
     METADATA,
     *standard(),
@@ -195,13 +199,15 @@ default_rules = Table(
     flag("used_in_non_default_sg", default=True),
 )
 
-address_groups = Table("address_group", METADATA, *standard(), array("addresses"))
+address_groups = TypedTable[rows.AddressGroupRow](
+    "address_group", METADATA, *standard(), array("addresses")
+)
 
-address_scopes = Table(
+address_scopes = TypedTable[rows.AddressScopeRow](
     "address_scope", METADATA, *standard(), flag("shared", default=False), number("ip_version")
 )
 
-rbac_policies = Table(
+rbac_policies = TypedTable[rows.RbacPolicyRow](
     "rbac_policy",
     METADATA,
     *standard(),
@@ -211,7 +217,7 @@ rbac_policies = Table(
     text("target_tenant", 64, index=True),
 )
 
-segments = Table(
+segments = TypedTable[rows.SegmentRow](
     "segment",
     METADATA,
     *standard(),
@@ -222,7 +228,7 @@ segments = Table(
     Column("segmentation_id", Integer, index=True),
 )
 
-qos_policies = Table(
+qos_policies = TypedTable[rows.QosPolicyRow](
     "qos_policy",
     METADATA,
     *standard(),
@@ -230,7 +236,7 @@ qos_policies = Table(
     flag("is_default", default=False),
 )
 
-qos_rules = Table(
+qos_rules = TypedTable[rows.QosRuleRow](
     "qos_rule",
     METADATA,
     *standard(),
@@ -241,7 +247,7 @@ qos_rules = Table(
     *map(number, ("min_kbps", "min_kpps", "dscp_mark")),
 )
 
-trunks = Table(
+trunks = TypedTable[rows.TrunkRow](
     "trunk",
     METADATA,
     *standard(),
@@ -249,7 +255,7 @@ trunks = Table(
     flag("admin_state_up", default=True),
 )
 
-subports = Table(
+subports = TypedTable[rows.SubportRow](
     "subport",
     METADATA,
     reference("port", dies_with=False, is_key=True),
@@ -258,7 +264,7 @@ subports = Table(
     number("segmentation_id"),
 )
 
-forwardings = Table(
+forwardings = TypedTable[rows.ForwardingRow](
     "port_forwarding",
     METADATA,
     *standard(),
@@ -269,7 +275,7 @@ forwardings = Table(
     *map(number, ("external_first", "external_last", "internal_first", "internal_last")),
 )
 
-flavors = Table(
+flavors = TypedTable[rows.FlavorRow](
     "flavor",
     METADATA,
     *standard(),
@@ -277,7 +283,7 @@ flavors = Table(
     flag("enabled", default=True),
     array("service_profiles"),
 )
-service_profiles = Table(
+service_profiles = TypedTable[rows.ServiceProfileRow](
     "service_profile",
     METADATA,
     *standard(),
@@ -285,7 +291,7 @@ service_profiles = Table(
     text("metainfo"),
     flag("enabled", default=True),
 )
-ndp_proxies = Table(
+ndp_proxies = TypedTable[rows.NdpProxyRow](
     "ndp_proxy",
     METADATA,
     *standard(),
@@ -294,7 +300,7 @@ ndp_proxies = Table(
     text("ip_address", 64, index=True),
 )
 
-topologies = Table(
+topologies = TypedTable[rows.TopologyRow](
     "topology",
     METADATA,
     Column("project_id", String(64), primary_key=True),
@@ -302,7 +308,7 @@ topologies = Table(
     text("router_id", ID_LENGTH),
 )
 
-segment_ranges = Table(
+segment_ranges = TypedTable[rows.SegmentRangeRow](
     "segment_range",
     METADATA,
     *standard(),
@@ -312,9 +318,11 @@ segment_ranges = Table(
 )
 """One without a project is shared."""
 
-metering_labels = Table("metering_label", METADATA, *standard(), flag("shared", default=False))
+metering_labels = TypedTable[rows.MeteringLabelRow](
+    "metering_label", METADATA, *standard(), flag("shared", default=False)
+)
 
-metering_rules = Table(
+metering_rules = TypedTable[rows.MeteringRuleRow](
     "metering_rule",
     METADATA,
     *standard(),
@@ -324,7 +332,7 @@ metering_rules = Table(
     *(Column(f"{end}_ip_prefix", String(64)) for end in ("remote", "source", "destination")),
 )
 
-conntrack_helpers = Table(
+conntrack_helpers = TypedTable[rows.ConntrackHelperRow](
     "conntrack_helper",
     METADATA,
     *standard(),
@@ -334,8 +342,10 @@ conntrack_helpers = Table(
     number("port"),
 )
 
-statefulness = Table("statefulness", METADATA, *standard(), flag("stateful", default=True))
-local_ips = Table(
+statefulness = TypedTable[rows.StatefulnessRow](
+    "statefulness", METADATA, *standard(), flag("stateful", default=True)
+)
+local_ips = TypedTable[rows.LocalIpRow](
     "local_ip",
     METADATA,
     *standard(),
@@ -344,7 +354,7 @@ local_ips = Table(
     text("local_ip_address", 64),
     text("ip_mode", 16),
 )
-local_associations = Table(
+local_associations = TypedTable[rows.LocalAssociationRow](
     "local_association",
     METADATA,
     *standard(),

@@ -6,9 +6,10 @@ rests, so that neighbours and leases forget whose it was.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 from itertools import pairwise
+from typing import Any
 
 from sqlalchemy import delete, insert, select, update
 
@@ -27,6 +28,7 @@ from net.errors import (
     SubnetNotFound,
     TooMany,
 )
+from net.model.rows import AllocationPool, FixedIp, PortRow, RouterRow, SubnetRow
 from net.protocol.values import Address, Range
 from net.service.ip import address_in, eui64, parse_address, usable
 from net.service.owners import DHCP, INTERFACE
@@ -36,10 +38,10 @@ ADDRESSES_MAX = 50
 """Of one port."""
 
 _STEP = 256  # addresses that are looked at together
-_HELD = model.fixed_ips
+_FIXED_IPS = model.fixed_ips
 
 
-def default_pools(range_: Range, gateway: Address | None) -> list[Json]:
+def default_pools(range_: Range, gateway: Address | None) -> list[AllocationPool]:
     """Return the addresses that guests may have: all but the gateway's and the range's own."""
     first, last = usable(range_)
     spans = [(first, last)]
@@ -48,7 +50,9 @@ def default_pools(range_: Range, gateway: Address | None) -> list[Json]:
     return [_pool(range_, start, end) for start, end in spans if start <= end]
 
 
-def checked_pools(pools: Sequence[Json], range_: Range, gateway: Address | None) -> list[Json]:
+def checked_pools(
+    pools: Sequence[AllocationPool], range_: Range, gateway: Address | None
+) -> list[AllocationPool]:
     """Return pools that lie in their subnet, and apart from each other and the gateway.
 
     Raises:
@@ -57,7 +61,8 @@ def checked_pools(pools: Sequence[Json], range_: Range, gateway: Address | None)
     first, last = usable(range_)
     spans = []
     for pool in pools:
-        start, end = (int(parse_address(pool[name], range_.version)) for name in ("start", "end"))
+        start = int(parse_address(pool["start"], range_.version))
+        end = int(parse_address(pool["end"], range_.version))
         shown = f"{pool['start']}-{pool['end']}"
         if start > end:
             raise InvalidPool(shown)
@@ -72,14 +77,14 @@ def checked_pools(pools: Sequence[Json], range_: Range, gateway: Address | None)
     return [_pool(range_, start, end) for start, end, _ in spans]
 
 
-def is_automatic(subnet: Json) -> bool:
+def is_automatic(subnet: SubnetRow) -> bool:
     """Return whether interfaces in a subnet derive their addresses from their MACs."""
     return bool(
         {subnet["ipv6_address_mode"], subnet["ipv6_ra_mode"]} & {"slaac", "dhcpv6-stateless"}
     )
 
 
-def assign_usual(tx: Transaction, port: Json, subnets: Sequence[Json]) -> None:
+def assign_default(tx: Transaction, port: PortRow, subnets: Sequence[SubnetRow]) -> None:
     """Give a port one address of each IP version, and all that follow from its MAC.
 
     Raises:
@@ -93,15 +98,20 @@ def assign_usual(tx: Transaction, port: Json, subnets: Sequence[Json]) -> None:
         assign_in(tx, port, subnet)
 
 
-def assign_in(tx: Transaction, port: Json, subnet: Json) -> None:
-    """Give a port one more address in a subnet; raises as `assign_usual` does."""
+def assign_in(tx: Transaction, port: PortRow, subnet: SubnetRow) -> None:
+    """Give a port one more address in a subnet; raises as `assign_default` does."""
     if is_automatic(subnet):
         _take(tx, port, subnet, eui64(ip_network(subnet["cidr"]), port["mac_address"]))
     else:
         _assign_next(tx, port, [subnet])
 
 
-def assign(tx: Transaction, port: Json, subnets: Sequence[Json], wanted: Sequence[Json]) -> None:
+def assign(
+    tx: Transaction,
+    port: PortRow,
+    subnets: Sequence[SubnetRow],
+    wanted: Sequence[Mapping[str, Any]],
+) -> None:
     """Replace the addresses of a port; it keeps its address where only a subnet is named.
 
     Args:
@@ -115,8 +125,8 @@ def assign(tx: Transaction, port: Json, subnets: Sequence[Json], wanted: Sequenc
     for id_ in {one.get("subnet_id") for one in wanted} - {None, *(one["id"] for one in subnets)}:
         if not tx.count(model.subnets, id=id_):
             raise SubnetNotFound(id_)
-    old = [(one["subnet_id"], ip_address(one["ip_address"])) for one in held(tx, port["id"])]
-    tx.execute(delete(_HELD).where(_HELD.c.port_id == port["id"]))
+    old = [(one["subnet_id"], ip_address(one["ip_address"])) for one in of_port(tx, port["id"])]
+    tx.execute(delete(_FIXED_IPS).where(_FIXED_IPS.c.port_id == port["id"]))
     for one in sorted(wanted, key=lambda one: not one.get("ip_address")):  # named ones come first
         subnet, address = locate(subnets, one)
         if address is not None:
@@ -130,7 +140,9 @@ def assign(tx: Transaction, port: Json, subnets: Sequence[Json], wanted: Sequenc
             old = [kept for kept in old if kept[1] != address]
 
 
-def locate(subnets: Sequence[Json], wanted: Json) -> tuple[Json, Address | None]:
+def locate(
+    subnets: Sequence[SubnetRow], wanted: Mapping[str, Any]
+) -> tuple[SubnetRow, Address | None]:
     """Return the subnet that an entry of `fixed_ips` means, and its address if it names one."""
     subnet_id = wanted.get("subnet_id")
     within = [subnet for subnet in subnets if subnet_id in (None, subnet["id"])]
@@ -148,26 +160,28 @@ def locate(subnets: Sequence[Json], wanted: Json) -> tuple[Json, Address | None]
     raise (InvalidIpForSubnet if subnet_id else InvalidIpForNetwork)(address)
 
 
-def holder(tx: Transaction, subnet_id: str, address: Address) -> str | None:
+def port_id_at(tx: Transaction, subnet_id: str, address: Address) -> str | None:
     """Return the id of the port that has an address."""
-    is_it = (_HELD.c.subnet_id == subnet_id) & (_HELD.c.position == position(int(address)))
-    return next(iter(tx.column(select(_HELD.c.port_id).where(is_it))), None)
+    is_it = (_FIXED_IPS.c.subnet_id == subnet_id) & (
+        _FIXED_IPS.c.position == position(int(address))
+    )
+    return next(iter(tx.column(select(_FIXED_IPS.c.port_id).where(is_it))), None)
 
 
-def port_at(tx: Transaction, network_id: str, address: Address) -> Json | None:
+def port_at(tx: Transaction, network_id: str, address: Address) -> PortRow | None:
     """Return the port that has an address in a network."""
     for subnet in tx.where(model.subnets, network_id=network_id, ip_version=address.version):
-        if port_id := holder(tx, subnet["id"], address):
+        if port_id := port_id_at(tx, subnet["id"], address):
             return tx.where(model.ports, id=port_id)[0]
     return None
 
 
-def subnet_with(subnets: Iterable[Json], address: Address) -> Json | None:
+def subnet_with(subnets: Iterable[SubnetRow], address: Address) -> SubnetRow | None:
     """Return the subnet that an address is in."""
     return next((one for one in subnets if address in ip_network(one["cidr"])), None)
 
 
-def router_at_gateway(tx: Transaction, subnet: Json) -> Json | None:
+def router_at_gateway(tx: Transaction, subnet: SubnetRow) -> RouterRow | None:
     """Return the router that has the gateway's address of a subnet."""
     port = subnet["gateway_ip"] and port_at(
         tx, subnet["network_id"], ip_address(subnet["gateway_ip"])
@@ -177,26 +191,28 @@ def router_at_gateway(tx: Transaction, subnet: Json) -> Json | None:
     return next(iter(tx.where(model.routers, id=port["device_id"])), None)
 
 
-def held(tx: Transaction, port_id: str) -> list[Json]:
+def of_port(tx: Transaction, port_id: str) -> list[FixedIp]:
     """Return the addresses of one port, as `fixed_ips` does."""
     return fixed_ips(tx, [port_id])[port_id]
 
 
-def fixed_ips(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[Json]]:
+def fixed_ips(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[FixedIp]]:
     """Return the addresses of ports as Neutron shows them, IPv4 first."""
     found: dict[str, list[Json]] = {id_: [] for id_ in port_ids}
-    statement = select(_HELD).where(_HELD.c.port_id.in_(found)).order_by(_HELD.c.position)
+    statement = (
+        select(_FIXED_IPS).where(_FIXED_IPS.c.port_id.in_(found)).order_by(_FIXED_IPS.c.position)
+    )
     for row in tx.execute(statement):
         found[row.port_id].append({"subnet_id": row.subnet_id, "ip_address": row.ip_address})
     return found
 
 
-def capacity(subnet: Json) -> int:
+def capacity(subnet: SubnetRow) -> int:
     """Return how many addresses the pools of a subnet have."""
     return sum(end - start + 1 for start, end in _spans(subnet))
 
 
-def free(tx: Transaction, subnet: Json) -> int:
+def free(tx: Transaction, subnet: SubnetRow) -> int:
     """Return how many addresses of a subnet guests can still get."""
     return capacity(subnet) - sum(len(_taken(tx, subnet, *span)) for span in _spans(subnet))
 
@@ -206,11 +222,11 @@ def position(number: int) -> str:
     return f"{number:032x}"
 
 
-def _serves(subnet: Json, port: Json) -> bool:
+def _serves(subnet: SubnetRow, port: PortRow) -> bool:
     return not subnet["service_types"] or port["device_owner"] in (DHCP, *subnet["service_types"])
 
 
-def _check_choice(port: Json, subnet: Json, address: Address) -> None:
+def _check_choice(port: PortRow, subnet: SubnetRow, address: Address) -> None:
     if not is_automatic(subnet) or port["device_owner"] == INTERFACE:
         return
     if address != eui64(ip_network(subnet["cidr"]), port["mac_address"]):
@@ -220,16 +236,16 @@ def _check_choice(port: Json, subnet: Json, address: Address) -> None:
         )
 
 
-def _take(tx: Transaction, port: Json, subnet: Json, address: Address) -> None:
-    if holder(tx, subnet["id"], address):
+def _take(tx: Transaction, port: PortRow, subnet: SubnetRow, address: Address) -> None:
+    if port_id_at(tx, subnet["id"], address):
         raise AddressInUse(address, subnet["id"])
-    if tx.count(_HELD, port_id=port["id"]) >= ADDRESSES_MAX:
+    if tx.count(_FIXED_IPS, port_id=port["id"]) >= ADDRESSES_MAX:
         raise TooMany("port", ADDRESSES_MAX, "addresses")
     place = {"subnet_id": subnet["id"], "position": position(int(address))}
-    tx.execute(insert(_HELD), [{"port_id": port["id"], "ip_address": str(address), **place}])
+    tx.execute(insert(_FIXED_IPS), [{"port_id": port["id"], "ip_address": str(address), **place}])
 
 
-def _assign_next(tx: Transaction, port: Json, subnets: Sequence[Json]) -> None:
+def _assign_next(tx: Transaction, port: PortRow, subnets: Sequence[SubnetRow]) -> None:
     """Give a port a free address of the first subnet that has one; reserved subnets go first."""
     for subnet in sorted(subnets, key=lambda one: not one["service_types"]):
         number = _next_free(tx, subnet)
@@ -241,7 +257,7 @@ def _assign_next(tx: Transaction, port: Json, subnets: Sequence[Json]) -> None:
     raise NoMoreAddresses(port["network_id"])
 
 
-def _next_free(tx: Transaction, subnet: Json) -> int | None:
+def _next_free(tx: Transaction, subnet: SubnetRow) -> int | None:
     """Return the first free address of the pools after the last one given out, and else before."""
     pools, last = _spans(subnet), int(subnet["last_position"] or "0", 16)
     spans = [(max(start, last + 1), end) for start, end in pools]
@@ -255,17 +271,17 @@ def _next_free(tx: Transaction, subnet: Json) -> int | None:
     return None
 
 
-def _taken(tx: Transaction, subnet: Json, low: int, high: int) -> set[int]:
+def _taken(tx: Transaction, subnet: SubnetRow, low: int, high: int) -> set[int]:
     """Return which addresses of a span are some port's."""
-    within = _HELD.c.position.between(position(low), position(high))
-    statement = select(_HELD.c.position).where(_HELD.c.subnet_id == subnet["id"], within)
+    within = _FIXED_IPS.c.position.between(position(low), position(high))
+    statement = select(_FIXED_IPS.c.position).where(_FIXED_IPS.c.subnet_id == subnet["id"], within)
     return {int(text, 16) for text in tx.column(statement)}
 
 
-def _spans(subnet: Json) -> list[tuple[int, int]]:
+def _spans(subnet: SubnetRow) -> list[tuple[int, int]]:
     pools = subnet["allocation_pools"]
     return sorted((int(ip_address(one["start"])), int(ip_address(one["end"]))) for one in pools)
 
 
-def _pool(range_: Range, start: int, end: int) -> Json:
+def _pool(range_: Range, start: int, end: int) -> AllocationPool:
     return {"start": str(address_in(range_, start)), "end": str(address_in(range_, end))}

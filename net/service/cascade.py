@@ -10,21 +10,23 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import ip_address, ip_network
+from typing import Any, Generic
 
 from atoll.json_types import Json
 from net import model
 from net.errors import NetworkHeld
+from net.model.rows import NdpProxyRow, NetworkRow, PortRow, ResourceT, RouterRow
 from net.service import floating_ips, networks, ports, routers, subnets
 from net.service.balancers import balancers
 from net.service.balancers.parts import BALANCERS
 from net.service.extensions import forwardings, local_ips, multihoming, ndp, trunks
-from net.service.owners import GATEWAY, LEGS, OURS, SUBPORT
-from net.service.resource import Kind
+from net.service.owners import GATEWAY, ROUTER_OWNERS, SERVICE_OWNERS, SUBPORT
+from net.service.resource import ResourceType
 from net.service.transaction import Transaction
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class Step(Generic[ResourceT]):
     """What happens to one dependent.
 
     Attributes:
@@ -36,23 +38,23 @@ class Step:
     """
 
     type: str
-    kind: Kind
-    row: Json
+    kind: ResourceType[ResourceT]
+    row: ResourceT
     action: str
-    do: Callable[[Transaction, Json], object]
+    do: Callable[[Transaction, ResourceT], object]
 
     def run(self, tx: Transaction) -> None:
         """Carry it out on the resource as earlier steps have left it."""
         self.do(tx, self.kind.get(tx, self.row["id"]))
 
 
-def dependents(tx: Transaction, network: Json, _ref: Json) -> Json:
+def dependents(tx: Transaction, network: NetworkRow, _body: Json) -> Json:
     """List what hangs on a network, in the order in which `?cascade=true` removes it."""
-    networks.NETWORKS.own(tx, network["id"])
+    networks.NETWORKS.get_owned(tx, network["id"])
     return {"dependents": [_show(tx, network, step) for step in plan(tx, network)]}
 
 
-def remove_all(tx: Transaction, network: Json) -> None:
+def remove_all(tx: Transaction, network: NetworkRow) -> None:
     """Delete a network and what hangs on it.
 
     Raises:
@@ -67,7 +69,7 @@ def remove_all(tx: Transaction, network: Json) -> None:
     networks.remove(tx, network)
 
 
-def remove_unused(tx: Transaction, network: Json) -> None:
+def remove_unused(tx: Transaction, network: NetworkRow) -> None:
     """Delete a network as Neutron does: with its subnets, and floating IPs that lead nowhere."""
     if network["is_external"]:
         for row in tx.where(model.floating_ips, floating_network_id=network["id"]):
@@ -76,31 +78,28 @@ def remove_unused(tx: Transaction, network: Json) -> None:
     networks.remove(tx, network)
 
 
-def plan(tx: Transaction, network: Json) -> Iterator[Step]:
+def plan(tx: Transaction, network: NetworkRow) -> Iterator[Step[Any]]:
     """Yield the steps after which a network is empty."""
     within = tx.where(model.ports, network_id=network["id"])
     ranges, ids = ports.subnets_of(tx, network["id"]), [port["id"] for port in within]
-    for row in tx.where(model.forwardings, model.forwardings.c.internal_port_id.in_(ids)):
-        yield Step("port_forwarding", forwardings.FORWARDINGS, row, "delete", forwardings.remove)
-    for row in tx.where(model.floating_ips, model.floating_ips.c.port_id.in_(ids)):
+    for forwarding in tx.where(model.forwardings, model.forwardings.c.internal_port_id.in_(ids)):
         yield Step(
-            "floatingip",
-            floating_ips.FLOATING_IPS,
-            row,
-            "detach",
-            partial(floating_ips.change, changes={"port_id": None}),
+            "port_forwarding", forwardings.FORWARDINGS, forwarding, "delete", forwardings.remove
         )
-    for row in tx.where(model.floating_ips, model.floating_ips.c.floating_port_id.in_(ids)):
-        yield Step("floatingip", floating_ips.FLOATING_IPS, row, "delete", floating_ips.remove)
-    for row in _proxies(tx, within):
-        yield Step("ndp_proxy", ndp.PROXIES, row, "delete", ndp.remove)
-    for row in tx.where(model.local_ips, model.local_ips.c.local_port_id.in_(ids)):
-        yield Step("local_ip", local_ips.LOCAL_IPS, row, "delete", local_ips.remove_all)
+    disassociate = partial(floating_ips.change, changes={"port_id": None})
+    for address in tx.where(model.floating_ips, model.floating_ips.c.port_id.in_(ids)):
+        yield Step("floatingip", floating_ips.FLOATING_IPS, address, "detach", disassociate)
+    for address in tx.where(model.floating_ips, model.floating_ips.c.floating_port_id.in_(ids)):
+        yield Step("floatingip", floating_ips.FLOATING_IPS, address, "delete", floating_ips.remove)
+    for proxy in _proxies(tx, within):
+        yield Step("ndp_proxy", ndp.PROXIES, proxy, "delete", ndp.remove)
+    for local_ip in tx.where(model.local_ips, model.local_ips.c.local_port_id.in_(ids)):
+        yield Step("local_ip", local_ips.LOCAL_IPS, local_ip, "delete", local_ips.remove_all)
     balanced = tx.where(model.balancers, vip_network_id=network["id"])
-    for row in balanced:
-        yield Step("loadbalancer", BALANCERS, row, "delete", balancers.remove_all)
+    for balancer in balanced:
+        yield Step("loadbalancer", BALANCERS, balancer, "delete", balancers.remove_all)
     for port in within:
-        if port["device_owner"] in LEGS:
+        if port["device_owner"] in ROUTER_OWNERS:
             yield from _unplugging(tx, port)
         elif port["device_owner"] == SUBPORT:
             yield Step(
@@ -114,13 +113,13 @@ def plan(tx: Transaction, network: Json) -> Iterator[Step]:
         yield Step("trunk", trunks.TRUNKS, row, "delete", trunks.remove)
     lent = {row["vip_port_id"] for row in balanced if not row["owns_port"]}
     for port in within:
-        if port["device_owner"] not in OURS or port["id"] in lent:
+        if port["device_owner"] not in SERVICE_OWNERS or port["id"] in lent:
             yield Step("port", ports.PORTS, port, "delete", ports.remove)
-    for row in ranges:
-        yield Step("subnet", subnets.SUBNETS, row, "delete", subnets.remove)
+    for subnet in ranges:
+        yield Step("subnet", subnets.SUBNETS, subnet, "delete", subnets.remove)
 
 
-def _proxies(tx: Transaction, within: Sequence[Json]) -> list[Json]:
+def _proxies(tx: Transaction, within: Sequence[PortRow]) -> list[NdpProxyRow]:
     """Return the NDP proxies that are for one of some ports, or that one of them publishes."""
     table, ids = model.ndp_proxies, [port["id"] for port in within]
     publishers = [
@@ -131,7 +130,7 @@ def _proxies(tx: Transaction, within: Sequence[Json]) -> list[Json]:
     return tx.where(table, table.c.port_id.in_(ids) | table.c.router_id.in_(publishers))
 
 
-def _unplugging(tx: Transaction, port: Json) -> Iterator[Step]:
+def _unplugging(tx: Transaction, port: PortRow) -> Iterator[Step[Any]]:
     """Yield the steps that take a router's port away, after the routes that need it."""
     kind, router = routers.ROUTERS, routers.ROUTERS.get(tx, port["device_id"])
     near = [
@@ -141,13 +140,13 @@ def _unplugging(tx: Transaction, port: Json) -> Iterator[Step]:
     ]
     for route in router["routes"]:
         if any(ip_address(route["nexthop"]) in one for one in near):
-            named = {**router, "name": f"{route['destination']} via {route['nexthop']}"}
+            named: RouterRow = {**router, "name": f"{route['destination']} via {route['nexthop']}"}
             yield Step(
                 "route",
                 kind,
                 named,
                 "delete",
-                partial(routers.remove_routes, ref={"router": {"routes": [route]}}),
+                partial(routers.remove_routes, body={"router": {"routes": [route]}}),
             )
     if port["device_owner"] == GATEWAY:
         yield Step(
@@ -155,7 +154,7 @@ def _unplugging(tx: Transaction, port: Json) -> Iterator[Step]:
             kind,
             router,
             "detach",
-            partial(multihoming.remove, ref={"router": {"external_gateways": [port]}}),
+            partial(multihoming.remove, body={"router": {"external_gateways": [port]}}),
         )
     else:
         yield Step(
@@ -163,11 +162,11 @@ def _unplugging(tx: Transaction, port: Json) -> Iterator[Step]:
             kind,
             router,
             "detach",
-            partial(routers.remove_interface, ref={"port_id": port["id"]}),
+            partial(routers.remove_interface, body={"port_id": port["id"]}),
         )
 
 
-def _hold(network: Json, step: Step) -> str:
+def _hold(network: NetworkRow, step: Step[Any]) -> str:
     """Return why a step must not be taken; empty if it may."""
     if step.row["project_id"] != network["project_id"]:
         return "belongs to another project"
@@ -176,7 +175,7 @@ def _hold(network: Json, step: Step) -> str:
     return ""
 
 
-def _show(tx: Transaction, network: Json, step: Step) -> Json:
+def _show(tx: Transaction, network: NetworkRow, step: Step[Any]) -> Json:
     row, reason = step.row, _hold(network, step)
     name = row["name"] or row.get("floating_ip_address") or row.get("cidr", "")
     return {

@@ -17,41 +17,42 @@ from net.errors import (
     FloatingTaken,
     NoWayOut,
 )
+from net.model.rows import FixedIp, FloatingIpRow, ForwardingRow, PortRow
 from net.service import addresses
 from net.service.extensions import qos
 from net.service.networks import NETWORKS
 from net.service.owners import FLOATING, INTERFACE
 from net.service.ports import PORTS, discard, make_service_port, subnets_of
-from net.service.resource import Kind, grouped, picked, standard
+from net.service.resource import ResourceType, group_by, pick, standard_view
 from net.service.routers import external_network, first_gateway
 from net.service.transaction import Transaction
 
 _TARGET = ("port_id", "fixed_ip_address")
-FLOATING_IPS = Kind("floating IP", model.floating_ips, lost=FloatingIPNotFound)
+FLOATING_IPS = ResourceType("floating IP", model.floating_ips, not_found=FloatingIPNotFound)
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> FloatingIpRow:
     """Take an address of an external network, maybe for a port at once."""
-    tx.check_quota("floatingip", model.floating_ips, ref["project_id"])
-    network = external_network(tx, ref["floating_network_id"], "floatingip")
-    tx.reserve("create_floatingip", {}, ref, "floating_ip_address")
-    wanted = {"ip_address": ref.get("floating_ip_address"), "subnet_id": ref.get("subnet_id")}
+    tx.check_quota("floatingip", model.floating_ips, body["project_id"])
+    network = external_network(tx, body["floating_network_id"], "floatingip")
+    tx.check_admin_fields("create_floatingip", {}, body, "floating_ip_address")
+    wanted = {"ip_address": body.get("floating_ip_address"), "subnet_id": body.get("subnet_id")}
     subnets = [one for one in subnets_of(tx, network["id"]) if one["ip_version"] == 4]
     if not subnets:
         raise BadRequest("floatingip", f"Network {network['id']} does not contain any IPv4 subnet")
-    qos.check_usable(tx, ref.get("qos_policy_id"))
+    qos.check_usable(tx, body.get("qos_policy_id"))
     id_ = tx.new_id()
     port = make_service_port(tx, network["id"], FLOATING, id_)
     if any(wanted.values()):
         addresses.assign(tx, port, subnets, [wanted])
     else:
-        addresses.assign_usual(tx, port, subnets)
-    (fixed,) = addresses.held(tx, port["id"])
-    target = {name: ref.get(name) for name in _TARGET}
+        addresses.assign_default(tx, port, subnets)
+    (fixed,) = addresses.of_port(tx, port["id"])
+    target = {name: body.get(name) for name in _TARGET}
     row = FLOATING_IPS.create(
         tx,
         {
-            **ref,
+            **body,
             **dict.fromkeys(_TARGET),
             "id": id_,
             "floating_port_id": port["id"],
@@ -62,18 +63,18 @@ def create(tx: Transaction, ref: Json) -> Json:
     return _lead(tx, row, target) if any(target.values()) else row
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: FloatingIpRow, changes: Json) -> FloatingIpRow:
     """Change a floating IP, or where it leads; what is not said stays."""
     if others := changes.keys() - set(_TARGET):
         qos.check_usable(tx, changes.get("qos_policy_id"))
-        row = FLOATING_IPS.change(tx, row, picked(changes, *others))
+        row = FLOATING_IPS.change(tx, row, pick(changes, *others))
         tx.touch("router", row["router_id"])
     if "port_id" in changes or changes.get("fixed_ip_address"):
         return _lead(tx, row, {name: changes.get(name) for name in _TARGET})
     return row
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: FloatingIpRow) -> None:
     """Give an address back."""
     tx.touch("router", row["router_id"])
     FLOATING_IPS.delete(tx, row["id"])
@@ -83,9 +84,9 @@ def remove(tx: Transaction, row: Json) -> None:
 
 def pools(tx: Transaction) -> list[Json]:
     """Return the subnets that the caller can have floating IPs in."""
-    external = select(model.networks.c.id).filter_by(is_external=True).where(NETWORKS.seen(tx))
+    external = select(model.networks.c.id).filter_by(is_external=True).where(NETWORKS.visible(tx))
     return [
-        picked(row, "network_id", "cidr", "project_id")
+        pick(row, "network_id", "cidr", "project_id")
         | {"subnet_id": row["id"], "subnet_name": row["name"], "tenant_id": row["project_id"]}
         for row in tx.where(model.subnets, model.subnets.c.network_id.in_(external), ip_version=4)
         if FLOATING in (row["service_types"] or [FLOATING])
@@ -97,7 +98,7 @@ def list_usage(tx: Transaction) -> list[Usage]:
     return [usage_of(row) for row in tx.rows(select(model.floating_ips))]
 
 
-def usage_of(row: Json, *, is_gone: bool = False) -> Usage:
+def usage_of(row: FloatingIpRow, *, is_gone: bool = False) -> Usage:
     """Return what a floating IP uses: one address."""
     return Usage(
         kind="floating_ip",
@@ -109,11 +110,11 @@ def usage_of(row: Json, *, is_gone: bool = False) -> Usage:
     )
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[FloatingIpRow]) -> list[Json]:
     """Return floating IPs as Neutron shows them."""
     names = ("floating_network_id", "floating_ip_address", "router_id", "qos_policy_id", *_TARGET)
     led, table = tx.by_id(model.ports, (row["port_id"] for row in rows)), model.forwardings
-    forwarded = grouped(
+    forwarded = group_by(
         tx.where(table, table.c.floatingip_id.in_([row["id"] for row in rows])), "floatingip_id"
     )
     return [
@@ -125,34 +126,36 @@ def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
             "dns_name": "",
             "dns_domain": "",
         }
-        for shown in standard(tx, rows, *names)
+        for shown in standard_view(tx, rows, *names)
     ]
 
 
-def show_forwardings(_work: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show_forwardings(_tx: Transaction, rows: Sequence[ForwardingRow]) -> list[Json]:
     """Return port forwardings as Neutron shows them."""
     names = ("id", "description", "protocol", "internal_port_id", "internal_ip_address")
-    return [picked(row, *names) | _span(row, "internal") | _span(row, "external") for row in rows]
+    return [pick(row, *names) | _span(row, "internal") | _span(row, "external") for row in rows]
 
 
-def way_in(tx: Transaction, row: Json, port_id: str, address: str | None) -> tuple[str, str]:
+def way_in(
+    tx: Transaction, row: FloatingIpRow, port_id: str, address: str | None
+) -> tuple[str, str]:
     """Return the address of a port that a floating IP would lead to, and the router between."""
-    fixed = _fixed(tx, PORTS.own(tx, port_id), address)
+    fixed = _fixed(tx, PORTS.get_owned(tx, port_id), address)
     router_id = _router_between(tx, row["floating_network_id"], fixed["subnet_id"])
     if router_id is None:
         raise NoWayOut(row["floating_network_id"], fixed["subnet_id"], port_id)
     return fixed["ip_address"], router_id
 
 
-def _span(row: Json, side: str) -> Json:
-    first, last = row[f"{side}_first"], row[f"{side}_last"]
+def _span(row: ForwardingRow, side: str) -> Json:
+    first, last = pick(row, f"{side}_first", f"{side}_last").values()
     return {
         f"{side}_port": first if first == last else None,
         f"{side}_port_range": f"{first}:{last}",
     }
 
 
-def _details(port: Json | None) -> Json | None:
+def _details(port: PortRow | None) -> Json | None:
     """Return what a floating IP tells of the port that it leads to."""
     names = (
         "name",
@@ -163,10 +166,10 @@ def _details(port: Json | None) -> Json | None:
         "device_id",
         "device_owner",
     )
-    return None if port is None else {name: port[name] for name in names}
+    return None if port is None else pick(port, *names)
 
 
-def _lead(tx: Transaction, row: Json, target: Json) -> Json:
+def _lead(tx: Transaction, row: FloatingIpRow, target: Json) -> FloatingIpRow:
     """Have a floating IP lead to a port's address, by the router that is between the two."""
     port_id, address, router_id = target["port_id"], target["fixed_ip_address"] or None, None
     if address and not port_id:
@@ -189,9 +192,9 @@ def _lead(tx: Transaction, row: Json, target: Json) -> Json:
     )
 
 
-def _fixed(tx: Transaction, port: Json, wanted: str | None) -> Json:
+def _fixed(tx: Transaction, port: PortRow, wanted: str | None) -> FixedIp:
     """Return the address of a port that is meant: the one that is named, or the only one."""
-    held = [one for one in addresses.held(tx, port["id"]) if ":" not in one["ip_address"]]
+    held = [one for one in addresses.of_port(tx, port["id"]) if ":" not in one["ip_address"]]
     if not held:
         raise BadRequest(
             "floatingip",
@@ -217,8 +220,8 @@ def _router_between(tx: Transaction, network_id: str, subnet_id: str) -> str | N
     found = {
         one["ip_address"]: leg["device_id"]
         for leg in tx.where(model.ports, network_id=subnet["network_id"], device_owner=INTERFACE)
-        if first_gateway(tx, leg["device_id"]).get("network_id") == network_id
-        for one in addresses.held(tx, leg["id"])
+        if (gateway := first_gateway(tx, leg["device_id"])) and gateway["network_id"] == network_id
+        for one in addresses.of_port(tx, leg["id"])
         if one["subnet_id"] == subnet_id
     }
     return found.get(subnet["gateway_ip"]) or next(iter(found.values()), None)

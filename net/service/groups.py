@@ -30,28 +30,36 @@ from net.errors import (
     RuleNotFound,
     TooMany,
 )
+from net.model.rows import DefaultRuleRow, MatchRow, SecurityGroupRow, SecurityRuleRow
 from net.protocol.networks import PORTS_MAX, WITH_PORTS
 from net.service.extensions.statefulness import is_stateful
 from net.service.ip import parse_range
-from net.service.resource import Kind, drop_parts, grouped, picked, standard
+from net.service.resource import ResourceType, drop_parts, group_by, pick, standard_view
 from net.service.sharing import granted
 from net.service.transaction import Transaction
 
 
 def _in_shared_group(tx: Transaction) -> ColumnElement[bool]:
-    return model.rules.c.security_group_id.in_(granted(tx.project_id, "security_group"))
+    return model.rules.c.security_group_id.in_(granted(tx.caller.project_id, "security_group"))
 
 
-GROUPS = Kind("security group", model.groups, lost=GroupNotFound, object_type="security_group")
-RULES = Kind("security group rule", model.rules, lost=RuleNotFound, also=_in_shared_group)
-ADDRESS_GROUPS = Kind(
-    "address group", model.address_groups, lost=AddressGroupNotFound, object_type="address_group"
+GROUPS = ResourceType(
+    "security group", model.groups, not_found=GroupNotFound, object_type="security_group"
 )
-DEFAULT_RULES = Kind(
+RULES = ResourceType(
+    "security group rule", model.rules, not_found=RuleNotFound, also_visible=_in_shared_group
+)
+ADDRESS_GROUPS = ResourceType(
+    "address group",
+    model.address_groups,
+    not_found=AddressGroupNotFound,
+    object_type="address_group",
+)
+DEFAULT_RULES = ResourceType(
     "default security group rule",
     model.default_rules,
-    lost=DefaultRuleNotFound,
-    also=lambda _work: true(),
+    not_found=DefaultRuleNotFound,
+    also_visible=lambda _tx: true(),
 )
 """What new groups begin with."""
 
@@ -112,21 +120,21 @@ def find_default(tx: Transaction, project_id: str) -> str | None:
 
 def ensure_default(tx: Transaction, project_id: str) -> str:
     """Return the id of a project's default group, which is made when the project first needs it."""
-    ref = {"project_id": project_id, "name": DEFAULT, "description": "Default security group"}
-    return find_default(tx, project_id) or _make(tx, ref, used_in_default_sg=True)["id"]
+    body = {"project_id": project_id, "name": DEFAULT, "description": "Default security group"}
+    return find_default(tx, project_id) or _make(tx, body, used_in_default_sg=True)["id"]
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> SecurityGroupRow:
     """Make a group with the default rules."""
-    if ref["project_id"]:
-        ensure_default(tx, ref["project_id"])
-    if ref.get("name") == DEFAULT:
+    if body["project_id"]:
+        ensure_default(tx, body["project_id"])
+    if body.get("name") == DEFAULT:
         raise DefaultGroupExists
-    tx.check_quota("security_group", model.groups, ref["project_id"])
-    return _make(tx, ref, used_in_non_default_sg=True)
+    tx.check_quota("security_group", model.groups, body["project_id"])
+    return _make(tx, body, used_in_non_default_sg=True)
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: SecurityGroupRow, changes: Json) -> SecurityGroupRow:
     """Change a group; the default one keeps its name."""
     if row["name"] == DEFAULT and changes.get("name", DEFAULT) != DEFAULT:
         raise DefaultGroup
@@ -137,9 +145,9 @@ def change(tx: Transaction, row: Json, changes: Json) -> Json:
     return GROUPS.change(tx, row, changes)
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: SecurityGroupRow) -> None:
     """Delete a group that no port is in."""
-    if row["name"] == DEFAULT and not tx.is_admin:
+    if row["name"] == DEFAULT and not tx.caller.is_admin:
         raise DefaultGroup
     _check_empty(tx, row)
     touch_members(tx, [row["id"]])
@@ -147,51 +155,52 @@ def remove(tx: Transaction, row: Json) -> None:
     GROUPS.delete(tx, row["id"])
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[SecurityGroupRow]) -> list[Json]:
     """Return groups as Neutron shows them, with their rules."""
     table, ids = model.rules, [row["id"] for row in rows]
-    found = tx.rows(select(table).where(table.c.security_group_id.in_(ids)).order_by(table.c.id))
-    of_group = grouped(show_rules(tx, found), "security_group_id")
+    statement = select(table).where(table.c.security_group_id.in_(ids)).order_by(table.c.id)
+    found = tx.rows(statement, SecurityRuleRow)
+    of_group = group_by(show_rules(tx, found), "security_group_id")
     return [
         {**shown, "security_group_rules": of_group[shown["id"]]} for shown in GROUPS.show(tx, rows)
     ]
 
 
-def create_rule(tx: Transaction, ref: Json) -> Json:
+def create_rule(tx: Transaction, body: Json) -> SecurityRuleRow:
     """Add a rule to a group."""
-    group = GROUPS.own(tx, ref["security_group_id"])
-    tx.check_quota("security_group_rule", model.rules, ref["project_id"])
-    ref = {**ref, "project_id": group["project_id"], **_checked(ref)}
-    if ref.get("remote_group_id"):
-        GROUPS.see(tx, ref["remote_group_id"])
-    if ref.get("remote_address_group_id"):
-        ADDRESS_GROUPS.see(tx, ref["remote_address_group_id"])
-    _check_new(ref, tx.where(model.rules, security_group_id=group["id"]))
+    group = GROUPS.get_owned(tx, body["security_group_id"])
+    tx.check_quota("security_group_rule", model.rules, body["project_id"])
+    body = {**body, "project_id": group["project_id"], **_checked(body)}
+    if body.get("remote_group_id"):
+        GROUPS.get_visible(tx, body["remote_group_id"])
+    if body.get("remote_address_group_id"):
+        ADDRESS_GROUPS.get_visible(tx, body["remote_address_group_id"])
+    _check_new(body, tx.where(model.rules, security_group_id=group["id"]))
     _revise(tx, group["id"])
-    return RULES.create(tx, ref)
+    return RULES.create(tx, body)
 
 
-def create_default_rule(tx: Transaction, ref: Json) -> Json:
+def create_default_rule(tx: Transaction, body: Json) -> DefaultRuleRow:
     """Add a rule to those that new groups begin with."""
-    ref = {**ref, "project_id": "", **_checked(ref)}
-    if ref.get("remote_group_id") not in (None, PARENT) or ref.get("remote_address_group_id"):
+    body = {**body, "project_id": "", **_checked(body)}
+    if body.get("remote_group_id") not in (None, PARENT) or body.get("remote_address_group_id"):
         raise InvalidInput(f"a default rule is for all projects, so it names no group but {PARENT}")
-    _check_new(ref, tx.where(model.default_rules))
-    return DEFAULT_RULES.create(tx, ref)
+    _check_new(body, tx.where(model.default_rules))
+    return DEFAULT_RULES.create(tx, body)
 
 
-def remove_rule(tx: Transaction, row: Json) -> None:
+def remove_rule(tx: Transaction, row: SecurityRuleRow) -> None:
     """Take a rule from its group."""
     RULES.delete(tx, row["id"])
     _revise(tx, row["security_group_id"])
 
 
-def show_rules(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show_rules(tx: Transaction, rows: Sequence[SecurityRuleRow]) -> list[Json]:
     """Return rules as Neutron shows them."""
     names = ("security_group_id", *RULE_ATTRIBUTES)
     return [
         {**shown, "normalized_cidr": row["remote_ip_prefix"]}
-        for row, shown in zip(rows, standard(tx, rows, *names), strict=True)
+        for row, shown in zip(rows, standard_view(tx, rows, *names), strict=True)
     ]
 
 
@@ -222,10 +231,10 @@ def check_members(tx: Transaction, groups: Iterable[str]) -> None:
             raise TooMany("security group", PORTS_MAX, "ports")
 
 
-def protocol_number(rule: Json) -> int | None:
+def protocol_number(protocol: str | int | None, ethertype: str) -> int | None:
     """Return the IP protocol that a rule is for; None for all."""
-    number = _protocol(rule.get("protocol"))[1]
-    return 58 if number == 1 and rule["ethertype"] == "IPv6" else number or None
+    number = _protocol(protocol)[1]
+    return 58 if number == 1 and ethertype == "IPv6" else number or None
 
 
 def _revise(tx: Transaction, group_id: str) -> None:
@@ -233,12 +242,12 @@ def _revise(tx: Transaction, group_id: str) -> None:
     touch_users(tx, [group_id])
 
 
-def _check_empty(tx: Transaction, row: Json) -> None:
+def _check_empty(tx: Transaction, row: SecurityGroupRow) -> None:
     if tx.exists(model.port_groups.c.security_group_id == row["id"]):
         raise GroupInUse(row["id"])
 
 
-def _check_new(rule: Json, others: Sequence[Json]) -> None:
+def _check_new(rule: Json, others: Sequence[MatchRow]) -> None:
     if len(others) >= RULES_MAX:
         raise TooMany("security group", RULES_MAX, "rules")
     meaning = _meaning(rule)
@@ -247,35 +256,36 @@ def _check_new(rule: Json, others: Sequence[Json]) -> None:
             raise RuleExists(other["id"])
 
 
-def _meaning(rule: Json) -> Json:
+def _meaning(rule: MatchRow | Json) -> Json:
     """Return what is equal of rules that differ in spelling alone."""
-    found = {name: rule.get(name) for name in RULE_ATTRIBUTES} | {"protocol": protocol_number(rule)}
+    found = {name: rule.get(name) for name in RULE_ATTRIBUTES}
+    found["protocol"] = protocol_number(rule["protocol"], rule["ethertype"])
     is_open = found["remote_ip_prefix"] in ("0.0.0.0/0", "::/0")
     return {**found, "remote_ip_prefix": None} if is_open else found
 
 
-def _make(tx: Transaction, ref: Json, **which: bool) -> Json:
+def _make(tx: Transaction, body: Json, **which: bool) -> SecurityGroupRow:
     """Make a group with some of the default rules."""
-    row = GROUPS.create(tx, {"stateful": is_stateful(tx, ref["project_id"]), **ref})
+    row = GROUPS.create(tx, {"stateful": is_stateful(tx, body["project_id"]), **body})
     for usual in tx.where(model.default_rules, **which):
         own = {
             "security_group_id": row["id"],
             "project_id": row["project_id"],
             "remote_group_id": usual["remote_group_id"] and row["id"],
         }
-        RULES.create(tx, picked(usual, "description", *RULE_ATTRIBUTES) | own)
+        RULES.create(tx, pick(usual, "description", *RULE_ATTRIBUTES) | own)
     return row
 
 
-def _checked(ref: Json) -> Json:
+def _checked(body: Json) -> Json:
     """Return what a rule says of protocol, ports and addresses, as it is kept."""
-    if sum(bool(ref.get(name)) for name in RULE_ATTRIBUTES if name.startswith("remote")) > 1:
+    if sum(bool(body.get(name)) for name in RULE_ATTRIBUTES if name.startswith("remote")) > 1:
         raise PrefixAndGroup
-    ethertype = ref.get("ethertype") or "IPv4"
-    protocol, number = _protocol(ref.get("protocol"))
+    ethertype = body.get("ethertype") or "IPv4"
+    protocol, number = _protocol(body.get("protocol"))
     if number in _OF_IPV6 and ethertype == "IPv4":
         raise FamilyConflict(ethertype, protocol)
-    first, last = ref.get("port_range_min"), ref.get("port_range_max")
+    first, last = body.get("port_range_min"), body.get("port_range_max")
     if number in ICMP:
         for field, name, value in (
             ("type", "port_range_min", first),
@@ -287,7 +297,7 @@ def _checked(ref: Json) -> Json:
             raise MissingIcmpType(last)
     elif first is not None or last is not None:
         _check_ports(number, first, last)
-    prefix = ref.get("remote_ip_prefix") or None
+    prefix = body.get("remote_ip_prefix") or None
     if prefix is not None:
         prefix = _prefix(prefix, ethertype)
     return {"ethertype": ethertype, "protocol": protocol, "remote_ip_prefix": prefix}

@@ -15,14 +15,15 @@ from atoll.failures import ConflictError, InvalidError
 from atoll.json_types import Json
 from net import model
 from net.errors import AddressInUse, GroupNotFound, PortInUse
+from net.model.rows import PortRow
 from net.service import addresses, ports
 from net.service.extensions import dhcp, topology
 from net.service.groups import DEFAULT, ensure_default
 from net.service.hosts import bindings
 from net.service.networks import NETWORKS
-from net.service.owners import OURS, SUBPORT
+from net.service.owners import SERVICE_OWNERS, SUBPORT
 from net.service.ports import PORTS, groups_of, subnets_of
-from net.service.resource import grouped
+from net.service.resource import group_by
 from net.service.transaction import Transaction
 
 
@@ -62,7 +63,7 @@ def network_of_project(tx: Transaction) -> str | None:
         ConflictError: there are several.
     """
     found = [row for row in NETWORKS.list(tx) if not row["is_external"]]
-    own = [row for row in found if row["project_id"] == tx.project_id]
+    own = [row for row in found if row["project_id"] == tx.caller.project_id]
     if len(own or found) > 1:
         raise ConflictError(
             "Multiple possible networks found, use a Network ID to be more specific."
@@ -87,7 +88,7 @@ def check_network(tx: Transaction, network_id: str, address: str = "") -> None:
         raise InvalidError(f"Network {network_id} requires a subnet in order to boot instances on.")
     if address:
         subnet, wanted = addresses.locate(subnets, {"ip_address": address})
-        if wanted and addresses.holder(tx, subnet["id"], wanted):
+        if wanted and addresses.port_id_at(tx, subnet["id"], wanted):
             raise AddressInUse(address, subnet["id"])
 
 
@@ -97,7 +98,7 @@ def check_port(tx: Transaction, port_id: str) -> None:
     Raises:
         Failure: there is no such port, or something else has it.
     """
-    port = PORTS.own(tx, port_id)
+    port = PORTS.get_owned(tx, port_id)
     if port["device_id"]:
         raise PortInUse(port_id, port["network_id"], port["device_id"])
 
@@ -110,10 +111,10 @@ def find_group(tx: Transaction, name: str) -> str:
         ConflictError: there are several of that name.
     """
     if name == DEFAULT:
-        return ensure_default(tx, tx.project_id)
+        return ensure_default(tx, tx.caller.project_id)
     table = model.groups
     is_it = or_(table.c.id == name, table.c.name == name)
-    found = tx.column(select(table.c.id).where(table.c.project_id == tx.project_id, is_it))
+    found = tx.column(select(table.c.id).where(table.c.project_id == tx.caller.project_id, is_it))
     if not found:
         raise GroupNotFound(name)
     if len(found) > 1:
@@ -148,18 +149,23 @@ def plug(
     }
     found = tx.where(model.ports, id=port_id)
     if found:
-        if found[0]["project_id"] != tx.project_id:
+        if found[0]["project_id"] != tx.caller.project_id:
             raise PORTS.missing(port_id)
         if found[0]["device_id"] not in ("", holder.device_id):
             raise PortInUse(port_id, found[0]["network_id"], found[0]["device_id"])
         ports.change(tx, found[0], {**held, "dns_name": found[0]["dns_name"] or held["dns_name"]})
         return
-    ref: Json = {"id": port_id, "network_id": network_id, "project_id": tx.project_id, **held}
+    body: Json = {
+        "id": port_id,
+        "network_id": network_id,
+        "project_id": tx.caller.project_id,
+        **held,
+    }
     if address:
-        ref["fixed_ips"] = [{"ip_address": address}]
+        body["fixed_ips"] = [{"ip_address": address}]
     if groups:
-        ref["security_groups"] = [find_group(tx, name) for name in groups]
-    ports.create(tx, ref)
+        body["security_groups"] = [find_group(tx, name) for name in groups]
+    ports.create(tx, body)
 
 
 def unplug(tx: Transaction, port_id: str, *, deletes: bool) -> None:
@@ -192,7 +198,7 @@ def unbind(tx: Transaction, guest: Guest, host: str) -> None:
 
 def auto_allocate(tx: Transaction) -> str:
     """Return the id of a network that is made for the caller's project when it first asks."""
-    return topology.allocate(tx, tx.project_id)
+    return topology.allocate(tx, tx.caller.project_id)
 
 
 def change_groups(tx: Transaction, guest: Guest, *, join: str = "", leave: str = "") -> None:
@@ -224,7 +230,7 @@ def add_address(tx: Transaction, guest: Guest, network_id: str) -> None:
     """
     for row in _of_guest(tx, guest):
         if row["network_id"] == network_id:
-            held = addresses.held(tx, row["id"])
+            held = addresses.of_port(tx, row["id"])
             subnet = {"subnet_id": subnets_of(tx, network_id)[0]["id"]}
             ports.change(tx, row, {"fixed_ips": [*held, subnet]})
             return
@@ -238,7 +244,7 @@ def remove_address(tx: Transaction, guest: Guest, address: str) -> None:
         InvalidError: the guest does not have it.
     """
     for row in _of_guest(tx, guest):
-        held = addresses.held(tx, row["id"])
+        held = addresses.of_port(tx, row["id"])
         kept = [one for one in held if one["ip_address"] != address]
         if len(kept) < len(held):
             ports.change(tx, row, {"fixed_ips": kept})
@@ -252,7 +258,7 @@ def show(tx: Transaction, port_ids: Collection[str]) -> list[Json]:
     ids = [row["id"] for row in rows]
     fixed, groups = addresses.fixed_ips(tx, ids), groups_of(tx, ids)
     table = model.floating_ips
-    floating = grouped(tx.rows(select(table).where(table.c.port_id.in_(ids))), "port_id")
+    floating = group_by(tx.rows(select(table).where(table.c.port_id.in_(ids))), "port_id")
     names = _names(tx, model.networks, {row["network_id"] for row in rows})
     group_names = _names(tx, model.groups, {one for found in groups.values() for one in found})
     return [
@@ -267,18 +273,18 @@ def show(tx: Transaction, port_ids: Collection[str]) -> list[Json]:
     ]
 
 
-def _of_guest(tx: Transaction, guest: Guest) -> list[Json]:
+def _of_guest(tx: Transaction, guest: Guest) -> list[PortRow]:
     rows = _attachable(tx, guest.port_ids)
     return [row for row in rows if row["project_id"] == guest.project_id]
 
 
-def _attachable(tx: Transaction, port_ids: Collection[str]) -> list[Json]:
+def _attachable(tx: Transaction, port_ids: Collection[str]) -> list[PortRow]:
     """Return ports, oldest first, except those that a router, load balancer or trunk has taken.
 
     That can happen to a guest's port after its owner has cleared `device_id`.
     """
     table = model.ports
-    is_free = table.c.device_owner.not_in((*OURS, SUBPORT))
+    is_free = table.c.device_owner.not_in((*SERVICE_OWNERS, SUBPORT))
     return tx.where(table, table.c.id.in_(list(port_ids)), is_free)
 
 

@@ -13,6 +13,7 @@ from ipaddress import (
 from typing import Any
 
 from net.errors import InvalidInput
+from net.model.rows import StaticRoute
 from net.protocol.values import Address, Range
 
 _MAC = re.compile(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}")
@@ -56,9 +57,7 @@ def parse_mac(text: str) -> str:
     return mac
 
 
-def parse_routes(
-    routes: Iterable[dict[str, str]], version: int | None = None
-) -> list[dict[str, str]]:
+def parse_routes(routes: Iterable[StaticRoute], version: int | None = None) -> list[StaticRoute]:
     """Return routes in their canonical spelling.
 
     Raises:

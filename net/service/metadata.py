@@ -44,7 +44,7 @@ class Question(TypedDict):
     body: str
 
 
-async def tell_guest(net: Net, asked: Mapping[str, Any]) -> Body:
+async def forward_request(net: Net, asked: Mapping[str, Any]) -> Body:
     """Return the answer to a guest."""
     address = str(asked["address"])
     port = await net.read(SYSTEM, port_at, str(asked["network"]), parse_address(address))

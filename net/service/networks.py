@@ -15,14 +15,15 @@ from net.errors import (
     NetworkInUse,
     NetworkNotFound,
 )
+from net.model.rows import NetworkRow
 from net.service.extensions import qos, segments
 from net.service.groups import ensure_default
 from net.service.hosts.scheduling import check_zones, zones_of
-from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS
-from net.service.resource import Kind, drop_parts, grouped, standard
+from net.service.owners import DHCP, FLOATING, GATEWAY, ROUTER_OWNERS
+from net.service.resource import ResourceType, drop_parts, group_by, standard_view
 from net.service.transaction import Transaction
 
-NETWORKS = Kind("network", model.networks, lost=NetworkNotFound, object_type="network")
+NETWORKS = ResourceType("network", model.networks, not_found=NetworkNotFound, object_type="network")
 OVERLAY_MTU, PHYSICAL_MTU = 1450, 1500
 """Frames of an overlay leave room for what VXLAN puts around them."""
 MTU_MIN, MTU_MAX = 576, 9000
@@ -40,18 +41,20 @@ _COLUMNS = (
 )
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> NetworkRow:
     """Make a network."""
-    tx.reserve("create_network", {}, ref, *_FOR_ADMINS, "segments", *segments.ATTRIBUTES)
-    tx.check_quota("network", model.networks, ref["project_id"])
-    check_zones(tx, ref)
-    if ref["project_id"]:
-        ensure_default(tx, ref["project_id"])
-    wanted = segments.wanted_by(ref)
+    tx.check_admin_fields(
+        "create_network", {}, body, *_FOR_ADMINS, "segments", *segments.ATTRIBUTES
+    )
+    tx.check_quota("network", model.networks, body["project_id"])
+    check_zones(tx, body)
+    if body["project_id"]:
+        ensure_default(tx, body["project_id"])
+    wanted = segments.requested_by(body)
     is_overlay = any(one["network_type"] == "vxlan" for one in wanted)
-    mtu = ref.get("mtu") or (OVERLAY_MTU if is_overlay else PHYSICAL_MTU)
-    policy_id = ref.get("qos_policy_id") or qos.default_of(tx, ref["project_id"])
-    row = NETWORKS.create(tx, {**ref, "mtu": mtu, "qos_policy_id": policy_id})
+    mtu = body.get("mtu") or (OVERLAY_MTU if is_overlay else PHYSICAL_MTU)
+    policy_id = body.get("qos_policy_id") or qos.default_of(tx, body["project_id"])
+    row = NETWORKS.create(tx, {**body, "mtu": mtu, "qos_policy_id": policy_id})
     _check(tx, row)
     for segment in wanted:
         segments.create(tx, {**segment, "network_id": row["id"]})
@@ -59,9 +62,9 @@ def create(tx: Transaction, ref: Json) -> Json:
     return row
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: NetworkRow, changes: Json) -> NetworkRow:
     """Change a network."""
-    tx.reserve("update_network", row, changes, *_FOR_ADMINS)
+    tx.check_admin_fields("update_network", row, changes, *_FOR_ADMINS)
     ports = model.ports
     leads_out = (ports.c.network_id == row["id"]) & ports.c.device_owner.in_((GATEWAY, FLOATING))
     if changes.get("is_external") is False and tx.exists(leads_out):
@@ -74,7 +77,7 @@ def change(tx: Transaction, row: Json, changes: Json) -> Json:
     return changed
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: NetworkRow) -> None:
     """Delete a network with its subnets, if nobody is in it."""
     ports = model.ports
     others = select(ports.c.id).where(ports.c.network_id == row["id"], ports.c.device_owner != DHCP)
@@ -86,7 +89,7 @@ def remove(tx: Transaction, row: Json) -> None:
     tx.touch("network", row["id"])
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[NetworkRow]) -> list[Json]:
     """Return networks as Neutron shows them."""
     subnets, pools, ids = model.subnets, model.subnet_pools, [row["id"] for row in rows]
     statement = (
@@ -94,9 +97,9 @@ def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
         .outerjoin(pools, pools.c.id == subnets.c.subnetpool_id)
         .where(subnets.c.network_id.in_(ids))
     )
-    within = grouped(tx.rows(statement.order_by(subnets.c.ordinal, subnets.c.id)), "network_id")
+    within = group_by(tx.rows(statement.order_by(subnets.c.ordinal, subnets.c.id)), "network_id")
     shared, zones = NETWORKS.shared(tx), zones_of(tx, rows)
-    providers = segments.of_networks(tx, ids) if tx.is_admin else {}
+    providers = segments.of_networks(tx, ids) if tx.caller.is_admin else {}
     return [
         {
             **shown,
@@ -113,14 +116,14 @@ def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
             },
             **providers.get(row["id"], {}),
         }
-        for row, shown in zip(rows, standard(tx, rows, *_COLUMNS), strict=True)
+        for row, shown in zip(rows, standard_view(tx, rows, *_COLUMNS), strict=True)
     ]
 
 
 def touch_with_devices(tx: Transaction, network_id: str) -> None:
     """Have hosts look at a network, and at the routers and load balancers in it."""
     ports = model.ports
-    is_leg = ports.c.device_owner.in_(LEGS) & (ports.c.network_id == network_id)
+    is_leg = ports.c.device_owner.in_(ROUTER_OWNERS) & (ports.c.network_id == network_id)
     tx.touch("network", network_id)
     tx.touch("router", *tx.column(select(ports.c.device_id).where(is_leg)))
     tx.touch(
@@ -128,7 +131,7 @@ def touch_with_devices(tx: Transaction, network_id: str) -> None:
     )
 
 
-def _check(tx: Transaction, row: Json) -> None:
+def _check(tx: Transaction, row: NetworkRow) -> None:
     has_ipv6 = tx.where(model.subnets, network_id=row["id"], ip_version=6)
     least = IPV6_MTU_MIN if has_ipv6 else MTU_MIN
     if not least <= row["mtu"] <= MTU_MAX:

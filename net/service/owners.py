@@ -7,8 +7,8 @@ FLOATING = "network:floatingip"
 LOCAL = "network:local_ip"
 VIP = "Octavia"
 SUBPORT = "trunk:subport"
-LEGS = (INTERFACE, GATEWAY)
-OURS = frozenset((DHCP, INTERFACE, GATEWAY, FLOATING, LOCAL, VIP))
+ROUTER_OWNERS = (INTERFACE, GATEWAY)
+SERVICE_OWNERS = frozenset((DHCP, INTERFACE, GATEWAY, FLOATING, LOCAL, VIP))
 """Ports that come and go with something else."""
 
 AWAITED = "atoll:awaited"

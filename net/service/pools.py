@@ -20,56 +20,62 @@ from net.errors import (
     SubnetPoolInUse,
     SubnetPoolNotFound,
 )
+from net.model.rows import AddressScopeRow, SubnetPoolRow
 from net.protocol.values import Range
 from net.service.ip import covers, merged, parse_range
 from net.service.networks import NETWORKS
-from net.service.resource import Kind, standard
+from net.service.resource import ResourceType, standard_view
 from net.service.transaction import Transaction
 
-POOLS = Kind("subnet pool", model.subnet_pools, lost=SubnetPoolNotFound, object_type="subnetpool")
-SCOPES = Kind(
-    "address scope", model.address_scopes, lost=AddressScopeNotFound, object_type="address_scope"
+POOLS = ResourceType(
+    "subnet pool", model.subnet_pools, not_found=SubnetPoolNotFound, object_type="subnetpool"
+)
+SCOPES = ResourceType(
+    "address scope",
+    model.address_scopes,
+    not_found=AddressScopeNotFound,
+    object_type="address_scope",
 )
 
 _SHORTEST = {4: 8, 6: 64}  # prefix length, unless a pool says otherwise
 _QUOTA_UNIT = {4: 1, 6: 2**64}  # addresses
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> SubnetPoolRow:
     """Make a pool."""
-    tx.reserve("create_subnetpool", {}, ref, "shared", "is_default")
-    tx.check_quota("subnetpool", model.subnet_pools, ref["project_id"])
-    ref = {**ref, "id": tx.new_id(), "ip_version": parse_range(ref["prefixes"][0]).version}
-    return POOLS.create(tx, _checked(tx, ref))
+    tx.check_admin_fields("create_subnetpool", {}, body, "shared", "is_default")
+    tx.check_quota("subnetpool", model.subnet_pools, body["project_id"])
+    body = {**body, "id": tx.new_id(), "ip_version": parse_range(body["prefixes"][0]).version}
+    return POOLS.create(tx, _checked(tx, body))
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: SubnetPoolRow, changes: Json) -> SubnetPoolRow:
     """Change a pool; it keeps all addresses that it had."""
-    tx.reserve("update_subnetpool", row, changes, "is_default")
-    ref = _checked(tx, row | changes)
-    if not all(_has(ref, old) for old in _prefixes(row)):
+    tx.check_admin_fields("update_subnetpool", row, changes, "is_default")
+    body = _checked(tx, row | changes)
+    if not all(_has(body, old) for old in _prefixes(row)):
         raise InvalidInput("Existing prefixes must be a subset of the new prefixes")
-    return POOLS.change(tx, row, ref)
+    return POOLS.change(tx, row, body)
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: SubnetPoolRow) -> None:
     """Delete a pool that no subnet is of."""
     if _used(tx, row):
         raise SubnetPoolInUse
     POOLS.delete(tx, row["id"])
 
 
-def add_prefixes(tx: Transaction, row: Json, ref: Json) -> Json:
+def add_prefixes(tx: Transaction, row: SubnetPoolRow, body: Json) -> Json:
     """Add prefixes to a subnet pool."""
     return {
-        "prefixes": change(tx, row, {"prefixes": row["prefixes"] + ref["prefixes"]})["prefixes"]
+        "prefixes": change(tx, row, {"prefixes": row["prefixes"] + body["prefixes"]})["prefixes"]
     }
 
 
-def remove_prefixes(tx: Transaction, row: Json, ref: Json) -> Json:
+def remove_prefixes(tx: Transaction, row: SubnetPoolRow, body: Json) -> Json:
     """Take prefixes that no subnet uses from a subnet pool."""
     left: list[Any] = _prefixes(row)
-    for cut in (parse_range(text, row["ip_version"]) for text in ref["prefixes"]):
+    for cut in (parse_range(text, row["ip_version"]) for text in body["prefixes"]):
         if any(cut.overlaps(used) for used in _used(tx, row)):
             raise PrefixConflict(cut, "a subnet of the pool")
         parts = [part for one in left if covers(one, cut) for part in one.address_exclude(cut)]
@@ -79,9 +85,9 @@ def remove_prefixes(tx: Transaction, row: Json, ref: Json) -> Json:
     return prefixes
 
 
-def onboard(tx: Transaction, row: Json, ref: Json) -> Json:
+def onboard(tx: Transaction, row: SubnetPoolRow, body: Json) -> Json:
     """Bring the subnets of a network into a subnet pool."""
-    network = NETWORKS.own(tx, ref["network_id"])
+    network = NETWORKS.get_owned(tx, body["network_id"])
     subnets = tx.where(model.subnets, network_id=network["id"], ip_version=row["ip_version"])
     new, used = [one for one in subnets if one["subnetpool_id"] != row["id"]], _used(tx, row)
     for subnet in new:
@@ -92,7 +98,7 @@ def onboard(tx: Transaction, row: Json, ref: Json) -> Json:
     return {"subnets": [{"id": one["id"], "cidr": one["cidr"]} for one in new]}
 
 
-def allocate(tx: Transaction, pool: Json, subnet: Json, wanted: Range | None) -> Range:
+def allocate(tx: Transaction, pool: SubnetPoolRow, subnet: Json, wanted: Range | None) -> Range:
     """Return a free range of a pool.
 
     Args:
@@ -124,31 +130,31 @@ def allocate(tx: Transaction, pool: Json, subnet: Json, wanted: Range | None) ->
     return found
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[SubnetPoolRow]) -> list[Json]:
     """Return pools as Neutron shows them."""
     columns = ("is_default", "ip_version", "prefixes", "default_quota", "address_scope_id")
     lengths = ("default_prefixlen", "min_prefixlen", "max_prefixlen")
     shared = POOLS.shared(tx)
     return [
         {**shown, **{name: str(row[name]) for name in lengths}, "shared": row["id"] in shared}
-        for row, shown in zip(rows, standard(tx, rows, *columns), strict=True)
+        for row, shown in zip(rows, standard_view(tx, rows, *columns), strict=True)
     ]
 
 
-def create_scope(tx: Transaction, ref: Json) -> Json:
+def create_scope(tx: Transaction, body: Json) -> AddressScopeRow:
     """Make an address scope."""
-    tx.reserve("create_address_scope", {}, ref, "shared")
-    tx.check_quota("address_scope", model.address_scopes, ref["project_id"])
-    return SCOPES.create(tx, ref)
+    tx.check_admin_fields("create_address_scope", {}, body, "shared")
+    tx.check_quota("address_scope", model.address_scopes, body["project_id"])
+    return SCOPES.create(tx, body)
 
 
-def change_scope(tx: Transaction, row: Json, changes: Json) -> Json:
+def change_scope(tx: Transaction, row: AddressScopeRow, changes: Json) -> AddressScopeRow:
     """Change an address scope."""
-    tx.reserve("update_address_scope", row, changes, "shared")
+    tx.check_admin_fields("update_address_scope", row, changes, "shared")
     return SCOPES.change(tx, row, changes)
 
 
-def remove_scope(tx: Transaction, row: Json) -> None:
+def remove_scope(tx: Transaction, row: AddressScopeRow) -> None:
     """Delete an address scope that no pool is in."""
     if tx.exists(model.subnet_pools.c.address_scope_id == row["id"]):
         raise AddressScopeInUse(row["id"])
@@ -164,40 +170,40 @@ def _first_free(prefix: Range, length: int, used: Sequence[Range]) -> Range | No
     return type(prefix)((at, length)) if at + size - 1 <= int(prefix[-1]) else None
 
 
-def _used(tx: Transaction, pool: Json, **more: str) -> list[Range]:
+def _used(tx: Transaction, pool: SubnetPoolRow, **more: str) -> list[Range]:
     return [
         ip_network(one["cidr"]) for one in tx.where(model.subnets, subnetpool_id=pool["id"], **more)
     ]
 
 
-def _prefixes(pool: Json) -> list[Range]:
+def _prefixes(pool: SubnetPoolRow | Json) -> list[Range]:
     return [parse_range(text, pool["ip_version"]) for text in pool["prefixes"]]
 
 
-def _has(pool: Json, range_: Range) -> bool:
+def _has(pool: SubnetPoolRow | Json, range_: Range) -> bool:
     return any(covers(prefix, range_) for prefix in _prefixes(pool))
 
 
-def _checked(tx: Transaction, ref: Json) -> Json:
+def _checked(tx: Transaction, body: Json) -> Json:
     """Return a pool as it is kept."""
-    version, prefixes = ref["ip_version"], merged(_prefixes(ref))
+    version, prefixes = body["ip_version"], merged(_prefixes(body))
     bits = 32 if version == 4 else 128
-    least, most = ref.get("min_prefixlen") or _SHORTEST[version], ref.get("max_prefixlen") or bits
-    usual = ref.get("default_prefixlen") or least
+    least, most = body.get("min_prefixlen") or _SHORTEST[version], body.get("max_prefixlen") or bits
+    usual = body.get("default_prefixlen") or least
     if not 0 < least <= usual <= most <= bits:
         raise InvalidInput(
             f"Illegal prefix lengths: {least} <= {usual} <= {most} <= {bits} must hold"
         )
     table = model.subnet_pools
-    others = (table.c.id != ref["id"]) & (table.c.ip_version == version)
-    if ref.get("is_default") and tx.exists(others, table.c.is_default):
+    others = (table.c.id != body["id"]) & (table.c.ip_version == version)
+    if body.get("is_default") and tx.exists(others, table.c.is_default):
         raise InvalidInput("A default subnetpool for this IP family has already been set")
-    if scope_id := ref.get("address_scope_id"):
-        if SCOPES.see(tx, scope_id)["ip_version"] != version:
+    if scope_id := body.get("address_scope_id"):
+        if SCOPES.get_visible(tx, scope_id)["ip_version"] != version:
             raise InvalidInput(f"address scope {scope_id} is not of IPv{version}")
         for other in tx.where(table, others, address_scope_id=scope_id):
             for prefix in prefixes:
                 if any(prefix.overlaps(one) for one in _prefixes(other)):
                     raise PrefixConflict(prefix, "another pool of the address scope")
     lengths = {"min_prefixlen": least, "max_prefixlen": most, "default_prefixlen": usual}
-    return {**ref, **lengths, "prefixes": [str(one) for one in prefixes]}
+    return {**body, **lengths, "prefixes": [str(one) for one in prefixes]}

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
 from sqlalchemy import ColumnElement, delete, insert, select
 
@@ -21,14 +22,15 @@ from net.errors import (
     ServicePort,
     TooMany,
 )
+from net.model.rows import AddressPair, FixedIp, NetworkRow, PortRow, SubnetRow
 from net.protocol.networks import PORTS_MAX
 from net.service import addresses
 from net.service.extensions import dhcp, qos
 from net.service.groups import GROUPS, check_members, ensure_default, touch_members
 from net.service.ip import parse_mac, parse_range
 from net.service.networks import NETWORKS
-from net.service.owners import FLOATING, LEGS, OURS, SUBPORT, VIP
-from net.service.resource import Kind, grouped, standard
+from net.service.owners import FLOATING, ROUTER_OWNERS, SERVICE_OWNERS, SUBPORT, VIP
+from net.service.resource import ResourceType, group_by, pick, standard_view
 from net.service.transaction import Transaction
 
 MAC_PREFIX = "fa:16:3e"
@@ -52,36 +54,36 @@ _COLUMNS = (
 
 def _in_own_network(tx: Transaction) -> ColumnElement[bool]:
     return model.ports.c.network_id.in_(
-        select(model.networks.c.id).filter_by(project_id=tx.project_id)
+        select(model.networks.c.id).filter_by(project_id=tx.caller.project_id)
     )
 
 
-PORTS = Kind("port", model.ports, lost=PortNotFound, also=_in_own_network)
+PORTS = ResourceType("port", model.ports, not_found=PortNotFound, also_visible=_in_own_network)
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> PortRow:
     """Plug something into a network."""
-    network = usable_network(tx, ref["network_id"])
+    network = usable_network(tx, body["network_id"])
     usual = {"port_security_enabled": network["port_security_enabled"]}
-    _check_rights(tx, "create_port", network, usual, ref)
-    tx.check_quota("port", model.ports, ref["project_id"])
-    port = _make(tx, usual | ref)
-    subnets, groups = subnets_of(tx, network["id"]), ref.get("security_groups")
-    if ref.get("fixed_ips") is None:
-        addresses.assign_usual(tx, port, subnets)
+    _check_rights(tx, "create_port", network, usual, body)
+    tx.check_quota("port", model.ports, body["project_id"])
+    port = _make(tx, usual | body)
+    subnets, groups = subnets_of(tx, network["id"]), body.get("security_groups")
+    if body.get("fixed_ips") is None:
+        addresses.assign_default(tx, port, subnets)
     else:
-        addresses.assign(tx, port, subnets, ref["fixed_ips"])
+        addresses.assign(tx, port, subnets, body["fixed_ips"])
     if groups is None and port["port_security_enabled"]:
-        groups = [ensure_default(tx, ref["project_id"])]
+        groups = [ensure_default(tx, body["project_id"])]
     if groups and not port["port_security_enabled"]:
         raise GroupsNeedSecurity
     _join(tx, port["id"], [], groups or [])
     return port
 
 
-def usable_network(tx: Transaction, network_id: str) -> Json:
+def usable_network(tx: Transaction, network_id: str) -> NetworkRow:
     """Return a network in which the caller may have ports."""
-    network = NETWORKS.see(tx, network_id)
+    network = NETWORKS.get_visible(tx, network_id)
     if not tx.owns(network) and network_id not in NETWORKS.shared(tx):
         tx.check_admin("create_port on an external network of others")
     return network
@@ -89,19 +91,19 @@ def usable_network(tx: Transaction, network_id: str) -> Json:
 
 def make_service_port(
     tx: Transaction, network_id: str, owner: str, device_id: str, project_id: str = ""
-) -> Json:
+) -> PortRow:
     """Make a port without addresses for a device of the cloud's own, such as a router."""
     device = {"device_owner": owner, "device_id": device_id, "port_security_enabled": False}
     return _make(tx, {"network_id": network_id, "project_id": project_id, **device})
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: PortRow, changes: Json) -> PortRow:
     """Change a port."""
     _check_rights(tx, "update_port", NETWORKS.get(tx, row["network_id"]), row, changes)
     if row["device_owner"] == VIP and "security_groups" in changes:
         # Without groups, its listeners alone say who gets in.
         changes = {**changes, "port_security_enabled": bool(changes["security_groups"])}
-    changed = store(tx, row, _checked(tx, row, changes))
+    changed = store(tx, row, _checked(tx, dict(row), changes))
     if changed["mac_address"] != row["mac_address"]:
         tx.check_admin("update_port:mac_address")
         if row["host"]:
@@ -115,13 +117,13 @@ def change(tx: Transaction, row: Json, changes: Json) -> Json:
     return changed
 
 
-def store(tx: Transaction, row: Json, columns: Json) -> Json:
+def store(tx: Transaction, row: PortRow, columns: Json) -> PortRow:
     """Keep a change of a port, and tell hosts. Subports are bound where their parent is."""
-    new = row | columns
+    new: Json = {**row, **columns}
     new["host"] = new["host"] or ""
     if new["host"] == new["inactive_host"]:
         new["inactive_host"] = ""
-    if any(new[name] != row[name] for name in ("host", "admin_state_up", "device_owner")):
+    if any(new[name] != row.get(name) for name in ("host", "admin_state_up", "device_owner")):
         new |= {"status": "DOWN", "wanted_revision": tx.next_revision()}
     changed = PORTS.change(tx, row, new)
     _touch(tx, row)
@@ -133,15 +135,15 @@ def store(tx: Transaction, row: Json, columns: Json) -> Json:
     return changed
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: PortRow) -> None:
     """Unplug something from its network; a floating IP that led there leads nowhere then."""
-    if row["device_owner"] in OURS:
+    if row["device_owner"] in SERVICE_OWNERS:
         raise ServicePort(row["id"], row["device_owner"])
     check_no_trunk(tx, row)
     discard(tx, row)
 
 
-def check_no_trunk(tx: Transaction, row: Json) -> None:
+def check_no_trunk(tx: Transaction, row: PortRow) -> None:
     """See that a port is neither parent nor subport of a trunk."""
     if row["device_owner"] == SUBPORT:
         raise PortInTrunk(row["id"], "a subport", row["device_id"])
@@ -149,17 +151,17 @@ def check_no_trunk(tx: Transaction, row: Json) -> None:
         raise PortInTrunk(row["id"], "the parent port", trunk["id"])
 
 
-def discard(tx: Transaction, row: Json) -> None:
+def discard(tx: Transaction, row: PortRow) -> None:
     """Delete a port, whatever it is for."""
     _lead_elsewhere(tx, row["id"], ())
     touch_members(tx, groups_of(tx, [row["id"]])[row["id"]])
     _touch(tx, row)
     PORTS.delete(tx, row["id"])
-    if row["device_owner"] not in OURS:
+    if row["device_owner"] not in SERVICE_OWNERS:
         tx.gone_ports[row["id"]] = row["network_id"]
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[PortRow]) -> list[Json]:
     """Return ports as Neutron shows them."""
     ids = [row["id"] for row in rows]
     fixed, groups, trunks = addresses.fixed_ips(tx, ids), groups_of(tx, ids), _trunks(tx, ids)
@@ -172,18 +174,18 @@ def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
             "dns_assignment": dhcp.assignment(networks[row["network_id"]], row, fixed[row["id"]]),
             "qos_network_policy_id": networks[row["network_id"]]["qos_policy_id"],
             "binding:vnic_type": row["vnic_type"],
-            **(_binding(row) if tx.is_admin else {}),
+            **(_binding(row) if tx.caller.is_admin else {}),
             **trunks.get(row["id"], {}),
         }
-        for row, shown in zip(rows, standard(tx, rows, *_COLUMNS), strict=True)
+        for row, shown in zip(rows, standard_view(tx, rows, *_COLUMNS), strict=True)
     ]
 
 
-def subnets_of(tx: Transaction, network_id: str) -> list[Json]:
+def subnets_of(tx: Transaction, network_id: str) -> list[SubnetRow]:
     """Return the subnets of a network, oldest first."""
     table = model.subnets
     statement = select(table).where(table.c.network_id == network_id)
-    return tx.rows(statement.order_by(table.c.ordinal, table.c.created_at, table.c.id))
+    return tx.rows(statement.order_by(table.c.ordinal, table.c.created_at, table.c.id), SubnetRow)
 
 
 def groups_of(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[str]]:
@@ -195,66 +197,68 @@ def groups_of(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[str]]:
     return found
 
 
-def _make(tx: Transaction, ref: Json) -> Json:
-    if tx.count(model.ports, network_id=ref["network_id"]) >= PORTS_MAX:
+def _make(tx: Transaction, body: Json) -> PortRow:
+    if tx.count(model.ports, network_id=body["network_id"]) >= PORTS_MAX:
         raise TooMany("network", PORTS_MAX, "ports")
-    blank = {"network_id": ref["network_id"], "mac_address": "", "extra_dhcp_opts": []}
+    blank = {"network_id": body["network_id"], "mac_address": "", "extra_dhcp_opts": []}
     state = {"status": "DOWN", "vnic_type": "normal", "wanted_revision": tx.next_revision()}
-    port = PORTS.create(tx, state | _checked(tx, blank, {"mac_address": None, **ref}))
+    port = PORTS.create(tx, state | _checked(tx, blank, {"mac_address": None, **body}))
     _touch(tx, port)
     return port
 
 
-def _touch(tx: Transaction, port: Json) -> None:
+def _touch(tx: Transaction, port: PortRow) -> None:
     if port["device_owner"] != FLOATING:  # hosts know these from their routers
         tx.touch("network", port["network_id"])
-    if port["device_owner"] in LEGS:
+    if port["device_owner"] in ROUTER_OWNERS:
         tx.touch("router", port["device_id"])
     if port["device_owner"] == VIP:
         tx.touch("balancer", port["device_id"].removeprefix("lb-"))
 
 
-def _check_rights(tx: Transaction, action: str, network: Json, old: Json, new: Json) -> None:
+def _check_rights(
+    tx: Transaction, action: str, network: NetworkRow, old: Mapping[str, Any], new: Json
+) -> None:
     """See that nobody poses as a device of the cloud, or as a neighbour in a shared network."""
-    tx.reserve(action, old, new, "host", "profile")
+    tx.check_admin_fields(action, old, new, "host", "profile")
     if not tx.owns(network):
-        tx.reserve(
+        tx.check_admin_fields(
             action, old, new, "mac_address", "allowed_address_pairs", "port_security_enabled"
         )
         named = {one.get("ip_address") for one in new.get("fixed_ips") or ()} - {None}
-        if named - {one["ip_address"] for one in addresses.held(tx, old.get("id", ""))}:
+        if named - {one["ip_address"] for one in addresses.of_port(tx, old.get("id", ""))}:
             tx.check_admin(f"{action}:fixed_ips:ip_address")
     fixed = ["device_owner", "device_id", "host"]
-    if old.get("device_owner") in OURS:
+    if old.get("device_owner") in SERVICE_OWNERS:
         fixed += ["port_security_enabled", "qos_policy_id"]
     if old.get("device_owner") == VIP:
         fixed += ["allowed_address_pairs"]
-    for owner in {old.get("device_owner"), new.get("device_owner")} & {*OURS, SUBPORT}:
+    for owner in {old.get("device_owner"), new.get("device_owner")} & {*SERVICE_OWNERS, SUBPORT}:
         for name in fixed:
             if name in new and (new[name] or None) != (old.get(name) or None):
                 raise InvalidInput(f"{name} of a port for {owner} is set by the cloud")
     if (new.get("device_owner") or "").startswith("network:") and not tx.owns(network):
-        tx.reserve(action, old, new, "device_owner")
+        tx.check_admin_fields(action, old, new, "device_owner")
 
 
 def _checked(tx: Transaction, row: Json, changes: Json) -> Json:
     """Return changes of a port as they are kept."""
-    ref = row | changes
+    body = row | changes
     if "mac_address" in changes:
-        ref["mac_address"] = _free_mac(tx, row, changes["mac_address"])
+        body["mac_address"] = _free_mac(tx, row, changes["mac_address"])
     if "extra_dhcp_opts" in changes:
-        ref["extra_dhcp_opts"] = dhcp.merged(
+        body["extra_dhcp_opts"] = dhcp.merged(
             row["extra_dhcp_opts"], changes["extra_dhcp_opts"] or ()
         )
     if changes.get("dns_name"):
-        ref["dns_name"] = dhcp.checked_name(
+        body["dns_name"] = dhcp.checked_name(
             NETWORKS.get(tx, row["network_id"]), changes["dns_name"]
         )
     qos.check_usable(tx, changes.get("qos_policy_id"), row["network_id"])
-    pairs = _pairs(ref.get("allowed_address_pairs") or (), ref["mac_address"])
-    if pairs and not ref["port_security_enabled"]:
+    pairs = _pairs(body.get("allowed_address_pairs") or (), body["mac_address"])
+    if pairs and not body["port_security_enabled"]:
         raise PairsNeedSecurity
-    return {**ref, "allowed_address_pairs": pairs}
+    return {**body, "allowed_address_pairs": pairs}
 
 
 def _free_mac(tx: Transaction, row: Json, wanted: str | None) -> str:
@@ -269,24 +273,24 @@ def _free_mac(tx: Transaction, row: Json, wanted: str | None) -> str:
             raise MacInUse(row["network_id"], mac)
 
 
-def _readdress(tx: Transaction, old: Json, port: Json, wanted: Sequence[Json] | None) -> None:
+def _readdress(tx: Transaction, old: PortRow, port: PortRow, wanted: Sequence[Json] | None) -> None:
     """Give a port the addresses that it asks for, or that follow from its new MAC."""
-    subnets, before = subnets_of(tx, port["network_id"]), addresses.held(tx, port["id"])
+    subnets, before = subnets_of(tx, port["network_id"]), addresses.of_port(tx, port["id"])
     if wanted is None and port["mac_address"] != old["mac_address"]:
         wanted = [{"subnet_id": one["subnet_id"]} for one in before]
     if wanted is None:
         return
     addresses.assign(tx, port, subnets, wanted)
-    after = addresses.held(tx, port["id"])
+    after = addresses.of_port(tx, port["id"])
     is_moved = [one["subnet_id"] for one in after] != [one["subnet_id"] for one in before]
-    if port["device_owner"] in OURS and (
-        is_moved if port["device_owner"] in LEGS else after != before
+    if port["device_owner"] in SERVICE_OWNERS and (
+        is_moved if port["device_owner"] in ROUTER_OWNERS else after != before
     ):
         raise InvalidInput(f"fixed_ips of a port for {port['device_owner']} are set by the cloud")
     _lead_elsewhere(tx, port["id"], after)
 
 
-def _binding(row: Json) -> Json:
+def _binding(row: PortRow) -> Json:
     """Return where a port is bound, which only administrators see."""
     is_bound = bool(row["host"])
     return {
@@ -303,13 +307,16 @@ def _trunks(tx: Transaction, port_ids: Sequence[str]) -> dict[str, Json]:
     if not trunks:
         return {}
     statement = select(model.subports, model.ports.c.mac_address).join(model.ports)
-    children = grouped(
+    children = group_by(
         tx.rows(statement.where(model.subports.c.trunk_id.in_(one["id"] for one in trunks))),
         "trunk_id",
-        keeps_key=False,
     )
+    names = ("port_id", "segmentation_type", "segmentation_id", "mac_address")
+    views = {id_: [pick(child, *names) for child in rows] for id_, rows in children.items()}
     return {
-        one["port_id"]: {"trunk_details": {"trunk_id": one["id"], "sub_ports": children[one["id"]]}}
+        one["port_id"]: {
+            "trunk_details": {"trunk_id": one["id"], "sub_ports": views.get(one["id"], [])}
+        }
         for one in trunks
     }
 
@@ -317,7 +324,7 @@ def _trunks(tx: Transaction, port_ids: Sequence[str]) -> dict[str, Json]:
 def _join(tx: Transaction, port_id: str, old: Sequence[str], new: Sequence[str]) -> None:
     """Put a port into security groups, and into no others."""
     if set(new) != set(old):
-        groups = [(GROUPS.get if id_ in old else GROUPS.see)(tx, id_) for id_ in set(new)]
+        groups = [(GROUPS.get if id_ in old else GROUPS.get_visible)(tx, id_) for id_ in set(new)]
         if len({group["stateful"] for group in groups}) > 1:
             raise MixedGroups
         table = model.port_groups
@@ -328,11 +335,11 @@ def _join(tx: Transaction, port_id: str, old: Sequence[str], new: Sequence[str])
     touch_members(tx, {*old, *new})
 
 
-def _pairs(pairs: Sequence[Json], mac: str) -> list[Json]:
+def _pairs(pairs: Sequence[AddressPair], mac: str) -> list[AddressPair]:
     """Return addresses that a port may send from besides its own."""
     if len(pairs) > PAIRS_MAX:
         raise InvalidInput(f"a port has at most {PAIRS_MAX} allowed address pairs")
-    found = [
+    found: list[AddressPair] = [
         {"ip_address": pair["ip_address"], "mac_address": parse_mac(pair.get("mac_address") or mac)}
         for pair in pairs
     ]
@@ -341,7 +348,7 @@ def _pairs(pairs: Sequence[Json], mac: str) -> list[Json]:
     return found
 
 
-def _lead_elsewhere(tx: Transaction, port_id: str, held: Sequence[Json]) -> None:
+def _lead_elsewhere(tx: Transaction, port_id: str, held: Sequence[FixedIp]) -> None:
     """End all that leads to addresses that the port no longer has."""
     floating, forwardings = model.floating_ips, model.forwardings
     kept = [one["ip_address"] for one in held]

@@ -23,60 +23,69 @@ from net.errors import (
     SubnetInterfaceNotFound,
     TooMany,
 )
+from net.model.rows import NetworkRow, PortRow, RouterRow, StaticRoute, SubnetRow
 from net.protocol.networks import GATEWAYS_MAX
 from net.service import addresses, ports
 from net.service.extensions import flavors, qos
 from net.service.hosts.scheduling import check_zones, zones_of
 from net.service.ip import parse_routes
 from net.service.networks import NETWORKS
-from net.service.owners import GATEWAY, INTERFACE, LEGS
+from net.service.owners import GATEWAY, INTERFACE, ROUTER_OWNERS
 from net.service.ports import PORTS, subnets_of
-from net.service.resource import Kind, grouped, picked, standard
+from net.service.resource import ResourceType, group_by, pick, standard_view
 from net.service.sharing import EXTERNAL, granted
 from net.service.subnets import SUBNETS
 from net.service.transaction import Transaction
 
-ROUTERS = Kind("router", model.routers, lost=RouterNotFound)
+ROUTERS = ResourceType("router", model.routers, not_found=RouterNotFound)
 ROUTES_MAX = 1000
 """Kubernetes adds one for each node."""
 LEGS_MAX = 250
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+class RouterSubnet(SubnetRow):
+    """A subnet, with the port and address by which a router is attached to it."""
+
+    port_id: str
+    device_owner: str
+    ip_address: str
+
+
+def create(tx: Transaction, body: Json) -> RouterRow:
     """Make a router."""
-    tx.check_quota("router", model.routers, ref["project_id"])
-    tx.reserve("create_router", {"ha": True}, ref, "ha")
-    check_zones(tx, ref)
-    if ref.get("flavor_id"):
-        flavors.check_usable(tx, ref["flavor_id"])
-    row = ROUTERS.create(tx, {**ref, "routes": []})
+    tx.check_quota("router", model.routers, body["project_id"])
+    tx.check_admin_fields("create_router", {"ha": True}, body, "ha")
+    check_zones(tx, body)
+    if body.get("flavor_id"):
+        flavors.check_usable(tx, body["flavor_id"])
+    row = ROUTERS.create(tx, {**body, "routes": []})
     tx.touch("router", row["id"])
-    later = {name: ref[name] for name in ("external_gateway_info", "routes") if ref.get(name)}
+    later = {name: body[name] for name in ("external_gateway_info", "routes") if body.get(name)}
     return change(tx, row, later) if later else row
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: RouterRow, changes: Json) -> RouterRow:
     """Change a router."""
-    tx.reserve("update_router", row, changes, "ha")
-    ref = row | changes
+    tx.check_admin_fields("update_router", row, changes, "ha")
+    body: Json = {**row, **changes}
     if "external_gateway_info" in changes:
         info = changes["external_gateway_info"] or {}
         others = [
-            picked(port, "network_id")
+            pick(port, "network_id")
             for port in gateways(tx, row)[1:]
             if port["network_id"] != info.get("network_id")
         ]
-        ref["external_gateways"] = [info, *others] if info.get("network_id") else []
-    if "external_gateways" in ref:
-        ref |= _set_gateways(tx, row, ref["external_gateways"])
-    ref["routes"] = parse_routes(ref["routes"] or ())
-    changed = ROUTERS.change(tx, row, ref)
+        body["external_gateways"] = [info, *others] if info.get("network_id") else []
+    if "external_gateways" in body:
+        body |= _set_gateways(tx, row, body["external_gateways"])
+    body["routes"] = parse_routes(body["routes"] or ())
+    changed = ROUTERS.change(tx, row, body)
     _check_routes(tx, changed, row["routes"])
     tx.touch("router", row["id"])
     return changed
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: RouterRow) -> None:
     """Delete a router that is in no network of guests."""
     if legs(tx, row["id"], INTERFACE):
         raise RouterInUse(row["id"], "still has ports")
@@ -85,38 +94,38 @@ def remove(tx: Transaction, row: Json) -> None:
     tx.touch("router", row["id"])
 
 
-def add_routes(tx: Transaction, row: Json, ref: Json) -> Json:
+def add_routes(tx: Transaction, row: RouterRow, body: Json) -> Json:
     """Add static routes to a router; those that it has stay."""
-    new = [one for one in parse_routes(ref["router"]["routes"]) if one not in row["routes"]]
+    new = [one for one in parse_routes(body["router"]["routes"]) if one not in row["routes"]]
     return {"router": show(tx, [change(tx, row, {"routes": row["routes"] + new})])[0]}
 
 
-def remove_routes(tx: Transaction, row: Json, ref: Json) -> Json:
+def remove_routes(tx: Transaction, row: RouterRow, body: Json) -> Json:
     """Take static routes from a router."""
-    ended = parse_routes(ref["router"]["routes"])
+    ended = parse_routes(body["router"]["routes"])
     kept = [one for one in row["routes"] if one not in ended]
     return {"router": show(tx, [change(tx, row, {"routes": kept})])[0]}
 
 
-def add_interface(tx: Transaction, row: Json, ref: Json) -> Json:
+def add_interface(tx: Transaction, row: RouterRow, body: Json) -> Json:
     """Plug a router into a subnet, or make a port the router's."""
-    if bool(ref.get("subnet_id")) == bool(ref.get("port_id")):
+    if bool(body.get("subnet_id")) == bool(body.get("port_id")):
         reason = "Either subnet_id or port_id must be specified"
-        raise BadRequest("router", f"{reason}, and not both" if ref.get("port_id") else reason)
+        raise BadRequest("router", f"{reason}, and not both" if body.get("port_id") else reason)
     if len(legs(tx, row["id"], INTERFACE)) >= LEGS_MAX:
         raise TooMany("router", LEGS_MAX, "interfaces")
-    if ref.get("port_id"):
-        port = _adopt(tx, row, PORTS.own(tx, ref["port_id"]))
+    if body.get("port_id"):
+        port = _adopt(tx, row, PORTS.get_owned(tx, body["port_id"]))
     else:
-        port = _plug(tx, row, SUBNETS.own(tx, ref["subnet_id"]))
+        port = _plug(tx, row, SUBNETS.get_owned(tx, body["subnet_id"]))
     _check_apart(connected(tx, row["id"]))
     ROUTERS.change(tx, row, {})
     return _interface(tx, row, port)
 
 
-def remove_interface(tx: Transaction, row: Json, ref: Json) -> Json:
+def remove_interface(tx: Transaction, row: RouterRow, body: Json) -> Json:
     """Unplug a router from a subnet."""
-    port_id, subnet_id = ref.get("port_id"), ref.get("subnet_id")
+    port_id, subnet_id = body.get("port_id"), body.get("subnet_id")
     if not subnet_id and not port_id:
         raise BadRequest("router", "Either subnet_id or port_id must be specified")
     inner = [one for one in connected(tx, row["id"]) if one["device_owner"] == INTERFACE]
@@ -133,7 +142,7 @@ def remove_interface(tx: Transaction, row: Json, ref: Json) -> Json:
         _check_unneeded(tx, row, subnet)
     port = PORTS.get(tx, ended[0]["port_id"])
     told = _interface(tx, row, port) | {"subnet_id": ended[0]["id"]}
-    kept = [one for one in addresses.held(tx, port["id"]) if one["subnet_id"] != subnet_id]
+    kept = [one for one in addresses.of_port(tx, port["id"]) if one["subnet_id"] != subnet_id]
     if subnet_id and kept:
         addresses.assign(tx, port, subnets_of(tx, port["network_id"]), kept)
         ports.store(tx, port, {})
@@ -143,49 +152,49 @@ def remove_interface(tx: Transaction, row: Json, ref: Json) -> Json:
     return told
 
 
-def legs(tx: Transaction, router_id: str, owner: str) -> list[Json]:
+def legs(tx: Transaction, router_id: str, owner: str) -> list[PortRow]:
     """Return a router's ports in networks of guests, or outside."""
     return tx.where(model.ports, device_id=router_id, device_owner=owner)
 
 
-def gateways(tx: Transaction, row: Json) -> list[Json]:
+def gateways(tx: Transaction, row: RouterRow) -> list[PortRow]:
     """Return a router's ports outside, in their order."""
     return _in_order(row, legs(tx, row["id"], GATEWAY))
 
 
-def first_gateway(tx: Transaction, router_id: str) -> Json:
+def first_gateway(tx: Transaction, router_id: str) -> PortRow | None:
     """Return the port with a router's default route and floating IPs; empty if it has none."""
-    return next(iter(gateways(tx, ROUTERS.get(tx, router_id))), {})
+    return next(iter(gateways(tx, ROUTERS.get(tx, router_id))), None)
 
 
-def connected(tx: Transaction, router_id: str) -> list[Json]:
+def connected(tx: Transaction, router_id: str) -> list[RouterSubnet]:
     """Return a router's subnets, with `port_id`, `device_owner` and `ip_address` of its legs."""
     held, table = model.fixed_ips, model.ports
     statement = (
         select(model.subnets, *held.c["port_id", "ip_address"], table.c.device_owner)
         .select_from(table.join(held).join(model.subnets, model.subnets.c.id == held.c.subnet_id))
-        .where(table.c.device_id == router_id, table.c.device_owner.in_(LEGS))
+        .where(table.c.device_id == router_id, table.c.device_owner.in_(ROUTER_OWNERS))
     )
-    return tx.rows(statement.order_by(held.c.position))
+    return tx.rows(statement.order_by(held.c.position), RouterSubnet)
 
 
-def external_network(tx: Transaction, network_id: str, resource: str) -> Json:
+def external_network(tx: Transaction, network_id: str, resource: str) -> NetworkRow:
     """Return a network by which the caller may go outside, for a request about some resource."""
-    network = NETWORKS.see(tx, network_id)
+    network = NETWORKS.get_visible(tx, network_id)
     is_open = tx.owns(network) or network_id in tx.column(
-        granted(tx.project_id, "network", EXTERNAL)
+        granted(tx.caller.project_id, "network", EXTERNAL)
     )
     if not (network["is_external"] and is_open):
         raise BadRequest(resource, f"Network {network_id} is not a valid external network")
     return network
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[RouterRow]) -> list[Json]:
     """Return routers as Neutron shows them."""
     ids = [row["id"] for row in rows]
     outer = tx.where(model.ports, model.ports.c.device_id.in_(ids), device_owner=GATEWAY)
     fixed, zones = addresses.fixed_ips(tx, [port["id"] for port in outer]), zones_of(tx, rows)
-    by_router = grouped(outer, "device_id")
+    by_router = group_by(outer, "device_id")
     columns = (
         "admin_state_up",
         "routes",
@@ -194,10 +203,10 @@ def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
         "flavor_id",
     )
 
-    def outside(row: Json) -> Json:
+    def outside(row: RouterRow) -> Json:
         infos = [
             {"network_id": port["network_id"], "external_fixed_ips": fixed[port["id"]]}
-            | picked(row, "enable_snat", "qos_policy_id")
+            | pick(row, "enable_snat", "qos_policy_id")
             for port in _in_order(row, by_router[row["id"]])
         ]
         return {"external_gateways": infos, "external_gateway_info": next(iter(infos), None)}
@@ -208,18 +217,18 @@ def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
             **outside(row),
             "status": "ACTIVE",
             "availability_zones": zones[row["id"]],
-            **({"ha": row["ha"]} if tx.is_admin else {}),
+            **({"ha": row["ha"]} if tx.caller.is_admin else {}),
         }
-        for row, shown in zip(rows, standard(tx, rows, *columns), strict=True)
+        for row, shown in zip(rows, standard_view(tx, rows, *columns), strict=True)
     ]
 
 
-def _in_order(row: Json, outer: Sequence[Json]) -> list[Json]:
+def _in_order(row: RouterRow, outer: Sequence[PortRow]) -> list[PortRow]:
     ranks = {id_: rank for rank, id_ in enumerate(row["gateway_networks"])}
     return sorted(outer, key=lambda port: ranks.get(port["network_id"], 0))
 
 
-def _set_gateways(tx: Transaction, row: Json, infos: Sequence[Json]) -> Json:
+def _set_gateways(tx: Transaction, row: RouterRow, infos: Sequence[Json]) -> Json:
     """Lead a router to some external networks, and to no others; return its new columns."""
     wanted = [one["network_id"] for one in infos]
     if len(wanted) > GATEWAYS_MAX:
@@ -249,7 +258,7 @@ def _set_gateways(tx: Transaction, row: Json, infos: Sequence[Json]) -> Json:
     return columns
 
 
-def _set_gateway(tx: Transaction, row: Json, port: Json | None, info: Json) -> None:
+def _set_gateway(tx: Transaction, row: RouterRow, port: PortRow | None, info: Json) -> None:
     """Make a router's port in an external network, or change the one that it has."""
     wanted, fixed = info["network_id"], info.get("external_fixed_ips") or []
     if port:
@@ -258,17 +267,17 @@ def _set_gateway(tx: Transaction, row: Json, port: Json | None, info: Json) -> N
         network = external_network(tx, wanted, "router")
         port = ports.make_service_port(tx, wanted, GATEWAY, row["id"])
     subnets = subnets_of(tx, wanted)
-    held = {one["ip_address"] for one in addresses.held(tx, port["id"])}
+    held = {one["ip_address"] for one in addresses.of_port(tx, port["id"])}
     if {one.get("ip_address") for one in fixed} - {None, *held} and not tx.owns(network):
         tx.check_admin("update_router:external_gateway_info:external_fixed_ips")
     if fixed:
         addresses.assign(tx, port, subnets, fixed)
     elif not held:
-        addresses.assign_usual(tx, port, subnets)
+        addresses.assign_default(tx, port, subnets)
     _check_apart(connected(tx, row["id"]))
 
 
-def _plug(tx: Transaction, row: Json, subnet: Json) -> Json:
+def _plug(tx: Transaction, row: RouterRow, subnet: SubnetRow) -> PortRow:
     """Give a router the gateway's address of a subnet."""
     if not subnet["gateway_ip"]:
         raise BadRequest("router", "Subnet for router interface must have a gateway IP")
@@ -276,7 +285,13 @@ def _plug(tx: Transaction, row: Json, subnet: Json) -> Json:
         raise BadRequest(
             "router", f"IPv6 subnet {subnet['id']} expects RAs from an external router"
         )
-    _check_apart([*connected(tx, row["id"]), {**subnet, "port_id": ""}])
+    planned: RouterSubnet = {
+        **subnet,
+        "port_id": "",
+        "device_owner": INTERFACE,
+        "ip_address": subnet["gateway_ip"],
+    }
+    _check_apart([*connected(tx, row["id"]), planned])
     port = ports.make_service_port(
         tx, subnet["network_id"], INTERFACE, row["id"], row["project_id"]
     )
@@ -284,21 +299,21 @@ def _plug(tx: Transaction, row: Json, subnet: Json) -> Json:
     return port
 
 
-def _adopt(tx: Transaction, row: Json, port: Json) -> Json:
+def _adopt(tx: Transaction, row: RouterRow, port: PortRow) -> PortRow:
     """Make a port that somebody made the router's own."""
     if port["device_id"]:
         raise PortInUse(port["id"], port["network_id"], port["device_id"])
     ports.check_no_trunk(tx, port)
-    if not addresses.held(tx, port["id"]):
+    if not addresses.of_port(tx, port["id"]):
         raise BadRequest("router", "Router port must have at least one fixed IP")
     port = ports.change(tx, port, {"security_groups": []})
     owned = {"device_id": row["id"], "device_owner": INTERFACE, "host": "", "inactive_host": ""}
     return ports.store(tx, port, owned)
 
 
-def _interface(tx: Transaction, row: Json, port: Json) -> Json:
+def _interface(tx: Transaction, row: RouterRow, port: PortRow) -> Json:
     """Return what adding and removing an interface tells."""
-    subnets = [one["subnet_id"] for one in addresses.held(tx, port["id"])]
+    subnets = [one["subnet_id"] for one in addresses.of_port(tx, port["id"])]
     return {
         "id": row["id"],
         "tenant_id": row["project_id"],
@@ -310,7 +325,7 @@ def _interface(tx: Transaction, row: Json, port: Json) -> Json:
     }
 
 
-def _check_apart(subnets: Sequence[Json]) -> None:
+def _check_apart(subnets: Sequence[RouterSubnet]) -> None:
     """See that a router with legs in these subnets would know which way each address is."""
     ranges = {subnet["id"]: ip_network(subnet["cidr"]) for subnet in subnets}
     for old, new in combinations(subnets, 2):
@@ -326,7 +341,7 @@ def _check_apart(subnets: Sequence[Json]) -> None:
             )
 
 
-def _check_unneeded(tx: Transaction, row: Json, subnet: Json) -> None:
+def _check_unneeded(tx: Transaction, row: RouterRow, subnet: SubnetRow) -> None:
     """See that no floating IP, route or NDP proxy of a router depends on a subnet."""
     floating, range_ = model.floating_ips, ip_network(subnet["cidr"])
     targets = select(floating.c.fixed_ip_address, model.forwardings.c.internal_ip_address)
@@ -340,7 +355,7 @@ def _check_unneeded(tx: Transaction, row: Json, subnet: Json) -> None:
             raise RouterInUse(row["id"], f"needs subnet {subnet['id']} for an NDP proxy")
 
 
-def _check_routes(tx: Transaction, row: Json, old: Sequence[Json]) -> None:
+def _check_routes(tx: Transaction, row: RouterRow, old: Sequence[StaticRoute]) -> None:
     """See that each static route leads to a neighbour, and no new one in a circle."""
     if len(row["routes"]) > ROUTES_MAX:
         raise TooMany("router", ROUTES_MAX, "routes")
@@ -354,7 +369,7 @@ def _check_routes(tx: Transaction, row: Json, old: Sequence[Json]) -> None:
             raise InvalidRoutes(route, "routers would pass these packets around in a cycle")
 
 
-def _is_cycle(tx: Transaction, router: Json, destination: str) -> bool:
+def _is_cycle(tx: Transaction, router: RouterRow, destination: str) -> bool:
     """Return whether the routes to one destination lead to some router twice."""
     seen = set()
     while router["id"] not in seen:
@@ -365,7 +380,7 @@ def _is_cycle(tx: Transaction, router: Json, destination: str) -> bool:
         )
         subnet = addresses.subnet_with(near, ip_address(via)) if via else None
         port = subnet and addresses.port_at(tx, subnet["network_id"], ip_address(via))
-        if not port or port["device_owner"] not in LEGS:
+        if not port or port["device_owner"] not in ROUTER_OWNERS:
             return False
         router = ROUTERS.get(tx, port["device_id"])
     return True

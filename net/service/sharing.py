@@ -11,9 +11,9 @@ from typing import Any
 
 from sqlalchemy import ColumnElement, Select, delete, insert, select
 
-from atoll.json_types import Json
 from net import model
 from net.errors import SharingInUse
+from net.model.rows import ResourceRow
 from net.service.owners import FLOATING, GATEWAY
 from net.service.transaction import Transaction
 
@@ -34,14 +34,16 @@ def granted(project_id: str, object_type: str, *actions: str) -> Select[Any]:
     )
 
 
-def follow_flags(tx: Transaction, object_type: str, old: Json, new: Json) -> None:
+def follow_flags(
+    tx: Transaction, object_type: str, old: Mapping[str, object], new: ResourceRow
+) -> None:
     """Have the policies of a resource agree with its changed attributes."""
     for flag, action in FLAGS.items() if object_type else ():
         if new.get(flag) and not old.get(flag):
             policy = {"id": tx.new_id(), "project_id": new["project_id"], "action": action}
             about = {"object_type": object_type, "object_id": new["id"], "target_tenant": EVERYBODY}
             tx.execute(insert(_POLICIES), [policy | about])
-        elif old.get(flag) and not new[flag]:
+        elif old.get(flag) and not new.get(flag):
             ended = (_POLICIES.c.object_id == new["id"]) & (_POLICIES.c.action == action)
             if action == SHARED:
                 ended &= _POLICIES.c.target_tenant == EVERYBODY
@@ -49,7 +51,7 @@ def follow_flags(tx: Transaction, object_type: str, old: Json, new: Json) -> Non
 
 
 def withdraw(
-    tx: Transaction, object_type: str, row: Json, action: str, which: ColumnElement[bool]
+    tx: Transaction, object_type: str, row: ResourceRow, action: str, which: ColumnElement[bool]
 ) -> None:
     """Delete policies of a resource.
 

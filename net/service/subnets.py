@@ -9,7 +9,6 @@ from ipaddress import ip_address, ip_network
 from sqlalchemy import ColumnElement, delete, select
 
 from atoll.json_types import Json
-from atoll.listing import ALL
 from net import model
 from net.errors import (
     BadRequest,
@@ -21,13 +20,14 @@ from net.errors import (
     SubnetNotFound,
     TooMany,
 )
+from net.model.rows import NetworkRow, PortRow, SubnetRow
 from net.protocol.values import Address, Range
 from net.service import addresses, pools, ports
 from net.service.ip import address_in, parse_address, parse_range, parse_routes, usable
 from net.service.networks import IPV6_MTU_MIN, NETWORKS, touch_with_devices
 from net.service.owners import DHCP, FLOATING, INTERFACE, VIP
 from net.service.ports import subnets_of
-from net.service.resource import Kind, standard
+from net.service.resource import ResourceType, standard_view
 from net.service.sharing import SHARED, granted
 from net.service.transaction import Transaction
 
@@ -59,27 +59,31 @@ _COLUMNS = (
 
 
 def _in_usable_network(tx: Transaction) -> ColumnElement[bool]:
-    own = select(model.networks.c.id).filter_by(project_id=tx.project_id)
-    return model.subnets.c.network_id.in_(own.union(granted(tx.project_id, "network", SHARED)))
+    own = select(model.networks.c.id).filter_by(project_id=tx.caller.project_id)
+    return model.subnets.c.network_id.in_(
+        own.union(granted(tx.caller.project_id, "network", SHARED))
+    )
 
 
-SUBNETS = Kind("subnet", model.subnets, lost=SubnetNotFound, also=_in_usable_network)
+SUBNETS = ResourceType(
+    "subnet", model.subnets, not_found=SubnetNotFound, also_visible=_in_usable_network
+)
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> SubnetRow:
     """Make a subnet; without a range of its own it gets one of its pool."""
-    network = NETWORKS.own(tx, ref["network_id"])
-    tx.check_quota("subnet", model.subnets, ref["project_id"])
-    ref = {"ip_version": 4, **ref}
-    ref["subnetpool_id"] = _pool_id(tx, ref)
-    range_, others = _range(tx, ref), subnets_of(tx, network["id"])
-    _check_place(network, others, range_, ref["subnetpool_id"])
-    ref.setdefault("gateway_ip", str(address_in(range_, usable(range_)[0])))
-    if ref.get("allocation_pools") is None:
-        ref["allocation_pools"] = addresses.default_pools(range_, _gateway(ref, range_))
+    network = NETWORKS.get_owned(tx, body["network_id"])
+    tx.check_quota("subnet", model.subnets, body["project_id"])
+    body = {"ip_version": 4, **body}
+    body["subnetpool_id"] = _pool_id(tx, body)
+    range_, others = _range(tx, body), subnets_of(tx, network["id"])
+    _check_place(network, others, range_, body["subnetpool_id"])
+    body.setdefault("gateway_ip", str(address_in(range_, usable(range_)[0])))
+    if body.get("allocation_pools") is None:
+        body["allocation_pools"] = addresses.default_pools(range_, _gateway(body, range_))
     ordinal = others[-1]["ordinal"] + 1 if others else 0
     row = SUBNETS.create(
-        tx, {**ref, **_checked(ref, range_), "cidr": str(range_), "ordinal": ordinal}
+        tx, {**body, **_checked(body, range_), "cidr": str(range_), "ordinal": ordinal}
     )
     _check_modes(row, range_)
     if addresses.is_automatic(row):  # interfaces that are there take an address by themselves
@@ -91,7 +95,7 @@ def create(tx: Transaction, ref: Json) -> Json:
     return row
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: SubnetRow, changes: Json) -> SubnetRow:
     """Change a subnet."""
     range_ = ip_network(row["cidr"])
     changed = SUBNETS.change(tx, row, changes | _checked(row | changes, range_))
@@ -104,10 +108,10 @@ def change(tx: Transaction, row: Json, changes: Json) -> Json:
     return changed
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: SubnetRow) -> None:
     """Delete a subnet, if nobody was given an address there."""
     held = model.fixed_ips
-    users = tx.rows(select(model.ports).join(held).where(held.c.subnet_id == row["id"]))
+    users = tx.rows(select(model.ports).join(held).where(held.c.subnet_id == row["id"]), PortRow)
     owners = {port["device_owner"] for port in users} - {DHCP}
     if owners & {INTERFACE, VIP} if addresses.is_automatic(row) else owners:
         raise SubnetInUse(row["id"], "One or more ports have an IP allocation from this subnet.")
@@ -118,7 +122,7 @@ def remove(tx: Transaction, row: Json) -> None:
     _serve(tx, NETWORKS.get(tx, row["network_id"]))
 
 
-def remove_port(tx: Transaction, port: Json) -> None:
+def remove_port(tx: Transaction, port: PortRow) -> None:
     """Delete a port. That of the DHCP server is made anew, as in Neutron."""
     if port["device_owner"] == DHCP:
         ports.discard(tx, port)
@@ -127,7 +131,7 @@ def remove_port(tx: Transaction, port: Json) -> None:
         ports.remove(tx, port)
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[SubnetRow]) -> list[Json]:
     """Return subnets as Neutron shows them."""
     return [
         {
@@ -136,11 +140,11 @@ def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
             "subnetpool_id": row["subnetpool_id"] or None,
             "segment_id": None,
         }
-        for row, shown in zip(rows, standard(tx, rows, *_COLUMNS), strict=True)
+        for row, shown in zip(rows, standard_view(tx, rows, *_COLUMNS), strict=True)
     ]
 
 
-def _serve(tx: Transaction, network: Json) -> None:
+def _serve(tx: Transaction, network: NetworkRow) -> None:
     """Give the DHCP server an address in each subnet that it serves, and in no other."""
     NETWORKS.change(tx, network, {})
     touch_with_devices(tx, network["id"])
@@ -152,40 +156,42 @@ def _serve(tx: Transaction, network: Json) -> None:
         return
     device = (DHCP, f"dhcp-{network['id']}", network["project_id"])
     own = found[0] if found else ports.make_service_port(tx, network["id"], *device)
-    kept = [one for one in addresses.held(tx, own["id"]) if one["subnet_id"] in served]
+    kept = [one for one in addresses.of_port(tx, own["id"]) if one["subnet_id"] in served]
     addresses.assign(tx, own, list(served.values()), kept)
     for id_ in served.keys() - {one["subnet_id"] for one in kept}:
         with suppress(NoMoreAddresses):  # a full subnet is served by nobody
             addresses.assign_in(tx, own, served[id_])
 
 
-def _pool_id(tx: Transaction, ref: Json) -> str:
-    if not ref.get("use_default_subnetpool"):
-        return ref.get("subnetpool_id") or ""
-    if ref.get("subnetpool_id"):
+def _pool_id(tx: Transaction, body: Json) -> str:
+    if not body.get("use_default_subnetpool"):
+        return body.get("subnetpool_id") or ""
+    if body.get("subnetpool_id"):
         raise BadRequest(
             "subnets", "subnetpool_id and use_default_subnetpool cannot both be specified"
         )
     table = model.subnet_pools
-    found = pools.POOLS.list(tx, ALL, table.c.is_default, table.c.ip_version == ref["ip_version"])
+    found = pools.POOLS.list(tx, table.c.is_default, table.c.ip_version == body["ip_version"])
     if not found:
-        raise BadRequest("subnets", f"No default subnetpool found for IPv{ref['ip_version']}")
+        raise BadRequest("subnets", f"No default subnetpool found for IPv{body['ip_version']}")
     return str(found[0]["id"])
 
 
-def _range(tx: Transaction, ref: Json) -> Range:
+def _range(tx: Transaction, body: Json) -> Range:
     """Return the range of a new subnet: as it was asked for, or as its pool has it."""
-    wanted = parse_range(ref["cidr"], ref["ip_version"]) if ref.get("cidr") else None
-    if wanted and ref.get("prefixlen"):
+    wanted = parse_range(body["cidr"], body["ip_version"]) if body.get("cidr") else None
+    if wanted and body.get("prefixlen"):
         raise BadRequest("subnets", "cidr and prefixlen must not be supplied together")
-    if ref["subnetpool_id"]:
-        return pools.allocate(tx, pools.POOLS.see(tx, ref["subnetpool_id"]), ref, wanted)
+    if body["subnetpool_id"]:
+        return pools.allocate(tx, pools.POOLS.get_visible(tx, body["subnetpool_id"]), body, wanted)
     if wanted is None:
         raise BadRequest("subnets", "a subnetpool must be specified in the absence of a cidr")
     return wanted
 
 
-def _check_place(network: Json, others: Sequence[Json], range_: Range, pool_id: str) -> None:
+def _check_place(
+    network: NetworkRow, others: Sequence[SubnetRow], range_: Range, pool_id: str
+) -> None:
     """See that a network can have one more range."""
     if len(others) >= SUBNETS_MAX:
         raise TooMany("network", SUBNETS_MAX, "subnets")
@@ -204,31 +210,33 @@ def _check_place(network: Json, others: Sequence[Json], range_: Range, pool_id: 
             raise PoolAffinity
 
 
-def _checked(ref: Json, range_: Range) -> Json:
+def _checked(body: Json, range_: Range) -> Json:
     """Return the attributes of a subnet that are addresses, as they are kept."""
-    gateway = _gateway(ref, range_)
-    servers = [str(parse_address(text)) for text in ref.get("dns_nameservers") or ()]
+    gateway = _gateway(body, range_)
+    servers = [str(parse_address(text)) for text in body.get("dns_nameservers") or ()]
     if len(set(servers)) < len(servers):
         raise InvalidInput("Duplicate nameserver")
     return {
         "gateway_ip": str(gateway or ""),
-        "allocation_pools": addresses.checked_pools(ref["allocation_pools"] or (), range_, gateway),
+        "allocation_pools": addresses.checked_pools(
+            body["allocation_pools"] or (), range_, gateway
+        ),
         "dns_nameservers": servers,
-        "host_routes": parse_routes(ref.get("host_routes") or (), range_.version),
+        "host_routes": parse_routes(body.get("host_routes") or (), range_.version),
     }
 
 
-def _gateway(ref: Json, range_: Range) -> Address | None:
-    if not ref["gateway_ip"]:
+def _gateway(body: Json, range_: Range) -> Address | None:
+    if not body["gateway_ip"]:
         return None
-    gateway = parse_address(ref["gateway_ip"], range_.version)
+    gateway = parse_address(body["gateway_ip"], range_.version)
     first, last = usable(range_)
     if not first <= int(gateway) <= last:
         raise InvalidInput("Gateway is not valid on subnet")
     return gateway
 
 
-def _check_modes(row: Json, range_: Range) -> None:
+def _check_modes(row: SubnetRow, range_: Range) -> None:
     """See that guests can get their addresses as a subnet says."""
     if row["enable_dhcp"] and range_.num_addresses < 4:
         raise InvalidInput(f"a subnet with DHCP needs more room than {range_}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -45,16 +46,6 @@ class Transaction(transaction.Transaction):
         """The transaction's time, in seconds since 1970."""
         return self.now_ms / 1000
 
-    @property
-    def project_id(self) -> str:
-        """The caller's project."""
-        return self.caller.project_id
-
-    @property
-    def is_admin(self) -> bool:
-        """Whether the caller is an administrator."""
-        return self.caller.is_admin
-
     def touch(self, kind: str, *ids: str | None) -> None:
         """Have hosts look at some networks, routers or load balancers again."""
         self.touched.update(dict.fromkeys(filter(None, ids), kind))
@@ -65,18 +56,20 @@ class Transaction(transaction.Transaction):
         Raises:
             NotYours: this is none.
         """
-        if not self.is_admin:
+        if not self.caller.is_admin:
             raise NotYours(what)
 
-    def reserve(self, action: str, old: Json, new: Json, *names: str) -> None:
+    def check_admin_fields(
+        self, action: str, old: Mapping[str, object], new: Json, *names: str
+    ) -> None:
         """Refuse changes of attributes that only administrators may change."""
         for name in names:
             if name in new and (new[name] or None) != (old.get(name) or None):
                 self.check_admin(f"{action}:{model.ALIASES.get(name, name)}")
 
-    def owns(self, row: Json) -> bool:
+    def owns(self, row: Mapping[str, object]) -> bool:
         """Return whether the caller may change a resource."""
-        return self.is_admin or row["project_id"] == self.project_id
+        return self.caller.is_admin or row["project_id"] == self.caller.project_id
 
     def check_quota(self, resource: str, table: Table, project_id: str) -> None:
         """Raise `OverQuota` unless a project may have one more row in a table."""

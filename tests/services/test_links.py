@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from net.service.metadata import tell_guest
+from net.service.metadata import forward_request
 from tests.compute.aws import HOST
 from tests.services.tenants import two_tenants
 
@@ -24,7 +24,7 @@ async def user_data_at(cloud, port):
         "headers": {},
         "body": "",
     }
-    answer = await tell_guest(cloud.apps["network"].state, asked)
+    answer = await forward_request(cloud.apps["network"].state, asked)
     return answer["status"], b64decode(answer["body"])
 
 

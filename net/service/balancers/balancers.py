@@ -5,6 +5,7 @@ from __future__ import annotations
 from atoll.json_types import Json
 from net import model
 from net.errors import BalancerInvalid, PortInUse
+from net.model.rows import BalancerRow, FixedIp, PortRow
 from net.service import addresses, ports
 from net.service.balancers import flavors, listeners, pools
 from net.service.balancers.parts import BALANCERS
@@ -16,11 +17,13 @@ from net.service.subnets import SUBNETS
 from net.service.transaction import Transaction
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> BalancerRow:
     """Make a load balancer, maybe with all its parts at once."""
     id_ = tx.new_id()
-    port = PORTS.own(tx, ref["vip_port_id"]) if ref.get("vip_port_id") else _new_port(tx, ref)
-    fixed = _virtual_ip(tx, port, ref)
+    port = (
+        PORTS.get_owned(tx, body["vip_port_id"]) if body.get("vip_port_id") else _new_port(tx, body)
+    )
+    fixed = _virtual_ip(tx, port, body)
     taken = {
         "device_owner": VIP,
         "device_id": f"lb-{id_}",
@@ -28,14 +31,14 @@ def create(tx: Transaction, ref: Json) -> Json:
         "admin_state_up": True,
     }
     port = ports.store(tx, port, {**taken, "name": port["name"] or f"octavia-lb-{id_}"})
-    ports.change(tx, port, {"security_groups": ref.get("vip_sg_ids")})
+    ports.change(tx, port, {"security_groups": body.get("vip_sg_ids")})
     row = BALANCERS.create(
         tx,
         {
-            **ref,
+            **body,
             "id": id_,
-            "provider": flavors.provider_for(tx, ref),
-            "owns_port": not ref.get("vip_port_id"),
+            "provider": flavors.provider_for(tx, body),
+            "owns_port": not body.get("vip_port_id"),
             "vip_port_id": port["id"],
             "vip_network_id": port["network_id"],
             "vip_subnet_id": fixed["subnet_id"],
@@ -43,14 +46,14 @@ def create(tx: Transaction, ref: Json) -> Json:
             "wanted_revision": tx.next_revision(),
         },
     )
-    for pool in ref.get("pools") or ():
+    for pool in body.get("pools") or ():
         pools.create(tx, {**pool, "loadbalancer_id": id_})
-    for listener in ref.get("listeners") or ():
+    for listener in body.get("listeners") or ():
         listeners.create(tx, {**listener, "loadbalancer_id": id_})
     return row
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: BalancerRow, changes: Json) -> BalancerRow:
     """Change a load balancer; its security groups are those of its port."""
     if "vip_sg_ids" in changes:
         port = PORTS.get(tx, row["vip_port_id"])
@@ -58,14 +61,14 @@ def change(tx: Transaction, row: Json, changes: Json) -> Json:
     return BALANCERS.change(tx, row, changes)
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: BalancerRow) -> None:
     """Delete a load balancer that has no parts."""
     if any(tx.count(table, loadbalancer_id=row["id"]) for table in (model.listeners, model.pools)):
         raise BalancerInvalid(f"Cannot delete Load Balancer {row['id']} with children")
     remove_all(tx, row)
 
 
-def remove_all(tx: Transaction, row: Json) -> None:
+def remove_all(tx: Transaction, row: BalancerRow) -> None:
     """Delete a load balancer and its parts. A port that it was given stays."""
     for table in (
         model.l7rules,
@@ -89,16 +92,16 @@ def remove_all(tx: Transaction, row: Json) -> None:
         )
 
 
-def _new_port(tx: Transaction, ref: Json) -> Json:
-    subnet_id, network_id = ref.get("vip_subnet_id"), ref.get("vip_network_id")
+def _new_port(tx: Transaction, body: Json) -> PortRow:
+    subnet_id, network_id = body.get("vip_subnet_id"), body.get("vip_network_id")
     if not subnet_id and not network_id:
         raise BalancerInvalid("VIP must contain one of: vip_port_id, vip_network_id, vip_subnet_id")
-    network_id = network_id or SUBNETS.see(tx, ref["vip_subnet_id"])["network_id"]
-    wanted = {"subnet_id": subnet_id, "ip_address": ref.get("vip_address")}
+    network_id = network_id or SUBNETS.get_visible(tx, body["vip_subnet_id"])["network_id"]
+    wanted = {"subnet_id": subnet_id, "ip_address": body.get("vip_address")}
     return ports.create(
         tx,
         {
-            "project_id": ref["project_id"],
+            "project_id": body["project_id"],
             "network_id": network_id,
             "security_groups": [],
             "fixed_ips": [wanted] if any(wanted.values()) else None,
@@ -106,14 +109,14 @@ def _new_port(tx: Transaction, ref: Json) -> Json:
     )
 
 
-def _virtual_ip(tx: Transaction, port: Json, ref: Json) -> Json:
+def _virtual_ip(tx: Transaction, port: PortRow, body: Json) -> FixedIp:
     """Return the address of a free port that is meant."""
     if port["device_id"]:
         raise PortInUse(port["id"], port["network_id"], port["device_id"])
     ports.check_no_trunk(tx, port)
-    address = str(parse_address(ref["vip_address"])) if ref.get("vip_address") else None
-    for fixed in addresses.held(tx, port["id"]):
-        if ref.get("vip_subnet_id") in (None, fixed["subnet_id"]) and address in (
+    address = str(parse_address(body["vip_address"])) if body.get("vip_address") else None
+    for fixed in addresses.of_port(tx, port["id"]):
+        if body.get("vip_subnet_id") in (None, fixed["subnet_id"]) and address in (
             None,
             fixed["ip_address"],
         ):

@@ -10,12 +10,13 @@ import json
 import re
 import signal
 import sys
+from collections.abc import Mapping
+from typing import Any
 from urllib.parse import unquote
 
 import trio
 
 from atoll.failures import NotFoundError
-from atoll.json_types import Json
 from atoll.object_store import Account
 from net.errors import BalancerInvalid
 from net.service.transaction import Transaction
@@ -30,19 +31,19 @@ _AUTHORITIES = ("ca_tls_container_ref", "client_ca_tls_container_ref")
 _REVOCATIONS = ("crl_container_ref", "client_crl_container_ref")
 
 
-def bundles(part: Json) -> list[str]:
+def bundles(part: Mapping[str, Any]) -> list[str]:
     """Return the objects with a private key that a part names, the default one first."""
     default = part.get("default_tls_container_ref") or part.get("tls_container_ref")
     return list(dict.fromkeys(filter(None, (default, *(part.get("sni_container_refs") or ())))))
 
 
-def named(part: Json) -> dict[str, str]:
+def named(part: Mapping[str, Any]) -> dict[str, str]:
     """Return all objects that a part names: bundles by their own name, others by the attribute."""
     others = {name: part[name] for name in _AUTHORITIES + _REVOCATIONS if part.get(name)}
     return others | {one: one for one in bundles(part)}
 
 
-async def fetch(account: Account, part: Json) -> dict[str, str]:
+async def fetch(account: Account, part: Mapping[str, Any]) -> dict[str, str]:
     """Return as PEM the objects that are `named`. On cancel: nothing happens.
 
     Raises:
@@ -84,14 +85,14 @@ async def read_bundle(data: bytes) -> str:
     return child.stdout.decode()
 
 
-def seal(tx: Transaction, part: Json) -> bytes | None:
+def seal(tx: Transaction, part: Mapping[str, Any]) -> bytes | None:
     """Return what a part names, of what it had and what was just `fetched`."""
     known = unseal(tx, part) | part.get("fetched", {})
     kept = {key: known[key] for key in named(part)}
     return tx.sealer.seal(json.dumps(kept).encode(), part["id"].encode()) if kept else None
 
 
-def unseal(tx: Transaction, part: Json) -> dict[str, str]:
+def unseal(tx: Transaction, part: Mapping[str, Any]) -> dict[str, str]:
     """Return what a part keeps, by the keys of `named`."""
     sealed = part.get("sealed_certificates")
     return json.loads(tx.sealer.open(sealed, part["id"].encode())) if sealed else {}

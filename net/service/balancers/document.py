@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from ipaddress import collapse_addresses, ip_address, ip_network
 from typing import Any
 
-from atoll.json_types import Json
 from net import model
+from net.model.rows import BalancerRow, L7PolicyRow, ListenerRow, MemberRow, MonitorRow, PoolRow
 from net.protocol.load_balancers import Balancer, Condition, Listener, Member, Monitor, Policy, Pool
 from net.protocol.networks import TCP, UDP
 from net.protocol.values import Range
@@ -19,7 +19,7 @@ from net.service.ports import groups_of
 from net.service.transaction import Transaction
 
 
-def balancer_of(tx: Transaction, row: Json) -> Balancer:
+def balancer_of(tx: Transaction, row: BalancerRow) -> Balancer:
     """Return what should be of a load balancer."""
     address = ip_address(row["vip_address"])
     if not row["admin_state_up"]:
@@ -46,7 +46,7 @@ class _Gate:
         self._groups = {one.id: one for one in security_groups(tx, self._own)}
         self._all = ip_network("0.0.0.0/0" if version == 4 else "::/0")
 
-    def clients(self, listener: Json) -> list[Range]:
+    def clients(self, listener: ListenerRow) -> list[Range]:
         """Return the ranges that may use a listener."""
         allowed: list[Any] = [*map(ip_network, listener["allowed_cidrs"])] or [self._all]
         if self._own:
@@ -59,7 +59,7 @@ class _Gate:
             ]
         return list(collapse_addresses(allowed))
 
-    def _sources(self, listener: Json) -> Iterator[Range]:
+    def _sources(self, listener: ListenerRow) -> Iterator[Range]:
         protocol, port = UDP if listener["protocol"] == "UDP" else TCP, listener["protocol_port"]
         for rule in (rule for id_ in self._own for rule in self._groups[id_].rules):
             is_inward = (rule.direction, rule.version) == ("in", self._all.version)
@@ -70,7 +70,7 @@ class _Gate:
                 )
 
 
-def _listener(tx: Transaction, row: Json, clients: list[Range]) -> Listener:
+def _listener(tx: Transaction, row: ListenerRow, clients: list[Range]) -> Listener:
     kept = unseal(tx, row)
     policies = tx.where(model.l7policies, listener_id=row["id"], admin_state_up=True)
     return Listener(
@@ -97,13 +97,13 @@ def _listener(tx: Transaction, row: Json, clients: list[Range]) -> Listener:
     )
 
 
-def _hsts(row: Json) -> str | None:
+def _hsts(row: ListenerRow) -> str | None:
     flags = {"includeSubDomains": row["hsts_include_subdomains"], "preload": row["hsts_preload"]}
     value = "; ".join((f"max-age={row['hsts_max_age']}", *filter(flags.get, flags)))
     return None if row["hsts_max_age"] is None else value
 
 
-def _policy(tx: Transaction, row: Json) -> Policy:
+def _policy(tx: Transaction, row: L7PolicyRow) -> Policy:
     return Policy(
         action=row["action"],
         conditions=tuple(
@@ -122,7 +122,7 @@ def _policy(tx: Transaction, row: Json) -> Policy:
     )
 
 
-def _pool(tx: Transaction, row: Json) -> Pool:
+def _pool(tx: Transaction, row: PoolRow) -> Pool:
     """Return a pool. One that is off has no members: its requests must not go to another."""
     members = tx.where(model.members, pool_id=row["id"], admin_state_up=True)
     monitors = tx.where(model.monitors, pool_id=row["id"], admin_state_up=True)
@@ -141,7 +141,7 @@ def _pool(tx: Transaction, row: Json) -> Pool:
     )
 
 
-def _member(row: Json) -> Member:
+def _member(row: MemberRow) -> Member:
     return Member(
         id=row["id"],
         address=ip_address(row["address"]),
@@ -153,7 +153,7 @@ def _member(row: Json) -> Member:
     )
 
 
-def _monitor(row: Json) -> Monitor:
+def _monitor(row: MonitorRow) -> Monitor:
     return Monitor(
         kind=row["type"],
         delay_s=row["delay"],

@@ -10,12 +10,15 @@ from sqlalchemy import true
 from atoll.json_types import Json
 from net import model
 from net.errors import BalancerConflict, BalancerInvalid, FlavorNotFound, FlavorProfileNotFound
+from net.model.rows import BalancerFlavorRow, BalancerRow, FlavorProfileRow
 from net.protocol.load_balancers import CONNECTIONS_MAX, Connections, Threads
-from net.service.resource import Kind
+from net.service.resource import ResourceType
 from net.service.transaction import Transaction
 
-FLAVORS = Kind("flavor", model.balancer_flavors, lost=FlavorNotFound, also=lambda _work: true())
-PROFILES = Kind("flavor profile", model.flavor_profiles, lost=FlavorProfileNotFound)
+FLAVORS = ResourceType(
+    "flavor", model.balancer_flavors, not_found=FlavorNotFound, also_visible=lambda _tx: true()
+)
+PROFILES = ResourceType("flavor profile", model.flavor_profiles, not_found=FlavorProfileNotFound)
 
 
 class Capabilities(BaseModel):
@@ -33,63 +36,63 @@ class Capabilities(BaseModel):
     )
 
 
-def create_profile(tx: Transaction, ref: Json) -> Json:
+def create_profile(tx: Transaction, body: Json) -> FlavorProfileRow:
     """Make a profile."""
-    _parse(ref)
-    return PROFILES.create(tx, ref)
+    _parse(body)
+    return PROFILES.create(tx, body)
 
 
-def change_profile(tx: Transaction, row: Json, changes: Json) -> Json:
+def change_profile(tx: Transaction, row: FlavorProfileRow, changes: Json) -> FlavorProfileRow:
     """Change a profile; of one that a flavor has, only the name."""
-    new = row | changes
+    new: Json = {**row, **changes}
     if _parse(new) != _parse(row) or new["provider_name"] != row["provider_name"]:
         _check_unused(tx, row)
     return PROFILES.change(tx, row, changes)
 
 
-def remove_profile(tx: Transaction, row: Json) -> None:
+def remove_profile(tx: Transaction, row: FlavorProfileRow) -> None:
     """Delete a profile that no flavor has."""
     _check_unused(tx, row)
     PROFILES.remove(tx, row)
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> BalancerFlavorRow:
     """Offer a profile to all projects."""
-    PROFILES.see(tx, ref["flavor_profile_id"])
-    return _unique(tx, FLAVORS.create(tx, ref))
+    PROFILES.get_visible(tx, body["flavor_profile_id"])
+    return _unique(tx, FLAVORS.create(tx, body))
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: BalancerFlavorRow, changes: Json) -> BalancerFlavorRow:
     """Change a flavor."""
     return _unique(tx, FLAVORS.change(tx, row, changes))
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: BalancerFlavorRow) -> None:
     """Delete a flavor that no load balancer has."""
     if tx.count(model.balancers, flavor_id=row["id"]):
         raise BalancerConflict(f"Flavor {row['id']} is in use and cannot be modified")
     FLAVORS.remove(tx, row)
 
 
-def provider_for(tx: Transaction, ref: Json) -> str:
+def provider_for(tx: Transaction, body: Json) -> str:
     """Return the provider of a new load balancer, if it can have its flavor."""
     usual = "amphora"
-    if ref.get("flavor_id"):
-        flavor = FLAVORS.find(tx, ref["flavor_id"])
+    if body.get("flavor_id"):
+        flavor = FLAVORS.find(tx, body["flavor_id"])
         if not flavor or not flavor["enabled"]:
-            raise BalancerInvalid(f"there is no enabled flavor {ref['flavor_id']}")
+            raise BalancerInvalid(f"there is no enabled flavor {body['flavor_id']}")
         usual = PROFILES.get(tx, flavor["flavor_profile_id"])["provider_name"]
-    return ref.get("provider") or usual
+    return body.get("provider") or usual
 
 
-def capabilities_of(tx: Transaction, balancer: Json) -> Capabilities:
+def capabilities_of(tx: Transaction, balancer: BalancerRow) -> Capabilities:
     """Return what the flavor of a load balancer says."""
     if not balancer["flavor_id"]:
         return Capabilities()
     return _parse(PROFILES.get(tx, FLAVORS.get(tx, balancer["flavor_id"])["flavor_profile_id"]))
 
 
-def _parse(profile: Json) -> Capabilities:
+def _parse(profile: FlavorProfileRow | Json) -> Capabilities:
     try:
         return Capabilities.model_validate_json(profile["flavor_data"])
     except ValidationError as error:
@@ -98,12 +101,12 @@ def _parse(profile: Json) -> Capabilities:
         raise BalancerInvalid(f"{where}: {first['msg']}") from None
 
 
-def _unique(tx: Transaction, row: Json) -> Json:
+def _unique(tx: Transaction, row: BalancerFlavorRow) -> BalancerFlavorRow:
     if tx.count(FLAVORS.table, name=row["name"]) > 1:
         raise BalancerConflict(f"A flavor of the name {row['name']} already exists")
     return row
 
 
-def _check_unused(tx: Transaction, profile: Json) -> None:
+def _check_unused(tx: Transaction, profile: FlavorProfileRow) -> None:
     if tx.count(FLAVORS.table, flavor_profile_id=profile["id"]):
         raise BalancerConflict(f"Flavor profile {profile['id']} is in use and cannot be modified")

@@ -7,6 +7,7 @@ import re
 from atoll.json_types import Json
 from net import model
 from net.errors import BalancerConflict, BalancerInvalid, TooMany
+from net.model.rows import L7PolicyRow, L7RuleRow, ListenerRow
 from net.service.balancers import pools, tls
 from net.service.balancers.parts import BALANCERS, LISTENERS, POLICIES, RULES
 from net.service.ip import parse_address, parse_range
@@ -22,33 +23,33 @@ _TARGETS = {
 }
 
 
-def transport(listener: Json) -> str:
+def transport(listener: ListenerRow | Json) -> str:
     """Return the protocol that a listener's port is of."""
     return "udp" if listener["protocol"] == "UDP" else "tcp"
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> ListenerRow:
     """Have a load balancer listen at a port."""
-    if not ref.get("loadbalancer_id"):
+    if not body.get("loadbalancer_id"):
         raise BalancerInvalid("a listener needs a loadbalancer_id")
-    balancer = BALANCERS.own(tx, ref["loadbalancer_id"])
-    port = {"loadbalancer_id": balancer["id"], "protocol_port": ref["protocol_port"]}
-    if transport(ref) in map(transport, tx.where(model.listeners, **port)):
-        raise BalancerConflict(f"Another listener is using protocol_port {ref['protocol_port']}")
-    if ref.get("default_pool"):
-        ref = {**ref, "default_pool_id": pools.embedded(tx, balancer["id"], ref["default_pool"])}
-    row = LISTENERS.add(tx, balancer, _checked(tx, {**ref, "id": tx.new_id()}))
-    for policy in ref.get("l7policies") or ():
+    balancer = BALANCERS.get_owned(tx, body["loadbalancer_id"])
+    port = {"loadbalancer_id": balancer["id"], "protocol_port": body["protocol_port"]}
+    if transport(body) in map(transport, tx.where(model.listeners, **port)):
+        raise BalancerConflict(f"Another listener is using protocol_port {body['protocol_port']}")
+    if body.get("default_pool"):
+        body = {**body, "default_pool_id": pools.embedded(tx, balancer["id"], body["default_pool"])}
+    row = LISTENERS.add(tx, balancer, _checked(tx, {**body, "id": tx.new_id()}))
+    for policy in body.get("l7policies") or ():
         create_policy(tx, {**policy, "listener_id": row["id"]})
     return row
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: ListenerRow, changes: Json) -> ListenerRow:
     """Change a listener."""
     return LISTENERS.change(tx, row, _checked(tx, row | changes))
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: ListenerRow) -> None:
     """Delete a listener and its policies; its pools stay."""
     for policy in tx.where(model.l7policies, listener_id=row["id"]):
         drop_parts(tx, model.l7rules, l7policy_id=policy["id"])
@@ -56,28 +57,28 @@ def remove(tx: Transaction, row: Json) -> None:
     LISTENERS.remove(tx, row)
 
 
-def create_policy(tx: Transaction, ref: Json) -> Json:
+def create_policy(tx: Transaction, body: Json) -> L7PolicyRow:
     """Add a policy to a listener, by default as the last."""
-    if not ref.get("listener_id"):
+    if not body.get("listener_id"):
         raise BalancerInvalid("an L7 policy needs a listener_id")
-    listener = LISTENERS.own(tx, ref["listener_id"])
+    listener = LISTENERS.get_owned(tx, body["listener_id"])
     if listener["protocol"] not in pools.READS_HTTP:
         raise BalancerInvalid(f"a listener of {listener['protocol']} cannot have L7 policies")
-    if ref.get("redirect_pool"):
-        ref = {
-            **ref,
+    if body.get("redirect_pool"):
+        body = {
+            **body,
             "redirect_pool_id": pools.embedded(
-                tx, listener["loadbalancer_id"], ref["redirect_pool"]
+                tx, listener["loadbalancer_id"], body["redirect_pool"]
             ),
         }
-    row = POLICIES.add(tx, listener, _aimed(tx, ref))
-    for rule in ref.get("rules") or ():
+    row = POLICIES.add(tx, listener, _aimed(tx, body))
+    for rule in body.get("rules") or ():
         create_rule(tx, {**rule, "l7policy_id": row["id"]})
     _number(tx, listener["id"], row)
     return POLICIES.get(tx, row["id"])
 
 
-def change_policy(tx: Transaction, row: Json, changes: Json) -> Json:
+def change_policy(tx: Transaction, row: L7PolicyRow, changes: Json) -> L7PolicyRow:
     """Change a policy; a new target implies its action."""
     implied = next(
         (action for action, name in _TARGETS.items() if changes.get(name)), row["action"]
@@ -87,40 +88,40 @@ def change_policy(tx: Transaction, row: Json, changes: Json) -> Json:
     return POLICIES.get(tx, row["id"])
 
 
-def remove_policy(tx: Transaction, row: Json) -> None:
+def remove_policy(tx: Transaction, row: L7PolicyRow) -> None:
     """Delete a policy and its rules."""
     drop_parts(tx, model.l7rules, l7policy_id=row["id"])
     POLICIES.remove(tx, row)
     _number(tx, row["listener_id"])
 
 
-def create_rule(tx: Transaction, ref: Json) -> Json:
+def create_rule(tx: Transaction, body: Json) -> L7RuleRow:
     """Add a condition to a policy."""
-    if tx.count(model.l7rules, l7policy_id=ref["l7policy_id"]) >= RULES_MAX:
+    if tx.count(model.l7rules, l7policy_id=body["l7policy_id"]) >= RULES_MAX:
         raise TooMany("policy", RULES_MAX, "rules")
-    return RULES.add(tx, POLICIES.own(tx, ref["l7policy_id"]), _checked_rule(ref))
+    return RULES.add(tx, POLICIES.get_owned(tx, body["l7policy_id"]), _checked_rule(body))
 
 
-def change_rule(tx: Transaction, row: Json, changes: Json) -> Json:
+def change_rule(tx: Transaction, row: L7RuleRow, changes: Json) -> L7RuleRow:
     """Change a condition."""
     return RULES.change(tx, row, _checked_rule(row | changes))
 
 
-def _checked(tx: Transaction, ref: Json) -> Json:
+def _checked(tx: Transaction, body: Json) -> Json:
     """Return a listener as it is kept."""
-    if ref.get("default_pool_id"):
-        pools.check_behind(tx, ref, ref["default_pool_id"])
-    if ref.get("insert_headers") and ref["protocol"] not in pools.READS_HTTP:
-        raise BalancerInvalid(f"a listener of {ref['protocol']} cannot insert headers")
-    if ref["protocol"] != "TERMINATED_HTTPS":
-        headers = (name for name in ref.get("insert_headers") or () if name.startswith("X-SSL"))
-        for name in (*filter(ref.get, tls.OF_LISTENERS), *headers):
+    if body.get("default_pool_id"):
+        pools.check_behind(tx, body, body["default_pool_id"])
+    if body.get("insert_headers") and body["protocol"] not in pools.READS_HTTP:
+        raise BalancerInvalid(f"a listener of {body['protocol']} cannot insert headers")
+    if body["protocol"] != "TERMINATED_HTTPS":
+        headers = (name for name in body.get("insert_headers") or () if name.startswith("X-SSL"))
+        for name in (*filter(body.get, tls.OF_LISTENERS), *headers):
             raise BalancerInvalid(f"{name} is for listeners of TERMINATED_HTTPS")
-    if ref["protocol"] == "TERMINATED_HTTPS" and not ref.get("default_tls_container_ref"):
+    if body["protocol"] == "TERMINATED_HTTPS" and not body.get("default_tls_container_ref"):
         raise BalancerInvalid("a listener of TERMINATED_HTTPS needs a default_tls_container_ref")
-    version = parse_address(BALANCERS.get(tx, ref["loadbalancer_id"])["vip_address"]).version
-    allowed = [str(parse_range(text, version)) for text in ref.get("allowed_cidrs") or ()]
-    return tls.checked(tx, {**ref, "allowed_cidrs": allowed})
+    version = parse_address(BALANCERS.get(tx, body["loadbalancer_id"])["vip_address"]).version
+    allowed = [str(parse_range(text, version)) for text in body.get("allowed_cidrs") or ()]
+    return tls.checked(tx, {**body, "allowed_cidrs": allowed})
 
 
 def _aimed(tx: Transaction, policy: Json) -> Json:
@@ -139,7 +140,7 @@ def _aimed(tx: Transaction, policy: Json) -> Json:
     }
 
 
-def _number(tx: Transaction, listener_id: str, moved: Json | None = None) -> None:
+def _number(tx: Transaction, listener_id: str, moved: L7PolicyRow | None = None) -> None:
     """Number the policies of a listener from 1 on, with one of them where it wants to be."""
     table = model.l7policies
     rows = sorted(tx.where(table, listener_id=listener_id), key=lambda one: one["position"])

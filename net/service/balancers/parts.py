@@ -11,7 +11,8 @@ from atoll.json_types import Json
 from atoll.quotas import check_quota
 from net import model
 from net.errors import BalancerNotFound, BalancerQuota, TooMany
-from net.service.resource import Kind
+from net.model.rows import ResourceRow, ResourceT
+from net.service.resource import ResourceType
 from net.service.transaction import Transaction
 
 QUOTAS: Mapping[str, int] = {"loadbalancer": 50} | dict.fromkeys(
@@ -20,8 +21,8 @@ QUOTAS: Mapping[str, int] = {"loadbalancer": 50} | dict.fromkeys(
 """Of a project, by the names of the tables; -1 is no limit."""
 
 
-@dataclass(frozen=True, slots=True)
-class Part(Kind):
+@dataclass(frozen=True)
+class Part(ResourceType[ResourceT]):
     """A load balancer, or something within one; each change is one of the whole.
 
     Attributes:
@@ -30,30 +31,30 @@ class Part(Kind):
 
     count_max: int = 1000
 
-    def missing(self, resource_id: str) -> FormattedFailure:  # type: ignore[override]
+    def missing(self, resource_id: str) -> FormattedFailure:
         """Return the error for an id that nothing has."""
         return BalancerNotFound(self.name, resource_id)
 
-    def create(self, tx: Transaction, ref: Json) -> Json:
+    def create(self, tx: Transaction, body: Json) -> ResourceT:
         """Keep something new, if the project may have it."""
-        count = partial(tx.count, self.table, project_id=ref["project_id"])
+        count = partial(tx.count, self.table, project_id=body["project_id"])
         check_quota(tx.caller.quotas, self.table.name, count, lambda *_: BalancerQuota(self.name))
-        _revise(tx, ref)
-        return Kind.create(self, tx, ref)
+        _revise(tx, body)
+        return super().create(tx, body)
 
-    def add(self, tx: Transaction, parent: Json, ref: Json) -> Json:
+    def add(self, tx: Transaction, parent: ResourceRow, body: Json) -> ResourceT:
         """Keep a new part below another, or below the load balancer itself."""
         within = {"loadbalancer_id": balancer_id(parent)}
         if tx.count(self.table, **within) >= self.count_max:
             raise TooMany("load balancer", self.count_max, f"of the kind {self.name}")
-        return self.create(tx, {**ref, **within, "project_id": parent["project_id"]})
+        return self.create(tx, {**body, **within, "project_id": parent["project_id"]})
 
-    def change(self, tx: Transaction, old: Json, new: Json) -> Json:
+    def change(self, tx: Transaction, old: ResourceT, new: Json) -> ResourceT:
         """Change attributes and return the result."""
         _revise(tx, old)
-        return Kind.change(self, tx, old, new)
+        return super().change(tx, old, new)
 
-    def remove(self, tx: Transaction, row: Json) -> None:
+    def remove(self, tx: Transaction, row: ResourceT) -> None:
         """Delete it."""
         _revise(tx, row)
         self.delete(tx, row["id"])
@@ -68,12 +69,12 @@ POLICIES = Part("L7Policy", model.l7policies)
 RULES = Part("L7Rule", model.l7rules, count_max=5000)
 
 
-def balancer_id(row: Json) -> str:
+def balancer_id(row: Mapping[str, object]) -> str:
     """Return the id of the load balancer that something is, or is a part of."""
     return str(row.get("loadbalancer_id") or row["id"])
 
 
-def _revise(tx: Transaction, row: Json) -> None:
+def _revise(tx: Transaction, row: Mapping[str, object]) -> None:
     id_, table = balancer_id(row), model.balancers
     if tx.count(table, id=id_, wanted_revision=tx.next_revision()) == 0:
         tx.revise(table, table.c.id == id_, wanted_revision=tx.next_revision())

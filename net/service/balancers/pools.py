@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from atoll.json_types import Json
 from net import model
 from net.errors import BalancerConflict, BalancerInvalid
+from net.model.rows import ListenerRow, MemberRow, MonitorRow, PoolRow
 from net.service.balancers import tls
 from net.service.balancers.parts import BALANCERS, LISTENERS, MEMBERS, MONITORS, POOLS
 from net.service.ip import parse_address
@@ -36,41 +37,44 @@ _HTTP_CHECK = {
 }
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> PoolRow:
     """Make a pool; for a listener, it becomes the default one."""
-    if not ref.get("protocol") or not ref.get("lb_algorithm"):
+    if not body.get("protocol") or not body.get("lb_algorithm"):
         raise BalancerInvalid("a pool needs protocol and lb_algorithm")
-    if not ref.get("listener_id") and not ref.get("loadbalancer_id"):
+    if not body.get("listener_id") and not body.get("loadbalancer_id"):
         raise BalancerInvalid("Must provide at least one of: loadbalancer_id, listener_id")
-    listener = LISTENERS.own(tx, ref["listener_id"]) if ref.get("listener_id") else {}
-    balancer = BALANCERS.own(tx, ref.get("loadbalancer_id") or listener["loadbalancer_id"])
-    row = _checked(POOLS.add(tx, balancer, tls.checked(tx, {**ref, "id": tx.new_id()})))
+    listener, balancer_id = None, body.get("loadbalancer_id") or ""
+    if body.get("listener_id"):
+        listener = LISTENERS.get_owned(tx, body["listener_id"])
+        balancer_id = balancer_id or listener["loadbalancer_id"]
+    balancer = BALANCERS.get_owned(tx, balancer_id)
+    row = _checked(POOLS.add(tx, balancer, tls.checked(tx, {**body, "id": tx.new_id()})))
     if listener:
         if listener["default_pool_id"]:
             raise BalancerConflict(f"Listener {listener['id']} already has a default pool")
         check_behind(tx, listener, row["id"])
         LISTENERS.change(tx, listener, {"default_pool_id": row["id"]})
-    for member in ref.get("members") or ():
+    for member in body.get("members") or ():
         create_member(tx, {**member, "pool_id": row["id"]})
-    if ref.get("healthmonitor"):
-        create_monitor(tx, {**ref["healthmonitor"], "pool_id": row["id"]})
+    if body.get("healthmonitor"):
+        create_monitor(tx, {**body["healthmonitor"], "pool_id": row["id"]})
     return row
 
 
-def embedded(tx: Transaction, balancer_id: str, ref: Json) -> str:
+def embedded(tx: Transaction, balancer_id: str, body: Json) -> str:
     """Return the id of a pool within a larger request: a new one, or one that is only named."""
-    if ref.keys() == {"name"}:
-        for row in tx.where(model.pools, loadbalancer_id=balancer_id, name=ref["name"] or ""):
+    if body.keys() == {"name"}:
+        for row in tx.where(model.pools, loadbalancer_id=balancer_id, name=body["name"] or ""):
             return str(row["id"])
-    return str(create(tx, {**ref, "loadbalancer_id": balancer_id})["id"])
+    return str(create(tx, {**body, "loadbalancer_id": balancer_id})["id"])
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: PoolRow, changes: Json) -> PoolRow:
     """Change a pool."""
     return _checked(POOLS.change(tx, row, tls.checked(tx, row | changes)))
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: PoolRow) -> None:
     """Delete a pool that no policy leads to, with its members and monitor."""
     for policy in tx.where(model.l7policies, redirect_pool_id=row["id"]):
         raise BalancerConflict(f"Pool {row['id']} is in use by L7 policy {policy['id']}")
@@ -80,9 +84,9 @@ def remove(tx: Transaction, row: Json) -> None:
     POOLS.remove(tx, row)
 
 
-def check_behind(tx: Transaction, listener: Json, pool_id: str) -> None:
+def check_behind(tx: Transaction, listener: ListenerRow | Json, pool_id: str) -> None:
     """See that a listener can hand its connections to a pool."""
-    pool = POOLS.see(tx, pool_id)
+    pool = POOLS.get_visible(tx, pool_id)
     if pool["loadbalancer_id"] != listener["loadbalancer_id"]:
         raise BalancerInvalid(f"pool {pool_id} belongs to another load balancer")
     if pool["protocol"] not in _BEHIND[listener["protocol"]]:
@@ -92,63 +96,63 @@ def check_behind(tx: Transaction, listener: Json, pool_id: str) -> None:
         )
 
 
-def create_member(tx: Transaction, ref: Json) -> Json:
+def create_member(tx: Transaction, body: Json) -> MemberRow:
     """Add a member to a pool."""
-    pool, ref = POOLS.own(tx, ref["pool_id"]), _addressed(ref)
-    if ref.get("subnet_id"):
-        SUBNETS.see(tx, ref["subnet_id"])
-    address, port = ref["address"], ref["protocol_port"]
+    pool, body = POOLS.get_owned(tx, body["pool_id"]), _addressed(body)
+    if body.get("subnet_id"):
+        SUBNETS.get_visible(tx, body["subnet_id"])
+    address, port = body["address"], body["protocol_port"]
     if pool["protocol"] == "UDP":
         version = parse_address(BALANCERS.get(tx, pool["loadbalancer_id"])["vip_address"]).version
         if parse_address(address).version != version:
             raise BalancerInvalid(f"a member for UDP needs an IPv{version} address, like the VIP")
     if tx.count(model.members, pool_id=pool["id"], address=address, protocol_port=port):
         raise BalancerConflict(f"Duplicate member with address {address} and protocol_port {port}")
-    return MEMBERS.add(tx, pool, ref)
+    return MEMBERS.add(tx, pool, body)
 
 
-def change_member(tx: Transaction, row: Json, changes: Json) -> Json:
+def change_member(tx: Transaction, row: MemberRow, changes: Json) -> MemberRow:
     """Change a member."""
     return MEMBERS.change(tx, row, _addressed(changes))
 
 
-def set_members(tx: Transaction, pool_id: str, refs: Sequence[Json], *, only_adds: bool) -> None:
+def set_members(tx: Transaction, pool_id: str, bodies: Sequence[Json], *, only_adds: bool) -> None:
     """Replace the members of a pool; one with the same address and port keeps its id."""
-    POOLS.own(tx, pool_id)
+    POOLS.get_owned(tx, pool_id)
     old = {
         (one["address"], one["protocol_port"]): one
         for one in tx.where(model.members, pool_id=pool_id)
     }
-    new = {(one["address"], one["protocol_port"]): one for one in map(_addressed, refs)}
-    if len(new) < len(refs):
+    new = {(one["address"], one["protocol_port"]): one for one in map(_addressed, bodies)}
+    if len(new) < len(bodies):
         raise BalancerConflict("Duplicate members in the request")
     for key in () if only_adds else old.keys() - new.keys():
         MEMBERS.remove(tx, old[key])
-    for key, ref in new.items():
+    for key, body in new.items():
         if key in old:
-            MEMBERS.change(tx, old[key], {**_UNSAID, **ref, "project_id": old[key]["project_id"]})
+            MEMBERS.change(tx, old[key], {**_UNSAID, **body, "project_id": old[key]["project_id"]})
         else:
-            create_member(tx, {**ref, "pool_id": pool_id})
+            create_member(tx, {**body, "pool_id": pool_id})
 
 
-def create_monitor(tx: Transaction, ref: Json) -> Json:
+def create_monitor(tx: Transaction, body: Json) -> MonitorRow:
     """Have the members of a pool checked."""
-    if not ref.get("pool_id"):
+    if not body.get("pool_id"):
         raise BalancerInvalid("a health monitor needs a pool_id")
-    pool = POOLS.own(tx, ref["pool_id"])
+    pool = POOLS.get_owned(tx, body["pool_id"])
     if tx.count(model.monitors, pool_id=pool["id"]):
         raise BalancerConflict("This pool already has a health monitor")
-    if ref["type"] == "UDP-CONNECT" and pool["protocol"] != "UDP":
+    if body["type"] == "UDP-CONNECT" and pool["protocol"] != "UDP":
         raise BalancerInvalid("a health monitor of type UDP-CONNECT is for pools of UDP")
-    return MONITORS.add(tx, pool, _completed(ref))
+    return MONITORS.add(tx, pool, _completed(body))
 
 
-def change_monitor(tx: Transaction, row: Json, changes: Json) -> Json:
+def change_monitor(tx: Transaction, row: MonitorRow, changes: Json) -> MonitorRow:
     """Change a health monitor."""
     return MONITORS.change(tx, row, _completed(row | changes))
 
 
-def _checked(pool: Json) -> Json:
+def _checked(pool: PoolRow) -> PoolRow:
     kind, cookie = (pool["session_persistence"].get(name) for name in ("type", "cookie_name"))
     if (kind == "APP_COOKIE") != bool(cookie):
         raise BalancerInvalid("cookie_name goes with the session persistence APP_COOKIE")

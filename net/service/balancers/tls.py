@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import ssl
+from collections.abc import Mapping
+from typing import Any
 
 from atoll.json_types import Json
 from net.errors import BalancerInvalid
@@ -39,7 +41,7 @@ def checked(tx: Transaction, part: Json) -> Json:
     return {**part, "sealed_certificates": certificates.seal(tx, part)}
 
 
-def tls_of(part: Json, kept: dict[str, str]) -> Tls:
+def tls_of(part: Mapping[str, Any], kept: dict[str, str]) -> Tls:
     """Return what a host is told of a listener or pool, given its unsealed certificates."""
     ciphers, suites = _ciphers(part)
     prefix = "client_" if part.get("client_authentication") in ("OPTIONAL", "MANDATORY") else ""
@@ -54,7 +56,7 @@ def tls_of(part: Json, kept: dict[str, str]) -> Tls:
     )
 
 
-def _ciphers(part: Json) -> tuple[str, str]:
+def _ciphers(part: Mapping[str, Any]) -> tuple[str, str]:
     """Return the ciphers for TLS 1.2 and for 1.3, which Octavia has in one list."""
     names = [
         name.replace("TLS13", "TLS").replace("-", "_") if name.startswith("TLS13-") else name

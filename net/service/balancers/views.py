@@ -6,11 +6,25 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
 
 from atoll.json_types import Json
+from atoll.sql.typed_table import TypedTable
 from net import model
+from net.model.rows import (
+    BalancerRow,
+    L7PolicyRow,
+    L7RuleRow,
+    ListenerRow,
+    MemberRow,
+    MonitorRow,
+    PartRow,
+    PartT,
+    PoolRow,
+    ResourceRow,
+    ResourceT,
+)
 from net.service.balancers.parts import BALANCERS, balancer_id
 from net.service.hosts.scheduling import is_alive
 from net.service.ports import groups_of
-from net.service.resource import grouped, picked, tags_of
+from net.service.resource import group_by, pick, tags_of
 from net.service.transaction import Transaction
 
 _COUNTERS = ("active_connections", "bytes_in", "bytes_out", "request_errors", "total_connections")
@@ -32,17 +46,19 @@ class Tree:
     """A load balancer and its parts. Each public method returns what one of them shows."""
 
     def __init__(self, tx: Transaction, id_: str) -> None:
-        parts = partial(tx.where, loadbalancer_id=id_)
+        def parts(table: TypedTable[PartT]) -> list[PartT]:
+            return tx.where(table, loadbalancer_id=id_)
+
         self._root = BALANCERS.get(tx, id_)
         self._listeners, self._pools = parts(model.listeners), parts(model.pools)
-        self._members = grouped(parts(model.members), "pool_id")
-        self._monitors = grouped(parts(model.monitors), "pool_id")
-        self._policies = grouped(parts(model.l7policies), "listener_id")
-        self._rules = grouped(parts(model.l7rules), "l7policy_id")
+        self._members = group_by(parts(model.members), "pool_id")
+        self._monitors = group_by(parts(model.monitors), "pool_id")
+        self._policies = group_by(parts(model.l7policies), "listener_id")
+        self._rules = group_by(parts(model.l7rules), "l7policy_id")
         self._groups = groups_of(tx, [self._root["vip_port_id"]])
         self._provisioning, self._fault = _provisioning(tx, self._root)
 
-    def balancer(self, row: Json) -> Json:
+    def balancer(self, row: BalancerRow) -> Json:
         """Show the load balancer; `fault` says why it is in ERROR."""
         health = "ERROR" if self._fault else _overall(map(self.listener, self._listeners))
         unset = dict.fromkeys(("availability_zone", "vip_qos_policy_id"))
@@ -56,7 +72,7 @@ class Tree:
             "fault": self._fault or None,
         }
 
-    def listener(self, row: Json) -> Json:
+    def listener(self, row: ListenerRow) -> Json:
         """Show a listener."""
         return self._base(row, _overall(map(self.pool, self._behind(row)))) | {
             "loadbalancers": _ids([self._root]),
@@ -65,7 +81,7 @@ class Tree:
             "client_authentication": row["client_authentication"] or "NONE",
         }
 
-    def pool(self, row: Json) -> Json:
+    def pool(self, row: PoolRow) -> Json:
         """Show a pool. Terraform takes its `listeners` for those whose default it is."""
         members, persistence = self._members[row["id"]], row["session_persistence"]
         return self._base(row, _overall(map(self.member, members))) | {
@@ -78,28 +94,28 @@ class Tree:
             "session_persistence": {"cookie_name": None, **persistence} if persistence else None,
         }
 
-    def member(self, row: Json) -> Json:
+    def member(self, row: MemberRow) -> Json:
         """Show a member."""
         unheard = "OFFLINE" if self._monitors[row["pool_id"]] else "NO_MONITOR"
         return self._base(row, self._root["report"].get("members", {}).get(row["id"], unheard))
 
-    def monitor(self, row: Json) -> Json:
+    def monitor(self, row: MonitorRow) -> Json:
         """Show a health monitor."""
         version = row["http_version"] and float(row["http_version"])
         return self._base(row) | {"pools": [{"id": row["pool_id"]}], "http_version": version}
 
-    def policy(self, row: Json) -> Json:
+    def policy(self, row: L7PolicyRow) -> Json:
         """Show an L7 policy."""
         return self._base(row) | {"rules": _ids(self._rules[row["id"]])}
 
-    def rule(self, row: Json) -> Json:
+    def rule(self, row: L7RuleRow) -> Json:
         """Show an L7 rule."""
         return self._base(row)
 
     def statuses(self) -> Json:
         """Show the states of all parts, one within the other."""
 
-        def pool(row: Json) -> Json:
+        def pool(row: PoolRow) -> Json:
             members = [
                 _state(self.member(one), "address", "protocol_port")
                 for one in self._members[row["id"]]
@@ -109,7 +125,7 @@ class Tree:
             )
             return _state(self.pool(row)) | {"members": members, "health_monitor": monitor}
 
-        def listener(row: Json) -> Json:
+        def listener(row: ListenerRow) -> Json:
             policies = [
                 _state(self.policy(one), "action", "rules") for one in self._policies[row["id"]]
             ]
@@ -122,14 +138,14 @@ class Tree:
             "listeners": list(map(listener, self._listeners))
         }
 
-    def _behind(self, listener: Json) -> list[Json]:
+    def _behind(self, listener: ListenerRow) -> list[PoolRow]:
         ids = {
             listener["default_pool_id"],
             *(one["redirect_pool_id"] for one in self._policies[listener["id"]]),
         }
         return [one for one in self._pools if one["id"] in ids]
 
-    def _base(self, row: Json, health: str = "ONLINE") -> Json:
+    def _base(self, row: BalancerRow | PartRow, health: str = "ONLINE") -> Json:
         is_on = (
             row["admin_state_up"]
             and self._root["admin_state_up"]
@@ -137,25 +153,28 @@ class Tree:
         )
         return {
             **{name: value for name, value in row.items() if name not in _INTERNAL},
-            **{name: row[name].removesuffix("Z") for name in ("created_at", "updated_at")},
+            "created_at": row["created_at"].removesuffix("Z"),
+            "updated_at": row["updated_at"].removesuffix("Z"),
             "tenant_id": row["project_id"],
             "provisioning_status": self._provisioning,
             "operating_status": health if is_on else "OFFLINE",
         }
 
 
-def show(view: Callable[[Tree, Json], Json], tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(
+    view: Callable[[Tree, ResourceT], Json], tx: Transaction, rows: Sequence[ResourceT]
+) -> list[Json]:
     """Return parts of one kind, by the method of `Tree` for that kind."""
     tree, tags = cache(partial(Tree, tx)), tags_of(tx, [row["id"] for row in rows])
     return [view(tree(balancer_id(row)), row) | {"tags": tags[row["id"]]} for row in rows]
 
 
-def statuses(tx: Transaction, row: Json, _ref: Json) -> Json:
+def statuses(tx: Transaction, row: BalancerRow, _body: Json) -> Json:
     """Show the states of a load balancer and of its parts."""
     return {"statuses": {"loadbalancer": Tree(tx, row["id"]).statuses()}}
 
 
-def statistics(tx: Transaction, row: Json, _ref: Json) -> Json:
+def statistics(tx: Transaction, row: ResourceRow, _body: Json) -> Json:
     """Show counters of connections and bytes."""
     root = BALANCERS.get(tx, balancer_id(row))
     counted = [
@@ -166,7 +185,7 @@ def statistics(tx: Transaction, row: Json, _ref: Json) -> Json:
     return {"stats": {name: sum(one.get(name, 0) for one in counted) for name in _COUNTERS}}
 
 
-def _provisioning(tx: Transaction, row: Json) -> tuple[str, str]:
+def _provisioning(tx: Transaction, row: BalancerRow) -> tuple[str, str]:
     """Return how far a load balancer's last change has come, and why it gets no further."""
     pending = "PENDING_CREATE" if row["revision_number"] == 1 else "PENDING_UPDATE"
     if row["id"] in tx.touched:
@@ -191,9 +210,9 @@ def _overall(parts: Iterable[Json]) -> str:
     return "DEGRADED" if states & {"ERROR", "DEGRADED"} else "ONLINE"
 
 
-def _ids(rows: Iterable[Json]) -> list[Json]:
-    return [picked(row, "id") for row in rows]
+def _ids(rows: Iterable[ResourceRow]) -> list[Json]:
+    return [pick(row, "id") for row in rows]
 
 
 def _state(shown: Json, *more: str) -> Json:
-    return picked(shown, "id", "name", "provisioning_status", "operating_status", *more)
+    return pick(shown, "id", "name", "provisioning_status", "operating_status", *more)

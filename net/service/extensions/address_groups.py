@@ -9,6 +9,7 @@ from sqlalchemy import select
 from atoll.json_types import Json
 from net import model
 from net.errors import AddressesExist, AddressesNotFound, AddressGroupInUse, TooMany
+from net.model.rows import AddressGroupRow
 from net.service.groups import ADDRESS_GROUPS, touch_users
 from net.service.ip import parse_range
 from net.service.transaction import Transaction
@@ -16,37 +17,37 @@ from net.service.transaction import Transaction
 ADDRESSES_MAX = 5000
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> AddressGroupRow:
     """Make an address group."""
-    tx.check_quota("address_group", model.address_groups, ref["project_id"])
+    tx.check_quota("address_group", model.address_groups, body["project_id"])
     return ADDRESS_GROUPS.create(
-        tx, {**ref, "addresses": sorted(_ranges(ref.get("addresses") or ()))}
+        tx, {**body, "addresses": sorted(_ranges(body.get("addresses") or ()))}
     )
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: AddressGroupRow) -> None:
     """Delete an address group that no rule names."""
     if tx.count(model.rules, remote_address_group_id=row["id"]):
         raise AddressGroupInUse(row["id"])
     ADDRESS_GROUPS.delete(tx, row["id"])
 
 
-def add_addresses(tx: Transaction, row: Json, ref: Json) -> Json:
+def add_addresses(tx: Transaction, row: AddressGroupRow, body: Json) -> Json:
     """Add addresses to an address group."""
-    if there := _ranges(ref["addresses"]) & set(row["addresses"]):
+    if there := _ranges(body["addresses"]) & set(row["addresses"]):
         raise AddressesExist(sorted(there), row["id"])
-    return _keep(tx, row, _ranges(row["addresses"] + ref["addresses"]))
+    return _keep(tx, row, _ranges(row["addresses"] + body["addresses"]))
 
 
-def remove_addresses(tx: Transaction, row: Json, ref: Json) -> Json:
+def remove_addresses(tx: Transaction, row: AddressGroupRow, body: Json) -> Json:
     """Take addresses from an address group."""
-    ended = _ranges(ref["addresses"])
+    ended = _ranges(body["addresses"])
     if missing := ended - set(row["addresses"]):
         raise AddressesNotFound(sorted(missing), row["id"])
     return _keep(tx, row, set(row["addresses"]) - ended)
 
 
-def _keep(tx: Transaction, row: Json, ranges: set[str]) -> Json:
+def _keep(tx: Transaction, row: AddressGroupRow, ranges: set[str]) -> Json:
     users = select(model.rules.c.security_group_id).filter_by(remote_address_group_id=row["id"])
     touch_users(tx, tx.column(users))
     changed = ADDRESS_GROUPS.change(tx, row, {"addresses": sorted(ranges)})

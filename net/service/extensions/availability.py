@@ -6,23 +6,24 @@ from collections.abc import Sequence
 
 from atoll.json_types import Json
 from net import model
+from net.model.rows import NetworkRow
 from net.service import addresses
 from net.service.ports import subnets_of
-from net.service.resource import picked
+from net.service.resource import pick
 from net.service.transaction import Transaction
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[NetworkRow]) -> list[Json]:
     """Return the IP availability of networks."""
     return [_of_network(tx, row) for row in rows]
 
 
-def _of_network(tx: Transaction, row: Json) -> Json:
+def _of_network(tx: Transaction, row: NetworkRow) -> Json:
     subnets = [
         {
             "subnet_id": subnet["id"],
             "subnet_name": subnet["name"],
-            **picked(subnet, "cidr", "ip_version"),
+            **pick(subnet, "cidr", "ip_version"),
             "total_ips": addresses.capacity(subnet),
             "used_ips": tx.count(model.fixed_ips, subnet_id=subnet["id"]),
         }

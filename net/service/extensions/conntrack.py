@@ -5,37 +5,38 @@ from __future__ import annotations
 from atoll.json_types import Json
 from net import model
 from net.errors import AlreadyThere, HelperNotFound, InvalidInput, TooMany
+from net.model.rows import ConntrackHelperRow
 from net.protocol.networks import HELPERS_MAX
-from net.service.resource import Kind, picked
+from net.service.resource import ResourceType, pick
 from net.service.transaction import Transaction
 
-HELPERS = Kind("conntrack helper", model.conntrack_helpers, lost=HelperNotFound)
+HELPERS = ResourceType("conntrack helper", model.conntrack_helpers, not_found=HelperNotFound)
 
 _PROTOCOLS = {"ftp": ("tcp",), "tftp": ("udp",), "sip": ("tcp", "udp")}
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> ConntrackHelperRow:
     """Have a helper follow the connections to a port."""
-    if tx.count(HELPERS.table, router_id=ref["router_id"]) >= HELPERS_MAX:
+    if tx.count(HELPERS.table, router_id=body["router_id"]) >= HELPERS_MAX:
         raise TooMany("router", HELPERS_MAX, "conntrack helpers")
-    return _checked(tx, HELPERS.create(tx, ref))
+    return _checked(tx, HELPERS.create(tx, body))
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: ConntrackHelperRow, changes: Json) -> ConntrackHelperRow:
     """Change a helper."""
     return _checked(tx, HELPERS.change(tx, row, changes))
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: ConntrackHelperRow) -> None:
     """Take a helper from its router."""
     HELPERS.remove(tx, row)
     tx.touch("router", row["router_id"])
 
 
-def _checked(tx: Transaction, row: Json) -> Json:
+def _checked(tx: Transaction, row: ConntrackHelperRow) -> ConntrackHelperRow:
     if row["protocol"] not in _PROTOCOLS[row["helper"]]:
         raise InvalidInput(f"the helper {row['helper']} is not for {row['protocol']}")
-    if tx.count(HELPERS.table, **picked(row, "router_id", "protocol", "port")) > 1:
+    if tx.count(HELPERS.table, **pick(row, "router_id", "protocol", "port")) > 1:
         raise AlreadyThere("conntrack helper for this port")
     tx.touch("router", row["router_id"])
     return row

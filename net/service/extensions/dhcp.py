@@ -7,12 +7,13 @@ from collections.abc import Sequence
 
 from atoll.json_types import Json
 from net.errors import InvalidInput, TooMany
+from net.model.rows import FixedIp, NetworkRow, PortRow
 
 USUAL_DOMAIN = "openstacklocal"
 OPTIONS_MAX = 100
 
 
-def domain_of(network: Json) -> str:
+def domain_of(network: NetworkRow) -> str:
     """Return the domain of a network's ports, without the final dot."""
     return str(network["dns_domain"]).lower().rstrip(".") or USUAL_DOMAIN
 
@@ -22,7 +23,7 @@ def label_of(text: str) -> str:
     return re.sub(r"[^a-z0-9]", "-", text.lower().partition(".")[0])[:63].strip("-")
 
 
-def checked_name(network: Json, text: str) -> str:
+def checked_name(network: NetworkRow, text: str) -> str:
     """Return a port's `dns_name`: one label, alone or before the domain of its network."""
     label, domain = label_of(text), domain_of(network)
     if not label or text.lower() not in (label, f"{label}.{domain}", f"{label}.{domain}."):
@@ -30,7 +31,7 @@ def checked_name(network: Json, text: str) -> str:
     return text.lower()
 
 
-def assignment(network: Json, port: Json, fixed_ips: Sequence[Json]) -> list[Json]:
+def assignment(network: NetworkRow, port: PortRow, fixed_ips: Sequence[FixedIp]) -> list[Json]:
     """Return under which name DNS has each address of a port."""
     label = label_of(port["dns_name"])
     names = {"hostname": label, "fqdn": f"{label}.{domain_of(network)}."}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from sqlalchemy import true
 
-from atoll.json_types import Json
 from net import model
 from net.errors import (
     AlreadyThere,
@@ -14,21 +13,24 @@ from net.errors import (
     ProfileInUse,
     ProfileNotFound,
 )
-from net.service.resource import Kind
+from net.model.rows import FlavorRow, ServiceProfileRow
+from net.service.resource import ResourceType
 from net.service.transaction import Transaction
 
-FLAVORS = Kind("flavor", model.flavors, lost=FlavorNotFound, also=lambda _work: true())
-PROFILES = Kind("service profile", model.service_profiles, lost=ProfileNotFound)
+FLAVORS = ResourceType(
+    "flavor", model.flavors, not_found=FlavorNotFound, also_visible=lambda _tx: true()
+)
+PROFILES = ResourceType("service profile", model.service_profiles, not_found=ProfileNotFound)
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: FlavorRow) -> None:
     """Delete a flavor that no router has."""
     if tx.count(model.routers, flavor_id=row["id"]):
         raise FlavorInUse(row["id"])
     FLAVORS.remove(tx, row)
 
 
-def remove_profile(tx: Transaction, row: Json) -> None:
+def remove_profile(tx: Transaction, row: ServiceProfileRow) -> None:
     """Delete a service profile that no flavor has."""
     if any(row["id"] in one["service_profiles"] for one in tx.where(FLAVORS.table)):
         raise ProfileInUse(row["id"])
@@ -37,7 +39,7 @@ def remove_profile(tx: Transaction, row: Json) -> None:
 
 def bind(tx: Transaction, flavor_id: str, profile_id: str) -> None:
     """Give a flavor a service profile."""
-    row, profile = FLAVORS.own(tx, flavor_id), PROFILES.see(tx, profile_id)
+    row, profile = FLAVORS.get_owned(tx, flavor_id), PROFILES.get_visible(tx, profile_id)
     if profile["id"] in row["service_profiles"]:
         raise AlreadyThere("binding of this flavor and service profile")
     FLAVORS.change(tx, row, {"service_profiles": [*row["service_profiles"], profile["id"]]})
@@ -45,7 +47,7 @@ def bind(tx: Transaction, flavor_id: str, profile_id: str) -> None:
 
 def unbind(tx: Transaction, flavor_id: str, profile_id: str) -> None:
     """Take a service profile from a flavor."""
-    row = FLAVORS.own(tx, flavor_id)
+    row = FLAVORS.get_owned(tx, flavor_id)
     kept = [one for one in row["service_profiles"] if one != profile_id]
     if kept == row["service_profiles"]:
         raise ProfileNotFound(profile_id)
@@ -54,7 +56,7 @@ def unbind(tx: Transaction, flavor_id: str, profile_id: str) -> None:
 
 def check_usable(tx: Transaction, flavor_id: str) -> None:
     """See that a new router can have a flavor."""
-    row = FLAVORS.see(tx, flavor_id)
+    row = FLAVORS.get_visible(tx, flavor_id)
     profiles = tx.by_id(PROFILES.table, row["service_profiles"]).values()
     if not row["enabled"]:
         raise BadRequest("router", f"Flavor {flavor_id} is not enabled")

@@ -5,30 +5,31 @@ from __future__ import annotations
 from atoll.json_types import Json
 from net import model
 from net.errors import BadRequest, FloatingInUse, ForwardingNotFound, TooMany
+from net.model.rows import ForwardingRow
 from net.service import floating_ips
 from net.service.floating_ips import FLOATING_IPS
-from net.service.resource import Kind
+from net.service.resource import ResourceType
 from net.service.transaction import Transaction
 
-FORWARDINGS = Kind("port forwarding", model.forwardings, lost=ForwardingNotFound)
+FORWARDINGS = ResourceType("port forwarding", model.forwardings, not_found=ForwardingNotFound)
 FORWARDINGS_MAX = 100
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> ForwardingRow:
     """Forward ports of a floating IP."""
-    if tx.count(model.forwardings, floatingip_id=ref["floatingip_id"]) >= FORWARDINGS_MAX:
+    if tx.count(model.forwardings, floatingip_id=body["floatingip_id"]) >= FORWARDINGS_MAX:
         raise TooMany("floating IP", FORWARDINGS_MAX, "port forwardings")
-    return FORWARDINGS.create(tx, _lead(tx, {**ref, "id": tx.new_id()}))
+    return FORWARDINGS.create(tx, _lead(tx, {**body, "id": tx.new_id()}))
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: ForwardingRow, changes: Json) -> ForwardingRow:
     """Change a forwarding."""
     if changes.get("internal_port_id", row["internal_port_id"]) != row["internal_port_id"]:
         changes = {"internal_ip_address": None, **changes}
     return FORWARDINGS.change(tx, row, _lead(tx, row | changes))
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: ForwardingRow) -> None:
     """End a forwarding; with the last one, the floating IP leaves its router."""
     FORWARDINGS.delete(tx, row["id"])
     address = FLOATING_IPS.get(tx, row["floatingip_id"])
@@ -37,39 +38,41 @@ def remove(tx: Transaction, row: Json) -> None:
     FLOATING_IPS.change(tx, address, {} if is_used else {"router_id": None})
 
 
-def _lead(tx: Transaction, ref: Json) -> Json:
+def _lead(tx: Transaction, body: Json) -> Json:
     """Put the floating IP on the router in front of a forwarding's port; return the forwarding."""
-    address = FLOATING_IPS.get(tx, ref["floatingip_id"])
+    address = FLOATING_IPS.get(tx, body["floatingip_id"])
     if address["port_id"]:
         raise FloatingInUse(address["id"], "is associated with a port")
-    ref = ref | _span(ref, "external") | _span(ref, "internal")
-    outer, inner = (ref[f"{side}_last"] - ref[f"{side}_first"] for side in ("external", "internal"))
+    body = body | _span(body, "external") | _span(body, "internal")
+    outer, inner = (
+        body[f"{side}_last"] - body[f"{side}_first"] for side in ("external", "internal")
+    )
     if inner not in (0, outer):
         raise BadRequest("port_forwarding", "port ranges must be of one size, or lead to one port")
     inside, router_id = floating_ips.way_in(
-        tx, address, ref["internal_port_id"], ref.get("internal_ip_address")
+        tx, address, body["internal_port_id"], body.get("internal_ip_address")
     )
     table = model.forwardings
-    for other in tx.where(table, table.c.id != ref["id"], floatingip_id=address["id"]):
+    for other in tx.where(table, table.c.id != body["id"], floatingip_id=address["id"]):
         if router_id != address["router_id"]:
             raise BadRequest("port_forwarding", "the floating IP is in use on another router")
         overlaps = (
-            other["external_first"] <= ref["external_last"]
-            and ref["external_first"] <= other["external_last"]
+            other["external_first"] <= body["external_last"]
+            and body["external_first"] <= other["external_last"]
         )
-        if overlaps and other["protocol"] == ref["protocol"]:
+        if overlaps and other["protocol"] == body["protocol"]:
             raise BadRequest(
                 "port_forwarding", f"A duplicate port forwarding exists: {other['id']}"
             )
     tx.touch("router", router_id, address["router_id"])
     FLOATING_IPS.change(tx, address, {"router_id": router_id})
-    return {**ref, "internal_ip_address": inside}
+    return {**body, "internal_ip_address": inside}
 
 
-def _span(ref: Json, side: str) -> Json:
+def _span(body: Json, side: str) -> Json:
     """Return the first and last port of one side, from a port or from a range such as "80:90"."""
-    port, span = ref.get(f"{side}_port"), ref.get(f"{side}_port_range")
-    if not port and not span and f"{side}_first" in ref:
+    port, span = body.get(f"{side}_port"), body.get(f"{side}_port_range")
+    if not port and not span and f"{side}_first" in body:
         return {}
     if bool(port) == bool(span):
         raise BadRequest("port_forwarding", f"name either {side}_port or {side}_port_range")

@@ -17,28 +17,31 @@ from net.errors import (
     LocalIpNotFound,
     TooMany,
 )
+from net.model.rows import LocalAssociationRow, LocalIpRow, PortRow
 from net.protocol.networks import LOCAL_IPS_MAX, LocalIp
 from net.service import addresses, ports
 from net.service.networks import NETWORKS
-from net.service.owners import LOCAL, OURS
+from net.service.owners import LOCAL, SERVICE_OWNERS
 from net.service.ports import PORTS
-from net.service.resource import Kind, picked
+from net.service.resource import ResourceType, pick
 from net.service.transaction import Transaction
 
-LOCAL_IPS = Kind("local IP", model.local_ips, lost=LocalIpNotFound)
-ASSOCIATIONS = Kind("port association", model.local_associations, lost=AssociationNotFound)
+LOCAL_IPS = ResourceType("local IP", model.local_ips, not_found=LocalIpNotFound)
+ASSOCIATIONS = ResourceType(
+    "port association", model.local_associations, not_found=AssociationNotFound
+)
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> LocalIpRow:
     """Make a local IP of a port's address, or of a new one in a network."""
-    id_, named = tx.new_id(), ref.get("local_ip_address")
-    if ref.get("local_port_id"):
-        port = _guest_port(tx, ref["local_port_id"])
-        if ref.get("network_id") not in (None, port["network_id"]):
+    id_, named = tx.new_id(), body.get("local_ip_address")
+    if body.get("local_port_id"):
+        port = _guest_port(tx, body["local_port_id"])
+        if body.get("network_id") not in (None, port["network_id"]):
             raise BadRequest("local_ip", f"Port {port['id']} is in another network")
-    elif ref.get("network_id"):
+    elif body.get("network_id"):
         wanted = {"fixed_ips": [{"ip_address": named}] if named else None, "security_groups": []}
-        port = ports.create(tx, picked(ref, "project_id", "network_id") | wanted)
+        port = ports.create(tx, pick(body, "project_id", "network_id") | wanted)
         ports.store(tx, port, {"device_owner": LOCAL, "device_id": id_})
     else:
         raise BadRequest("local_ip", "Either local_port_id or network_id must be specified")
@@ -46,17 +49,17 @@ def create(tx: Transaction, ref: Json) -> Json:
     if tx.count(LOCAL_IPS.table, **place):
         raise AlreadyThere("local IP for this address")
     given = {"id": id_, "network_id": port["network_id"], **place}
-    return LOCAL_IPS.create(tx, {"ip_mode": "translate"} | ref | given)
+    return LOCAL_IPS.create(tx, {"ip_mode": "translate"} | body | given)
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: LocalIpRow) -> None:
     """Delete a local IP that has no associations."""
     if tx.count(ASSOCIATIONS.table, local_ip_id=row["id"]):
         raise LocalIpInUse(row["id"])
     remove_all(tx, row)
 
 
-def remove_all(tx: Transaction, row: Json) -> None:
+def remove_all(tx: Transaction, row: LocalIpRow) -> None:
     """Delete a local IP and its associations. A port that it was given stays."""
     for one in tx.where(ASSOCIATIONS.table, local_ip_id=row["id"]):
         dissociate(tx, one)
@@ -65,31 +68,31 @@ def remove_all(tx: Transaction, row: Json) -> None:
         ports.discard(tx, port)
 
 
-def associate(tx: Transaction, ref: Json) -> Json:
+def associate(tx: Transaction, body: Json) -> LocalAssociationRow:
     """Have a port get what its neighbours on the same host send to a local IP."""
-    port = _guest_port(tx, ref["fixed_port_id"])
-    NETWORKS.own(tx, port["network_id"])  # else it would take the packets of other projects
+    port = _guest_port(tx, body["fixed_port_id"])
+    NETWORKS.get_owned(tx, port["network_id"])  # else it would take the packets of other projects
     others = tx.where(ASSOCIATIONS.table, fixed_port_id=port["id"])
-    if any(one["local_ip_id"] == ref["local_ip_id"] for one in others):
+    if any(one["local_ip_id"] == body["local_ip_id"] for one in others):
         raise AlreadyThere("local IP association for this port")
     if len(others) >= LOCAL_IPS_MAX:
         raise TooMany("port", LOCAL_IPS_MAX, "local IPs")
     tx.touch("network", port["network_id"])
-    return ASSOCIATIONS.create(tx, ref | {"fixed_ip": _address(tx, port, ref.get("fixed_ip"))})
+    return ASSOCIATIONS.create(tx, body | {"fixed_ip": _address(tx, port, body.get("fixed_ip"))})
 
 
-def dissociate(tx: Transaction, row: Json) -> None:
+def dissociate(tx: Transaction, row: LocalAssociationRow) -> None:
     """End an association."""
     ASSOCIATIONS.remove(tx, row)
     tx.touch("network", PORTS.get(tx, row["fixed_port_id"])["network_id"])
 
 
-def show_associations(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show_associations(tx: Transaction, rows: Sequence[LocalAssociationRow]) -> list[Json]:
     """Return associations as Neutron shows them; only administrators learn of hosts."""
     return [
-        picked(row, "id", "local_ip_id", "fixed_port_id", "fixed_ip")
-        | picked(LOCAL_IPS.get(tx, row["local_ip_id"]), "local_ip_address")
-        | {"host": PORTS.get(tx, row["fixed_port_id"])["host"] if tx.is_admin else ""}
+        pick(row, "id", "local_ip_id", "fixed_port_id", "fixed_ip")
+        | pick(LOCAL_IPS.get(tx, row["local_ip_id"]), "local_ip_address")
+        | {"host": PORTS.get(tx, row["fixed_port_id"])["host"] if tx.caller.is_admin else ""}
         for row in rows
     ]
 
@@ -105,7 +108,9 @@ def local_ips_on(tx: Transaction, network_id: str, hosts: Collection[str]) -> tu
             )
         )
         .where(port.network_id == network_id, port.host.in_(hosts), port.admin_state_up)
-        .where(port.device_owner.not_in(OURS))  # a router or load balancer may have taken it since
+        .where(
+            port.device_owner.not_in(SERVICE_OWNERS)
+        )  # a router or load balancer may have taken it since
         .order_by(table.c.created_at.desc(), table.c.id)
     )
     return tuple(
@@ -118,16 +123,16 @@ def local_ips_on(tx: Transaction, network_id: str, hosts: Collection[str]) -> tu
     )
 
 
-def _guest_port(tx: Transaction, port_id: str) -> Json:
-    port = PORTS.own(tx, port_id)
-    if port["device_owner"] in OURS:
+def _guest_port(tx: Transaction, port_id: str) -> PortRow:
+    port = PORTS.get_owned(tx, port_id)
+    if port["device_owner"] in SERVICE_OWNERS:
         raise BadRequest("local_ip", f"Port {port_id} is for {port['device_owner']}")
     return port
 
 
-def _address(tx: Transaction, port: Json, named: str | None) -> str:
+def _address(tx: Transaction, port: PortRow, named: str | None) -> str:
     """Return the IPv4 address of a port that is meant: the one that is named, or the only one."""
-    held: list[str] = [one["ip_address"] for one in addresses.held(tx, port["id"])]
+    held: list[str] = [one["ip_address"] for one in addresses.of_port(tx, port["id"])]
     found = [one for one in held if ":" not in one and named in (None, one)]
     if len(found) != 1:
         lack = "several IPv4 addresses; name one" if found else "no such IPv4 address"

@@ -11,35 +11,36 @@ from atoll.json_types import Json
 from atoll.usage import Usage
 from net import model
 from net.errors import AlreadyThere, InvalidInput, LabelNotFound, LabelRuleNotFound, TooMany
+from net.model.rows import MeteringLabelRow, MeteringRuleRow, RouterRow
 from net.protocol.networks import METERS_MAX, Meter, Traffic
 from net.service.ip import parse_range
-from net.service.resource import Kind, picked
+from net.service.resource import ResourceType, pick
 from net.service.transaction import Transaction
 
-LABELS = Kind("metering label", model.metering_labels, lost=LabelNotFound)
-RULES = Kind("metering label rule", model.metering_rules, lost=LabelRuleNotFound)
+LABELS = ResourceType("metering label", model.metering_labels, not_found=LabelNotFound)
+RULES = ResourceType("metering label rule", model.metering_rules, not_found=LabelRuleNotFound)
 
 _PREFIXES = ("remote_ip_prefix", "source_ip_prefix", "destination_ip_prefix")
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> MeteringLabelRow:
     """Make a label; it counts nothing until it has rules."""
-    alike = picked(ref, "shared" if ref.get("shared") else "project_id")
+    alike = pick(body, "shared" if body.get("shared") else "project_id")
     if tx.count(LABELS.table, **alike) >= METERS_MAX:
         raise TooMany("project", METERS_MAX, "metering labels, and as many shared ones")
-    return LABELS.create(tx, ref)
+    return LABELS.create(tx, body)
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: MeteringLabelRow) -> None:
     """Delete a label and its rules."""
     LABELS.remove(tx, row)
     _touch(tx, row)
 
 
-def create_rule(tx: Transaction, ref: Json) -> Json:
+def create_rule(tx: Transaction, body: Json) -> MeteringRuleRow:
     """Have a label count some traffic, or leave it out."""
-    label = LABELS.own(tx, ref["metering_label_id"])
-    ranges = {name: parse_range(ref[name]) for name in _PREFIXES if ref.get(name)}
+    label = LABELS.get_owned(tx, body["metering_label_id"])
+    ranges = {name: parse_range(body[name]) for name in _PREFIXES if body.get(name)}
     if not ranges or ("remote_ip_prefix" in ranges and len(ranges) > 1):
         raise InvalidInput(
             "name remote_ip_prefix, or else source_ip_prefix or destination_ip_prefix"
@@ -47,22 +48,22 @@ def create_rule(tx: Transaction, ref: Json) -> Json:
     if len({one.version for one in ranges.values()}) > 1:
         raise InvalidInput("source and destination are of different IP versions")
     rule = dict.fromkeys(_PREFIXES) | {name: str(one) for name, one in ranges.items()}
-    rule |= picked(ref, "direction", "metering_label_id")
+    rule |= pick(body, "direction", "metering_label_id")
     if tx.count(RULES.table, **rule):
         raise AlreadyThere("rule for this traffic")
     if tx.count(RULES.table, metering_label_id=label["id"]) >= METERS_MAX:
         raise TooMany("metering label", METERS_MAX, "rules")
     _touch(tx, label)
-    return RULES.create(tx, ref | rule | picked(label, "project_id"))
+    return RULES.create(tx, body | rule | pick(label, "project_id"))
 
 
-def remove_rule(tx: Transaction, row: Json) -> None:
+def remove_rule(tx: Transaction, row: MeteringRuleRow) -> None:
     """Take a rule from its label."""
     RULES.remove(tx, row)
     _touch(tx, LABELS.get(tx, row["metering_label_id"]))
 
 
-def meters_of(tx: Transaction, router: Json) -> Iterator[Meter]:
+def meters_of(tx: Transaction, router: RouterRow) -> Iterator[Meter]:
     """Yield what a router is to count."""
     table = LABELS.table
     for label in tx.where(table, table.c.shared | (table.c.project_id == router["project_id"])):
@@ -74,7 +75,7 @@ def meters_of(tx: Transaction, router: Json) -> Iterator[Meter]:
         )
 
 
-def hear(tx: Transaction, host: str, metered: Mapping[str, Mapping[str, int]]) -> None:
+def record_counters(tx: Transaction, host: str, metered: Mapping[str, Mapping[str, int]]) -> None:
     """Keep what a host has counted: router → label → bytes since the router came there."""
     for id_, row in tx.by_id(model.routers, metered).items():
         if row["host"] == host and row["metered"] != metered[id_]:
@@ -99,14 +100,16 @@ def list_usage(tx: Transaction) -> list[Usage]:
     ]
 
 
-def _traffic(rule: Json) -> Traffic:
+def _traffic(rule: MeteringRuleRow) -> Traffic:
     """Return what a rule is about. As in Neutron, `remote_ip_prefix` names the guests' side."""
-    inner, source, target = (rule[name] and ip_network(rule[name]) for name in _PREFIXES)
+    inner, source, target = (
+        ip_network(prefix) if prefix else None for prefix in pick(rule, *_PREFIXES).values()
+    )
     if rule["direction"] == "ingress":
         return Traffic(direction="in", source=source, target=inner or target)
     return Traffic(direction="out", source=inner or source, target=target)
 
 
-def _touch(tx: Transaction, label: Json) -> None:
-    whose = {} if label["shared"] else picked(label, "project_id")
+def _touch(tx: Transaction, label: MeteringLabelRow) -> None:
+    whose = {} if label["shared"] else pick(label, "project_id")
     tx.touch("router", *tx.column(select(model.routers.c.id).filter_by(**whose)))

@@ -4,33 +4,34 @@ from __future__ import annotations
 
 from atoll.json_types import Json
 from net.errors import BadRequest
+from net.model.rows import RouterRow
 from net.service import routers
 from net.service.transaction import Transaction
 
 
-def add(tx: Transaction, row: Json, ref: Json) -> Json:
+def add(tx: Transaction, row: RouterRow, body: Json) -> Json:
     """Give a router more gateways."""
-    return _set(tx, row, [*_present(tx, row), *ref["router"]["external_gateways"]])
+    return _set(tx, row, [*_present(tx, row), *body["router"]["external_gateways"]])
 
 
-def update(tx: Transaction, row: Json, ref: Json) -> Json:
+def update(tx: Transaction, row: RouterRow, body: Json) -> Json:
     """Replace the gateways of a router; the first has the default route."""
-    return _set(tx, row, ref["router"]["external_gateways"])
+    return _set(tx, row, body["router"]["external_gateways"])
 
 
-def remove(tx: Transaction, row: Json, ref: Json) -> Json:
+def remove(tx: Transaction, row: RouterRow, body: Json) -> Json:
     """Take some gateways from a router."""
     kept = {one["network_id"]: one for one in _present(tx, row)}
-    for one in ref["router"]["external_gateways"]:
+    for one in body["router"]["external_gateways"]:
         if not kept.pop(one["network_id"], None):
             raise BadRequest("router", f"It has no gateway in network {one['network_id']}")
     return _set(tx, row, list(kept.values()))
 
 
-def _present(tx: Transaction, row: Json) -> list[Json]:
+def _present(tx: Transaction, row: RouterRow) -> list[Json]:
     return list(routers.show(tx, [row])[0]["external_gateways"])
 
 
-def _set(tx: Transaction, row: Json, gateways: list[Json]) -> Json:
+def _set(tx: Transaction, row: RouterRow, gateways: list[Json]) -> Json:
     changed = routers.change(tx, row, {"external_gateways": gateways})
     return {"router": routers.show(tx, [changed])[0]}

@@ -7,43 +7,47 @@ from ipaddress import ip_address
 from atoll.json_types import Json
 from net import model
 from net.errors import AlreadyThere, BadRequest, NdpProxyNotFound, NdpProxyUnfit, TooMany
+from net.model.rows import NdpProxyRow, RouterRow, SubnetRow
 from net.protocol.networks import PORTS_MAX
 from net.service import addresses, routers
 from net.service.ip import parse_address
 from net.service.networks import NETWORKS
 from net.service.owners import INTERFACE
 from net.service.ports import PORTS, subnets_of
-from net.service.resource import Kind
+from net.service.resource import ResourceType
 from net.service.transaction import Transaction
 
-PROXIES = Kind("NDP proxy", model.ndp_proxies, lost=NdpProxyNotFound)
+PROXIES = ResourceType("NDP proxy", model.ndp_proxies, not_found=NdpProxyNotFound)
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> NdpProxyRow:
     """Publish an IPv6 address of a port in the external network of its router."""
-    router, port = routers.ROUTERS.own(tx, ref["router_id"]), PORTS.own(tx, ref["port_id"])
+    router, port = (
+        routers.ROUTERS.get_owned(tx, body["router_id"]),
+        PORTS.get_owned(tx, body["port_id"]),
+    )
     near = routers.connected(tx, router["id"])
     inner = {
         one["id"]: one
         for one in near
         if one["device_owner"] == INTERFACE and one["ip_version"] == 6
     }
-    named = str(parse_address(ref["ip_address"], 6)) if ref.get("ip_address") else None
-    for fixed in addresses.held(tx, port["id"]):
+    named = str(parse_address(body["ip_address"], 6)) if body.get("ip_address") else None
+    for fixed in addresses.of_port(tx, port["id"]):
         if fixed["subnet_id"] in inner and named in (None, fixed["ip_address"]):
             _check(tx, router, inner[fixed["subnet_id"]], fixed["ip_address"])
             tx.touch("router", router["id"])
-            return PROXIES.create(tx, ref | fixed)
+            return PROXIES.create(tx, body | fixed)
     raise BadRequest("ndp_proxy", f"Port {port['id']} has no such IPv6 address behind the router")
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: NdpProxyRow) -> None:
     """Stop publishing an address."""
     PROXIES.remove(tx, row)
     tx.touch("router", row["router_id"])
 
 
-def _check(tx: Transaction, router: Json, subnet: Json, address: str) -> None:
+def _check(tx: Transaction, router: RouterRow, subnet: SubnetRow, address: str) -> None:
     """See that a router can publish an address, and takes nobody else's by that."""
     if not router["enable_ndp_proxy"]:
         raise NdpProxyUnfit(router["id"], "enable_ndp_proxy is off")
@@ -65,6 +69,6 @@ def _check(tx: Transaction, router: Json, subnet: Json, address: str) -> None:
         raise TooMany("router", PORTS_MAX, "NDP proxies")
 
 
-def _scope(tx: Transaction, subnet: Json) -> str | None:
+def _scope(tx: Transaction, subnet: SubnetRow) -> str | None:
     pools = tx.where(model.subnet_pools, id=subnet["subnetpool_id"])
     return pools[0]["address_scope_id"] if pools else None

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from sqlalchemy import select
+
 from atoll.json_types import Json
 from net import model
 from net.errors import (
@@ -14,11 +16,14 @@ from net.errors import (
     QosRuleNotSupported,
     QosRulesConflict,
 )
-from net.service.resource import Kind, grouped, picked
+from net.model.rows import QosPolicyRow, QosRuleRow
+from net.service.resource import ResourceType, group_by, pick
 from net.service.transaction import Transaction
 
-POLICIES = Kind("QoS policy", model.qos_policies, lost=QosPolicyNotFound, object_type="qos_policy")
-RULES = Kind("QoS rule", model.qos_rules, lost=QosRuleNotFound)
+POLICIES = ResourceType(
+    "QoS policy", model.qos_policies, not_found=QosPolicyNotFound, object_type="qos_policy"
+)
+RULES = ResourceType("QoS rule", model.qos_rules, not_found=QosRuleNotFound)
 TYPES: Mapping[str, tuple[str, ...]] = {
     "bandwidth_limit": ("max_kbps", "max_burst_kbps", "direction"),
     "dscp_marking": ("dscp_mark",),
@@ -39,19 +44,19 @@ _USERS = (
 """What can have a policy: its table, the kind of its document, and the column that names that."""
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> QosPolicyRow:
     """Make a policy."""
-    _check_default(tx, ref)
-    return POLICIES.create(tx, ref)
+    _check_default(tx, body)
+    return POLICIES.create(tx, body)
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: QosPolicyRow, changes: Json) -> QosPolicyRow:
     """Change a policy."""
     _check_default(tx, row | changes)
     return POLICIES.change(tx, row, changes)
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: QosPolicyRow) -> None:
     """Delete a policy that nothing has."""
     for table, _, _ in _USERS:
         for user in tx.where(table, qos_policy_id=row["id"]):
@@ -59,10 +64,10 @@ def remove(tx: Transaction, row: Json) -> None:
     POLICIES.delete(tx, row["id"])
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[QosPolicyRow]) -> list[Json]:
     """Return policies as Neutron shows them, with their rules."""
     found = tx.where(RULES.table, RULES.table.c.qos_policy_id.in_([row["id"] for row in rows]))
-    rules = grouped(show_rules(tx, found), "qos_policy_id")
+    rules = group_by(show_rules(tx, found), "qos_policy_id")
     return [{**shown, "rules": rules[shown["id"]]} for shown in POLICIES.show(tx, rows)]
 
 
@@ -78,7 +83,7 @@ def check_usable(tx: Transaction, policy_id: str | None, network_id: str | None 
     """See that the caller can apply a policy in a network, or else on a router."""
     if not policy_id:
         return
-    POLICIES.see(tx, policy_id)
+    POLICIES.get_visible(tx, policy_id)
     for rule in tx.where(RULES.table, qos_policy_id=policy_id):
         is_held = rule["type"] != NEVER_HELD
         if rule["type"] == "minimum_bandwidth":  # it is a share of a physical interface
@@ -88,28 +93,28 @@ def check_usable(tx: Transaction, policy_id: str | None, network_id: str | None 
             raise QosRuleNotSupported(rule["type"], policy_id)
 
 
-def create_rule(tx: Transaction, ref: Json) -> Json:
+def create_rule(tx: Transaction, body: Json) -> QosRuleRow:
     """Add a rule to a policy."""
-    return _apply(tx, RULES.create(tx, {"direction": "egress", **ref}))
+    return _apply(tx, RULES.create(tx, {"direction": "egress", **body}))
 
 
-def change_rule(tx: Transaction, row: Json, changes: Json) -> Json:
+def change_rule(tx: Transaction, row: QosRuleRow, changes: Json) -> QosRuleRow:
     """Change a rule."""
     return _apply(tx, RULES.change(tx, row, changes))
 
 
-def remove_rule(tx: Transaction, row: Json) -> None:
+def remove_rule(tx: Transaction, row: QosRuleRow) -> None:
     """Take a rule from its policy."""
     RULES.delete(tx, row["id"])
     _apply(tx, row)
 
 
-def show_rules(_work: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show_rules(_tx: Transaction, rows: Sequence[QosRuleRow]) -> list[Json]:
     """Return rules as Neutron shows them."""
-    return [picked(row, "id", "type", "qos_policy_id", *TYPES[row["type"]]) for row in rows]
+    return [pick(row, "id", "type", "qos_policy_id", *TYPES[row["type"]]) for row in rows]
 
 
-def _apply(tx: Transaction, rule: Json) -> Json:
+def _apply(tx: Transaction, rule: QosRuleRow) -> QosRuleRow:
     """Have a changed rule take effect, unless it contradicts another or cannot be held."""
     id_ = rule["qos_policy_id"]
     for other in tx.where(RULES.table, qos_policy_id=id_, direction=rule["direction"]):
@@ -118,16 +123,18 @@ def _apply(tx: Transaction, rule: Json) -> Json:
             raise QosRulesConflict(rule["type"], other["id"], id_)
     tx.revise(POLICIES.table, POLICIES.table.c.id == id_)
     for table, kind, column in _USERS:
-        for user in {row[column] for row in tx.where(table, qos_policy_id=id_)}:
+        for user in set(tx.column(select(table.c[column]).filter_by(qos_policy_id=id_))):
             check_usable(tx, id_, user if kind == "network" else None)
             tx.touch(kind, user)
     return rule
 
 
-def _exceeds(minimum: Json, limit: Json) -> bool:
-    return any(0 < limit[f"max_{unit}"] < minimum[f"min_{unit}"] for unit in ("kbps", "kpps"))
+def _exceeds(minimum: QosRuleRow, limit: QosRuleRow) -> bool:
+    return (
+        0 < limit["max_kbps"] < minimum["min_kbps"] or 0 < limit["max_kpps"] < minimum["min_kpps"]
+    )
 
 
-def _check_default(tx: Transaction, ref: Json) -> None:
-    if ref.get("is_default") and default_of(tx, ref["project_id"]) not in (None, ref.get("id")):
-        raise QosDefaultExists(ref["project_id"])
+def _check_default(tx: Transaction, body: Json) -> None:
+    if body.get("is_default") and default_of(tx, body["project_id"]) not in (None, body.get("id")):
+        raise QosDefaultExists(body["project_id"])

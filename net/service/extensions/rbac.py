@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from atoll.json_types import Json
 from net import model
 from net.errors import DuplicateRbacPolicy, ExternalInUse, InvalidInput, RbacPolicyNotFound
+from net.model.rows import RbacPolicyRow
 from net.service import groups, networks, pools
 from net.service.extensions import qos
 from net.service.owners import FLOATING, GATEWAY
-from net.service.resource import Kind, picked
+from net.service.resource import ResourceType, pick
 from net.service.sharing import EVERYBODY, EXTERNAL, withdraw
 from net.service.transaction import Transaction
 
-POLICIES = Kind("RBAC policy", model.rbac_policies, lost=RbacPolicyNotFound)
+POLICIES = ResourceType("RBAC policy", model.rbac_policies, not_found=RbacPolicyNotFound)
 ATTRIBUTES = ("object_type", "object_id", "action", "target_tenant")
 
-_KINDS = {
+_SHAREABLE: Mapping[str, ResourceType[Any]] = {
     kind.object_type: kind
     for kind in (
         networks.NETWORKS,
@@ -30,13 +32,13 @@ _KINDS = {
 }
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> RbacPolicyRow:
     """Let another project use something."""
-    tx.check_quota("rbac_policy", model.rbac_policies, ref["project_id"])
-    return _grant(tx, ref)
+    tx.check_quota("rbac_policy", model.rbac_policies, body["project_id"])
+    return _grant(tx, body)
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: RbacPolicyRow, changes: Json) -> RbacPolicyRow:
     """Have a policy name another project; the old one must not depend on it."""
     if changes["target_tenant"] == row["target_tenant"]:
         return row
@@ -46,39 +48,39 @@ def change(tx: Transaction, row: Json, changes: Json) -> Json:
     return POLICIES.get(tx, row["id"])
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: RbacPolicyRow) -> None:
     """Delete a policy that nobody depends on."""
-    shared = _KINDS[row["object_type"]].get(tx, row["object_id"])
+    shared = _SHAREABLE[row["object_type"]].get(tx, row["object_id"])
     withdraw(tx, row["object_type"], shared, row["action"], POLICIES.table.c.id == row["id"])
     _set_flag(tx, row)
 
 
-def show(_work: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(_tx: Transaction, rows: Sequence[RbacPolicyRow]) -> list[Json]:
     """Return policies as Neutron shows them."""
     return [
-        {**picked(row, "id", "project_id", *ATTRIBUTES), "tenant_id": row["project_id"]}
+        {**pick(row, "id", "project_id", *ATTRIBUTES), "tenant_id": row["project_id"]}
         for row in rows
     ]
 
 
-def _grant(tx: Transaction, ref: Json) -> Json:
-    _KINDS[ref["object_type"]].own(tx, ref["object_id"])
-    if ref["action"] == EXTERNAL:
-        if ref["object_type"] != "network":
+def _grant(tx: Transaction, body: Json) -> RbacPolicyRow:
+    _SHAREABLE[body["object_type"]].get_owned(tx, body["object_id"])
+    if body["action"] == EXTERNAL:
+        if body["object_type"] != "network":
             raise InvalidInput(f"only networks have the action {EXTERNAL}")
         tx.check_admin(f"create_rbac_policy:{EXTERNAL}")  # the host gets a route to it
-    if ref["target_tenant"] == EVERYBODY:
+    if body["target_tenant"] == EVERYBODY:
         tx.check_admin("create_rbac_policy:target_tenant")
-    if tx.count(model.rbac_policies, **picked(ref, *ATTRIBUTES)):
+    if tx.count(model.rbac_policies, **pick(body, *ATTRIBUTES)):
         raise DuplicateRbacPolicy
-    row = POLICIES.create(tx, ref)
+    row = POLICIES.create(tx, body)
     _set_flag(tx, row)
     return row
 
 
-def _set_flag(tx: Transaction, policy: Json) -> None:
+def _set_flag(tx: Transaction, policy: RbacPolicyRow) -> None:
     """Have `shared` or `router:external` of a resource agree with its changed policies."""
-    table, id_ = _KINDS[policy["object_type"]].table, policy["object_id"]
+    table, id_ = _SHAREABLE[policy["object_type"]].table, policy["object_id"]
     left = tx.where(model.rbac_policies, object_id=id_, action=policy["action"])
     if policy["action"] == EXTERNAL:
         ports = model.ports

@@ -13,10 +13,11 @@ from sqlalchemy import select
 from atoll.json_types import Json
 from net import model
 from net.errors import InvalidInput, NoSegmentLeft, RangeInUse, RangeNotFound, RangesOverlap
-from net.service.resource import Kind, picked
+from net.model.rows import SegmentRangeRow
+from net.service.resource import ResourceType, pick
 from net.service.transaction import Transaction
 
-RANGES = Kind("network segment range", model.segment_ranges, lost=RangeNotFound)
+RANGES = ResourceType("network segment range", model.segment_ranges, not_found=RangeNotFound)
 ID_MAX = {"vlan": 4094, "vxlan": 2**24 - 1}
 SIZE_MAX = 65_536
 """Of one range, as it is shown with each id that is available."""
@@ -24,15 +25,15 @@ SIZE_MAX = 65_536
 _MEDIUM = ("network_type", "physical_network")
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> SegmentRangeRow:
     """Set ids aside, for all projects or for one."""
-    if (ref["network_type"] == "vlan") != bool(ref.get("physical_network")):
+    if (body["network_type"] == "vlan") != bool(body.get("physical_network")):
         raise InvalidInput("a range has a physical_network if, and only if, it is of VLANs")
-    owner = "" if ref.get("shared", True) else ref["project_id"]
-    return _checked(tx, RANGES.create(tx, {**ref, "project_id": owner}))
+    owner = "" if body.get("shared", True) else body["project_id"]
+    return _checked(tx, RANGES.create(tx, {**body, "project_id": owner}))
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: SegmentRangeRow, changes: Json) -> SegmentRangeRow:
     """Change a range; it keeps the ids that are in use."""
     changed = _checked(tx, RANGES.change(tx, row, changes))
     if any(number not in _ids(changed) for number in _used(tx, row)):
@@ -40,27 +41,27 @@ def change(tx: Transaction, row: Json, changes: Json) -> Json:
     return changed
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: SegmentRangeRow) -> None:
     """Delete a range that no network has an id of."""
     if _used(tx, row):
         raise RangeInUse(row["id"])
     RANGES.remove(tx, row)
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[SegmentRangeRow]) -> list[Json]:
     """Return ranges as Neutron shows them."""
     shown = RANGES.show(tx, rows)
-    for one in shown:
-        used = _used(tx, one)
+    for row, one in zip(rows, shown, strict=True):
+        used = _used(tx, row)
         one |= {"default": False, "shared": not one["project_id"]}
         one["used"] = {str(number): project for number, project in used.items()}
-        one["available"] = [number for number in _ids(one) if number not in used]
+        one["available"] = [number for number in _ids(row) if number not in used]
     return shown
 
 
 def free_id(tx: Transaction, medium: Json, project_id: str) -> int:
     """Return an id for a project's network."""
-    rows = tx.rows(select(RANGES.table).filter_by(**medium))
+    rows = tx.rows(select(RANGES.table).filter_by(**medium), SegmentRangeRow)
     own, shared = (
         [_ids(row) for row in rows if row["project_id"] == one] for one in (project_id, "")
     )
@@ -80,24 +81,24 @@ def _rotated(tx: Transaction, ids: range) -> Iterator[int]:
     yield from ids[:start]
 
 
-def _ids(row: Json) -> range:
+def _ids(row: SegmentRangeRow) -> range:
     return range(row["minimum"], row["maximum"] + 1)
 
 
-def _used(tx: Transaction, row: Json) -> dict[int, str]:
+def _used(tx: Transaction, row: SegmentRangeRow) -> dict[int, str]:
     """Return the ids of a range that networks have, and whose these are."""
     number = model.segments.c.segmentation_id
-    statement = select(number).filter_by(**picked(row, *_MEDIUM)).join(model.networks)
+    statement = select(number).filter_by(**pick(row, *_MEDIUM)).join(model.networks)
     within = statement.where(number.between(row["minimum"], row["maximum"]))
     found = tx.rows(within.add_columns(model.networks.c.project_id))
     return {one["segmentation_id"]: one["project_id"] for one in found}
 
 
-def _checked(tx: Transaction, row: Json) -> Json:
+def _checked(tx: Transaction, row: SegmentRangeRow) -> SegmentRangeRow:
     low, high, top = row["minimum"], row["maximum"], ID_MAX[row["network_type"]]
     if not 1 <= low <= high <= min(top, low + SIZE_MAX - 1):
         raise InvalidInput(f"a range has 1 to {min(top, SIZE_MAX)} ids between 1 and {top}")
-    for other in tx.rows(select(RANGES.table).filter_by(**picked(row, *_MEDIUM))):
+    for other in tx.rows(select(RANGES.table).filter_by(**pick(row, *_MEDIUM)), SegmentRangeRow):
         is_alike = other["id"] != row["id"] and bool(other["project_id"]) == bool(row["project_id"])
         if is_alike and other["minimum"] <= high and low <= other["maximum"]:
             raise RangesOverlap(other["id"])

@@ -19,17 +19,18 @@ from net.errors import (
     SegmentNotFound,
     SegmentTaken,
 )
+from net.model.rows import SegmentRow
 from net.service.extensions.segment_ranges import ID_MAX, free_id
 from net.service.owners import DHCP
-from net.service.resource import Kind, grouped, standard
+from net.service.resource import ResourceType, group_by, standard_view
 from net.service.transaction import Transaction
 
-SEGMENTS = Kind("segment", model.segments, lost=SegmentNotFound)
+SEGMENTS = ResourceType("segment", model.segments, not_found=SegmentNotFound)
 ATTRIBUTES = ("network_type", "physical_network", "segmentation_id")
 PHYSICAL = ("flat", "vlan")
 
 
-def wanted_by(network: Json) -> list[Json]:
+def requested_by(network: Json) -> list[Json]:
     """Return the segments of a new network."""
     single = {name: network[name] for name in ATTRIBUTES if network.get(name)}
     if single and network.get("segments"):
@@ -40,17 +41,17 @@ def wanted_by(network: Json) -> list[Json]:
     return wanted
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> SegmentRow:
     """Add a segment to a network."""
-    if not tx.count(model.networks, id=ref["network_id"]):
-        raise NetworkNotFound(ref["network_id"])
-    others = of_network(tx, ref["network_id"])
+    if not tx.count(model.networks, id=body["network_id"]):
+        raise NetworkNotFound(body["network_id"])
+    others = of_network(tx, body["network_id"])
     place = {"project_id": "", "ordinal": others[-1]["ordinal"] + 1 if others else 0}
-    tx.touch("network", ref["network_id"])
-    return SEGMENTS.create(tx, ref | place | _checked(tx, ref))
+    tx.touch("network", body["network_id"])
+    return SEGMENTS.create(tx, body | place | _checked(tx, body))
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: SegmentRow) -> None:
     """Take a segment from a network that nobody is in."""
     ports = model.ports
     if tx.exists(ports.c.network_id == row["network_id"], ports.c.device_owner != DHCP):
@@ -72,7 +73,7 @@ def change_of_network(tx: Transaction, network_id: str, changes: Json) -> None:
         SEGMENTS.change(tx, found[0], _checked(tx, found[0] | said))
 
 
-def of_network(tx: Transaction, network_id: str) -> list[Json]:
+def of_network(tx: Transaction, network_id: str) -> list[SegmentRow]:
     """Return the segments of a network, the preferred one first."""
     return sorted(tx.where(model.segments, network_id=network_id), key=lambda one: one["ordinal"])
 
@@ -81,23 +82,23 @@ def of_networks(tx: Transaction, ids: Sequence[str]) -> dict[str, Json]:
     """Return the provider attributes of networks."""
     table, found = model.segments, {}
     rows = tx.rows(select(table).where(table.c.network_id.in_(ids)).order_by(table.c.ordinal))
-    for id_, own in grouped(rows, "network_id").items():
+    for id_, own in group_by(rows, "network_id").items():
         shown = [{f"provider:{name}": one[name] for name in ATTRIBUTES} for one in own]
         found[id_] = shown[0] if len(shown) == 1 else {"segments": shown}
     return found
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[SegmentRow]) -> list[Json]:
     """Return segments as Neutron shows them."""
-    return standard(tx, rows, "network_id", *ATTRIBUTES)
+    return standard_view(tx, rows, "network_id", *ATTRIBUTES)
 
 
-def _checked(tx: Transaction, ref: Json) -> Json:
+def _checked(tx: Transaction, body: Json) -> Json:
     """Return a segment that no other network has."""
     type_, physical, number = (
-        ref["network_type"],
-        ref.get("physical_network") or None,
-        ref.get("segmentation_id"),
+        body["network_type"],
+        body.get("physical_network") or None,
+        body.get("segmentation_id"),
     )
     if (type_ in PHYSICAL) != bool(physical):
         raise InvalidInput(
@@ -109,7 +110,7 @@ def _checked(tx: Transaction, ref: Json) -> Json:
         raise InvalidInput(f"segmentation_id {number} is out of range for {type_} provider network")
     medium = {"network_type": type_, "physical_network": physical}
     if number is None and type_ in ID_MAX:
-        (network,) = tx.where(model.networks, id=ref["network_id"])
+        (network,) = tx.where(model.networks, id=body["network_id"])
         number = free_id(tx, medium, network["project_id"])
     elif type_ != "local" and tx.count(model.segments, **medium, segmentation_id=number):
         raise SegmentTaken(" ".join(str(one) for one in (type_, physical, number) if one))

@@ -7,30 +7,29 @@ from collections.abc import Sequence
 from atoll.json_types import Json
 from net import model
 from net.errors import AlreadyThere, StatefulnessNotFound
-from net.service.resource import Kind, picked
+from net.model.rows import StatefulnessRow
+from net.service.resource import ResourceType, pick
 from net.service.transaction import Transaction
 
-DEFAULTS = Kind(
+DEFAULTS = ResourceType(
     "default statefulness",
     model.statefulness,
-    lost=StatefulnessNotFound,
-    also=lambda _work: model.statefulness.c.project_id == "",
+    not_found=StatefulnessNotFound,
+    also_visible=lambda _tx: model.statefulness.c.project_id == "",
 )
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> StatefulnessRow:
     """Set the default of a project, or without one that of the cloud."""
-    whose = {"project_id": ref.get("of_project") or ""}
+    whose = {"project_id": body.get("of_project") or ""}
     if tx.count(DEFAULTS.table, **whose):
         raise AlreadyThere(f"default statefulness for {whose['project_id'] or 'all projects'}")
-    return DEFAULTS.create(tx, ref | whose)
+    return DEFAULTS.create(tx, body | whose)
 
 
-def show(_work: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(_tx: Transaction, rows: Sequence[StatefulnessRow]) -> list[Json]:
     """Return defaults as Neutron shows them."""
-    return [
-        picked(row, "id", "stateful") | {"project_id": row["project_id"] or None} for row in rows
-    ]
+    return [pick(row, "id", "stateful") | {"project_id": row["project_id"] or None} for row in rows]
 
 
 def is_stateful(tx: Transaction, project_id: str) -> bool:

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from sqlalchemy import insert
 
-from atoll.json_types import Json
-from atoll.listing import ALL
 from net import model
 from net.errors import AutoAllocationFailure
+from net.model.rows import NetworkRow
 from net.service import networks, routers, subnets
 from net.service.networks import NETWORKS
 from net.service.owners import INTERFACE
@@ -18,13 +17,13 @@ USUAL_RANGE = "10.65.0.0/24"
 """Where the operator has made no default subnet pool."""
 
 
-def way_out(tx: Transaction) -> Json:
+def way_out(tx: Transaction) -> NetworkRow:
     """Return the default external network.
 
     Raises:
         AutoAllocationFailure: there is none.
     """
-    found = NETWORKS.list(tx, ALL, model.networks.c.is_external, model.networks.c.is_default)
+    found = NETWORKS.list(tx, model.networks.c.is_external, model.networks.c.is_default)
     if not found:
         raise AutoAllocationFailure("No default router:external network")
     return found[0]
@@ -39,13 +38,13 @@ def allocate(tx: Transaction, project_id: str) -> str:
     router = routers.create(
         tx, {**own, "name": "auto_allocated_router", "external_gateway_info": gateway}
     )
-    pools = POOLS.list(tx, ALL, model.subnet_pools.c.is_default)
+    pools = POOLS.list(tx, model.subnet_pools.c.is_default)
     ranges = [{"subnetpool_id": pool["id"], "ip_version": pool["ip_version"]} for pool in pools]
-    for ref in ranges or [{"cidr": USUAL_RANGE, "ip_version": 4}]:
-        if ref["ip_version"] == 6:
-            ref |= {"ipv6_ra_mode": "slaac", "ipv6_address_mode": "slaac", "prefixlen": 64}
-        name = f"auto_allocated_subnet_v{ref['ip_version']}"
-        subnet = subnets.create(tx, {**own, **ref, "name": name, "network_id": network["id"]})
+    for body in ranges or [{"cidr": USUAL_RANGE, "ip_version": 4}]:
+        if body["ip_version"] == 6:
+            body |= {"ipv6_ra_mode": "slaac", "ipv6_address_mode": "slaac", "prefixlen": 64}
+        name = f"auto_allocated_subnet_v{body['ip_version']}"
+        subnet = subnets.create(tx, {**own, **body, "name": name, "network_id": network["id"]})
         routers.add_interface(tx, router, {"subnet_id": subnet["id"]})
     tx.execute(
         insert(model.topologies), [{**own, "network_id": network["id"], "router_id": router["id"]}]

@@ -16,58 +16,59 @@ from net.errors import (
     TrunkDisabled,
     TrunkNotFound,
 )
+from net.model.rows import TrunkRow
 from net.service import ports
 from net.service.networks import NETWORKS
-from net.service.owners import OURS, SUBPORT
+from net.service.owners import SERVICE_OWNERS, SUBPORT
 from net.service.ports import PORTS
-from net.service.resource import Kind, grouped, picked, standard
+from net.service.resource import ResourceType, group_by, pick, standard_view
 from net.service.transaction import Transaction
 
-TRUNKS = Kind("trunk", model.trunks, lost=TrunkNotFound)
+TRUNKS = ResourceType("trunk", model.trunks, not_found=TrunkNotFound)
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> TrunkRow:
     """Make a trunk of a port."""
-    tx.check_quota("trunk", model.trunks, ref["project_id"])
-    parent = PORTS.own(tx, ref["port_id"])
+    tx.check_quota("trunk", model.trunks, body["project_id"])
+    parent = PORTS.get_owned(tx, body["port_id"])
     ports.check_no_trunk(tx, parent)
-    if parent["device_owner"] in OURS:
+    if parent["device_owner"] in SERVICE_OWNERS:
         raise PortInUse(parent["id"], parent["network_id"], parent["device_id"])
-    row = TRUNKS.create(tx, ref)
-    for subport in ref.get("sub_ports") or ():
+    row = TRUNKS.create(tx, body)
+    for subport in body.get("sub_ports") or ():
         _add(tx, row, subport)
     return row
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: TrunkRow) -> None:
     """Delete a trunk; its ports stay."""
     for subport in tx.where(model.subports, trunk_id=row["id"]):
         release(tx, row, subport["port_id"])
     TRUNKS.delete(tx, row["id"])
 
 
-def add_subports(tx: Transaction, row: Json, ref: Json) -> Json:
+def add_subports(tx: Transaction, row: TrunkRow, body: Json) -> Json:
     """Add subports to a trunk."""
     _check_enabled(row)
-    for subport in ref["sub_ports"]:
+    for subport in body["sub_ports"]:
         _add(tx, row, subport)
     return show(tx, [TRUNKS.change(tx, row, {})])[0]
 
 
-def remove_subports(tx: Transaction, row: Json, ref: Json) -> Json:
+def remove_subports(tx: Transaction, row: TrunkRow, body: Json) -> Json:
     """Take subports from a trunk."""
     _check_enabled(row)
-    for subport in ref["sub_ports"]:
+    for subport in body["sub_ports"]:
         release(tx, row, subport["port_id"])
     return show(tx, [TRUNKS.change(tx, row, {})])[0]
 
 
-def get_subports(tx: Transaction, row: Json, _ref: Json) -> Json:
+def get_subports(tx: Transaction, row: TrunkRow, _body: Json) -> Json:
     """List the subports of a trunk."""
-    return picked(show(tx, [row])[0], "sub_ports")
+    return pick(show(tx, [row])[0], "sub_ports")
 
 
-def release(tx: Transaction, row: Json, port_id: str) -> None:
+def release(tx: Transaction, row: TrunkRow, port_id: str) -> None:
     """Make a subport a port like any other."""
     if not tx.execute(
         delete(model.subports).filter_by(trunk_id=row["id"], port_id=port_id)
@@ -81,13 +82,12 @@ def release(tx: Transaction, row: Json, port_id: str) -> None:
     tx.touch("network", PORTS.get(tx, row["port_id"])["network_id"])
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[TrunkRow]) -> list[Json]:
     """Return trunks as Neutron shows them."""
     table = model.subports
     statement = select(table).where(table.c.trunk_id.in_([row["id"] for row in rows]))
-    children = grouped(
-        tx.rows(statement.order_by(table.c.segmentation_id)), "trunk_id", keeps_key=False
-    )
+    children = group_by(tx.rows(statement.order_by(table.c.segmentation_id)), "trunk_id")
+    names = ("port_id", "segmentation_type", "segmentation_id")
     parents = tx.by_id(model.ports, (row["port_id"] for row in rows))
     is_child = model.ports.c.device_id.in_(children)
     failed = tx.where(model.ports, is_child, device_owner=SUBPORT, status="ERROR")
@@ -96,20 +96,20 @@ def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
         {
             **shown,
             "status": degraded.get(shown["id"], parents[shown["port_id"]]["status"]),
-            "sub_ports": children[shown["id"]],
+            "sub_ports": [pick(child, *names) for child in children[shown["id"]]],
         }
-        for shown in standard(tx, rows, "port_id", "admin_state_up")
+        for shown in standard_view(tx, rows, "port_id", "admin_state_up")
     ]
 
 
-def _check_enabled(row: Json) -> None:
+def _check_enabled(row: TrunkRow) -> None:
     """A trunk that is administratively down is locked against changes; its frames still pass."""
     if not row["admin_state_up"]:
         raise TrunkDisabled(row["id"])
 
 
-def _add(tx: Transaction, row: Json, subport: Json) -> None:
-    parent, port = PORTS.get(tx, row["port_id"]), PORTS.own(tx, subport["port_id"])
+def _add(tx: Transaction, row: TrunkRow, subport: Json) -> None:
+    parent, port = PORTS.get(tx, row["port_id"]), PORTS.get_owned(tx, subport["port_id"])
     ports.check_no_trunk(tx, port)
     if port["device_id"]:
         raise PortInUse(port["id"], port["network_id"], port["device_id"])
@@ -132,7 +132,7 @@ def _add(tx: Transaction, row: Json, subport: Json) -> None:
         {
             "device_owner": SUBPORT,
             "device_id": row["id"],
-            **picked(parent, "host", "inactive_host"),
+            **pick(parent, "host", "inactive_host"),
         },
     )
     tx.touch("network", parent["network_id"])

@@ -9,36 +9,37 @@ from sqlalchemy import delete, insert
 from atoll.json_types import Json
 from net import model
 from net.errors import FirewallGroupInUse, FirewallPortInUse, FirewallPortInvalid, TooMany
+from net.model.rows import FirewallGroupRow, PortRow
 from net.protocol.networks import FIREWALLS_MAX, Firewall
 from net.service.firewalls import policies, rules
 from net.service.firewalls.parts import GROUPS, POLICIES, POLICY_COLUMNS, touch
 from net.service.owners import INTERFACE
 from net.service.ports import PORTS
-from net.service.resource import grouped
+from net.service.resource import group_by
 from net.service.transaction import Transaction
 
 _GUARDED = model.firewall_ports
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> FirewallGroupRow:
     """Make a group."""
-    return _apply(tx, GROUPS.create(tx, ref), ref)
+    return _apply(tx, GROUPS.create(tx, body), body)
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: FirewallGroupRow, changes: Json) -> FirewallGroupRow:
     """Change a group."""
     touch(tx, row)
     return _apply(tx, GROUPS.change(tx, row, changes), changes)
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: FirewallGroupRow) -> None:
     """Delete a group that guards nothing."""
     if tx.count(_GUARDED, group_id=row["id"]):
         raise FirewallGroupInUse(row["id"])
     GROUPS.remove(tx, row)
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[FirewallGroupRow]) -> list[Json]:
     """Return groups as Neutron shows them."""
     shown = GROUPS.show(tx, rows)
     for one in shown:
@@ -50,32 +51,35 @@ def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
 
 def firewalls_of(tx: Transaction, port_ids: Collection[str]) -> Iterator[Firewall]:
     """Yield what guards the interfaces of a router. A disabled group lets nothing through."""
-    guarded = grouped(tx.where(_GUARDED, _GUARDED.c.port_id.in_(port_ids)), "group_id")
+    guarded = group_by(tx.where(_GUARDED, _GUARDED.c.port_id.in_(port_ids)), "group_id")
     for id_, group in tx.by_id(GROUPS.table, guarded).items():
         ingress, egress = (
             tuple(
                 rules.parse(one)
-                for one in policies.rules_of(tx, group[column])
+                for one in policies.rules_of(tx, policy_id)
                 if one["enabled"] and group["admin_state_up"]
             )
-            for column in POLICY_COLUMNS.values()
+            for policy_id in (
+                group["ingress_firewall_policy_id"],
+                group["egress_firewall_policy_id"],
+            )
         )
         legs = tuple(sorted(one["port_id"] for one in guarded[id_]))
         yield Firewall(id=id_, legs=legs, ingress=ingress, egress=egress)
 
 
-def _apply(tx: Transaction, row: Json, changes: Json) -> Json:
+def _apply(tx: Transaction, row: FirewallGroupRow, changes: Json) -> FirewallGroupRow:
     for policy_id in filter(None, map(changes.get, POLICY_COLUMNS.values())):
-        POLICIES.check_shared(POLICIES.see(tx, policy_id), row)
+        POLICIES.check_shared(POLICIES.get_visible(tx, policy_id), row)
     if "ports" in changes:
         tx.execute(delete(_GUARDED).filter_by(group_id=row["id"]))
         for port_id in dict.fromkeys(changes["ports"] or ()):
-            _guard(tx, row, PORTS.own(tx, port_id))
+            _guard(tx, row, PORTS.get_owned(tx, port_id))
     touch(tx, row)
     return row
 
 
-def _guard(tx: Transaction, row: Json, port: Json) -> None:
+def _guard(tx: Transaction, row: FirewallGroupRow, port: PortRow) -> None:
     if port["device_owner"] != INTERFACE:
         raise FirewallPortInvalid(port["id"], "is no interface of a router")
     if port["project_id"] != row["project_id"]:

@@ -9,6 +9,7 @@ from sqlalchemy import delete, insert, select
 from atoll.json_types import Json
 from net import model
 from net.errors import FirewallPolicyInUse, FirewallRuleElsewhere, FirewallRuleTwice, TooMany
+from net.model.rows import FirewallPolicyRow, FirewallRuleRow
 from net.protocol.networks import FIREWALL_RULES_MAX
 from net.service.firewalls.parts import POLICIES, RULES, groups_with, touch
 from net.service.transaction import Transaction
@@ -16,14 +17,14 @@ from net.service.transaction import Transaction
 _ENTRIES = model.firewall_entries
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> FirewallPolicyRow:
     """Make a policy."""
-    row = POLICIES.create(tx, ref)
-    _set_rules(tx, row, ref.get("firewall_rules") or [])
+    row = POLICIES.create(tx, body)
+    _set_rules(tx, row, body.get("firewall_rules") or [])
     return row
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: FirewallPolicyRow, changes: Json) -> FirewallPolicyRow:
     """Change a policy; it no longer counts as audited, unless the change says so."""
     row = POLICIES.change(tx, row, {"audited": False, **changes})
     _set_rules(tx, row, changes.get("firewall_rules", _rule_ids(tx, row)) or [])
@@ -34,59 +35,62 @@ def change(tx: Transaction, row: Json, changes: Json) -> Json:
     return row
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: FirewallPolicyRow) -> None:
     """Delete a policy that no group applies; its rules stay."""
     if groups_with(tx, [row["id"]]):
         raise FirewallPolicyInUse(row["id"])
     POLICIES.remove(tx, row)
 
 
-def insert_rule(tx: Transaction, row: Json, ref: Json) -> Json:
+def insert_rule(tx: Transaction, row: FirewallPolicyRow, body: Json) -> Json:
     """Put a rule into a policy: before another, after another, or else first."""
     ids, position = _rule_ids(tx, row), 0
-    if ref.get("insert_before"):
-        position = _position(row, ids, ref["insert_before"])
-    elif ref.get("insert_after"):
-        position = _position(row, ids, ref["insert_after"]) + 1
-    ids.insert(position, ref["firewall_rule_id"])
+    if body.get("insert_before"):
+        position = _position(row, ids, body["insert_before"])
+    elif body.get("insert_after"):
+        position = _position(row, ids, body["insert_after"]) + 1
+    ids.insert(position, body["firewall_rule_id"])
     return show(tx, [change(tx, row, {"firewall_rules": ids})])[0]
 
 
-def remove_rule(tx: Transaction, row: Json, ref: Json) -> Json:
+def remove_rule(tx: Transaction, row: FirewallPolicyRow, body: Json) -> Json:
     """Take a rule out of a policy."""
     ids = _rule_ids(tx, row)
-    del ids[_position(row, ids, ref["firewall_rule_id"])]
+    del ids[_position(row, ids, body["firewall_rule_id"])]
     return show(tx, [change(tx, row, {"firewall_rules": ids})])[0]
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[FirewallPolicyRow]) -> list[Json]:
     """Return policies as Neutron shows them."""
-    return [one | {"firewall_rules": _rule_ids(tx, one)} for one in POLICIES.show(tx, rows)]
+    return [
+        view | {"firewall_rules": _rule_ids(tx, row)}
+        for row, view in zip(rows, POLICIES.show(tx, rows), strict=True)
+    ]
 
 
-def rules_of(tx: Transaction, policy_id: str | None) -> list[Json]:
+def rules_of(tx: Transaction, policy_id: str | None) -> list[FirewallRuleRow]:
     """Return the rules of a policy, in their order."""
     statement = select(RULES.table).join(_ENTRIES).filter_by(policy_id=policy_id)
-    return tx.rows(statement.order_by(_ENTRIES.c.position))
+    return tx.rows(statement.order_by(_ENTRIES.c.position), FirewallRuleRow)
 
 
-def _rule_ids(tx: Transaction, row: Json) -> list[str]:
+def _rule_ids(tx: Transaction, row: FirewallPolicyRow) -> list[str]:
     return [one["id"] for one in rules_of(tx, row["id"])]
 
 
-def _position(row: Json, ids: Sequence[str], rule_id: str) -> int:
+def _position(row: FirewallPolicyRow, ids: Sequence[str], rule_id: str) -> int:
     if rule_id not in ids:
         raise FirewallRuleElsewhere(rule_id, row["id"])
     return ids.index(rule_id)
 
 
-def _set_rules(tx: Transaction, row: Json, ids: Sequence[str]) -> None:
+def _set_rules(tx: Transaction, row: FirewallPolicyRow, ids: Sequence[str]) -> None:
     if len(ids) > FIREWALL_RULES_MAX:
         raise TooMany("firewall policy", FIREWALL_RULES_MAX, "rules")
     tx.execute(delete(_ENTRIES).filter_by(policy_id=row["id"]))
     for position, id_ in enumerate(ids):
         if ids.index(id_) != position:
             raise FirewallRuleTwice(id_, row["id"])
-        RULES.check_shared(RULES.see(tx, id_), row)
+        RULES.check_shared(RULES.get_visible(tx, id_), row)
         entry = {"policy_id": row["id"], "position": position, "rule_id": id_}
         tx.execute(insert(_ENTRIES), [entry])

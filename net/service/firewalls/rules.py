@@ -7,28 +7,28 @@ from collections.abc import Sequence
 from atoll.json_types import Json
 from net import model
 from net.errors import FirewallRuleInUse, InvalidInput
-from net.model.firewalls import ENDS
+from net.model.rows import FirewallRuleRow
 from net.protocol.networks import WITH_PORTS, FirewallRule
 from net.service.firewalls.parts import POLICIES, RULES, groups_with, touch
 from net.service.firewalls.policies import insert_rule
 from net.service.groups import protocol_number
 from net.service.ip import parse_range
-from net.service.resource import grouped
+from net.service.resource import group_by
 from net.service.transaction import Transaction
 
 _ENTRIES = model.firewall_entries
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, body: Json) -> FirewallRuleRow:
     """Make a rule, maybe as the first of a policy."""
-    row = RULES.create(tx, {"action": "deny", **ref})
+    row = RULES.create(tx, {"action": "deny", **body})
     parse(row)
-    if policy_id := ref.get("firewall_policy_id"):
-        insert_rule(tx, POLICIES.own(tx, policy_id), {"firewall_rule_id": row["id"]})
+    if policy_id := body.get("firewall_policy_id"):
+        insert_rule(tx, POLICIES.get_owned(tx, policy_id), {"firewall_rule_id": row["id"]})
     return row
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: FirewallRuleRow, changes: Json) -> FirewallRuleRow:
     """Change a rule; its policies no longer count as audited."""
     row = RULES.change(tx, row, changes)
     parse(row)
@@ -40,36 +40,37 @@ def change(tx: Transaction, row: Json, changes: Json) -> Json:
     return row
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: FirewallRuleRow) -> None:
     """Delete a rule that no policy has."""
     if tx.count(_ENTRIES, rule_id=row["id"]):
         raise FirewallRuleInUse(row["id"])
     RULES.remove(tx, row)
 
 
-def show(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
+def show(tx: Transaction, rows: Sequence[FirewallRuleRow]) -> list[Json]:
     """Return rules, each with those of its policies that the caller sees."""
     is_meant = _ENTRIES.c.rule_id.in_([row["id"] for row in rows])
-    statement = _ENTRIES.select().join(POLICIES.table).where(is_meant, POLICIES.seen(tx))
-    entries = grouped(tx.rows(statement), "rule_id")
+    statement = _ENTRIES.select().join(POLICIES.table).where(is_meant, POLICIES.visible(tx))
+    entries = group_by(tx.rows(statement), "rule_id")
     return [
         shown | {"firewall_policy_id": sorted(one["policy_id"] for one in entries[shown["id"]])}
         for shown in RULES.show(tx, rows)
     ]
 
 
-def parse(row: Json) -> FirewallRule:
+def parse(row: FirewallRuleRow) -> FirewallRule:
     """Return a rule as hosts are told of it.
 
     Raises:
         InvalidInput: its attributes do not go together.
     """
     version = row["ip_version"]
-    protocol = protocol_number({"protocol": row["protocol"], "ethertype": f"IPv{version}"})
+    protocol = protocol_number(row["protocol"], f"IPv{version}")
     source, target = (
-        parse_range(text, version) if (text := row[f"{end}_ip_address"]) else None for end in ENDS
+        parse_range(text, version) if text else None
+        for text in (row["source_ip_address"], row["destination_ip_address"])
     )
-    source_ports, target_ports = (_span(row[f"{end}_port"]) for end in ENDS)
+    source_ports, target_ports = _span(row["source_port"]), _span(row["destination_port"])
     if (source_ports or target_ports) and protocol not in WITH_PORTS:
         raise InvalidInput("ports need a protocol that has some, such as tcp or udp")
     return FirewallRule(

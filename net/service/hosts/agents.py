@@ -16,9 +16,10 @@ from atoll.agent import liveness
 from atoll.json_types import Json
 from net import model
 from net.errors import AgentNotFound, NotSchedulable
+from net.model.rows import HostRow, HostSummary, NetworkRow, RouterRow
 from net.service.extensions import metering
 from net.service.hosts import delivery, scheduling
-from net.service.owners import AWAITED, INTERFACE, OURS, VIP, ZONE
+from net.service.owners import AWAITED, INTERFACE, SERVICE_OWNERS, VIP, ZONE
 from net.service.transaction import Transaction
 
 HOSTS = model.hosts
@@ -34,7 +35,7 @@ def enrol(tx: Transaction, name: str) -> None:
         tx.execute(insert(HOSTS), [{"id": tx.new_id(), "name": name, "ordinal": ordinal, **times}])
 
 
-def greet(tx: Transaction, name: str, about: Mapping[str, Any]) -> list[str]:
+def register(tx: Transaction, name: str, about: Mapping[str, Any]) -> list[str]:
     """Take note that a host asks; return the addresses of the hosts that it is to watch."""
     facts = {
         "address": about.get("address") or "",
@@ -43,7 +44,7 @@ def greet(tx: Transaction, name: str, about: Mapping[str, Any]) -> list[str]:
         "physical_networks": sorted(about.get("physical_networks") or ()),
         "is_failed": False,
     }
-    row = _heard(tx, name)
+    row = _record_heartbeat(tx, name)
     if row | facts != row:
         change(tx, row, facts)
     if not row["is_used"] and _is_anything_plugged(tx):
@@ -59,15 +60,15 @@ def greet(tx: Transaction, name: str, about: Mapping[str, Any]) -> list[str]:
     return (ring[at + 1 :] + ring[:at])[:WATCHED_MAX]
 
 
-def hear(tx: Transaction, name: str, report: Mapping[str, Any]) -> None:
+def handle_report(tx: Transaction, name: str, report: Mapping[str, Any]) -> None:
     """Take note of how things stand on a host."""
     told = {key: report.get(key) or [] for key in ("problems", "unknown")}
-    host = _heard(tx, name)
+    host = _record_heartbeat(tx, name)
     _store(tx, host, {"report": told, "leases": report.get("leases") or {}})
     if report.get("epoch") == tx.epoch:
         delivery.acknowledge(tx, name, report.get("done") or {})
-    _blame_ports(tx, name, set(host["report"].get("problems", ())), set(told["problems"]))
-    metering.hear(tx, name, report.get("metered") or {})
+    _update_port_status(tx, name, set(host["report"].get("problems", ())), set(told["problems"]))
+    metering.record_counters(tx, name, report.get("metered") or {})
     for row in tx.where(model.balancers, host=name):
         news = (report.get("balancers") or {}).get(row["id"], {})
         if news != row["report"]:
@@ -80,22 +81,22 @@ def fail(tx: Transaction, name: str) -> None:
         change(tx, row, {"is_failed": True})
 
 
-def get(tx: Transaction, agent_id: str) -> Json:
+def get(tx: Transaction, agent_id: str) -> HostRow:
     """Return the host of an agent."""
     for row in tx.where(HOSTS, id=agent_id):
         return row
     raise AgentNotFound(agent_id)
 
 
-def change(tx: Transaction, row: Json, changes: Json) -> Json:
+def change(tx: Transaction, row: HostRow, changes: Json) -> HostRow:
     """Change a host, and place anew what that may concern."""
     first = scheduling.first_host(tx)
     _store(tx, row, changes)
     _reconsider(tx, row["name"], is_first=row["name"] in (first, scheduling.first_host(tx)))
-    return row | changes
+    return get(tx, row["id"])
 
 
-def remove(tx: Transaction, row: Json) -> None:
+def remove(tx: Transaction, row: HostRow) -> None:
     """Forget a host; should it come back, tombstones tell it what has moved."""
     _reconsider(tx, row["name"], is_first=row["name"] == scheduling.first_host(tx))
     for table in (model.routers, model.balancers):
@@ -103,20 +104,20 @@ def remove(tx: Transaction, row: Json) -> None:
     tx.execute(delete(HOSTS).filter_by(id=row["id"]))
 
 
-def hosting(tx: Transaction, id_: str) -> list[Json]:
+def hosting(tx: Transaction, id_: str) -> list[HostRow]:
     """Return the hosts that have a network or router."""
     names = select(model.deliveries.c.host).filter_by(id=id_, is_gone=False)
     return tx.where(HOSTS, HOSTS.c.name.in_(names))
 
 
-def add_router(tx: Transaction, host: Json, router: Json) -> None:
+def add_router(tx: Transaction, host: HostRow, router: RouterRow) -> None:
     """Move a router to a host."""
     if host["name"] not in _candidates(tx, router):
         raise NotSchedulable("router", router["id"], "cannot be hosted by", host["id"])
     _move(tx, router, host["name"])
 
 
-def remove_router(tx: Transaction, host: Json, router: Json) -> None:
+def remove_router(tx: Transaction, host: HostRow, router: RouterRow) -> None:
     """Move a router from a host to the best of the others."""
     if router["host"] != host["name"]:
         raise NotSchedulable("router", router["id"], "is not hosted by", host["id"])
@@ -126,12 +127,12 @@ def remove_router(tx: Transaction, host: Json, router: Json) -> None:
     _move(tx, router, scheduling.least_busy(tx, others))
 
 
-def add_network(tx: Transaction, host: Json, network: Json) -> None:
+def add_network(tx: Transaction, host: HostRow, network: NetworkRow) -> None:
     """Keep a network and its DHCP server on a host, even while it has no port there."""
     _pin(tx, network, {*network["dhcp_hosts"], host["name"]})
 
 
-def remove_network(tx: Transaction, host: Json, network: Json) -> None:
+def remove_network(tx: Transaction, host: HostRow, network: NetworkRow) -> None:
     """Take a network from a host that does not need it."""
     if host["name"] in scheduling.place_network(tx, {**network, "dhcp_hosts": []}):
         raise NotSchedulable("network", network["id"], "is needed by", host["id"])
@@ -140,7 +141,7 @@ def remove_network(tx: Transaction, host: Json, network: Json) -> None:
     _pin(tx, network, set(network["dhcp_hosts"]) - {host["name"]})
 
 
-def show(tx: Transaction, row: Json) -> Json:
+def show(tx: Transaction, row: HostRow) -> Json:
     """Return the agent of a host; it does what several of Neutron's do."""
     heard = datetime.fromtimestamp(row["heard_s"], UTC)
     facts = {"tunneling_ip": row["address"], "physical_networks": row["physical_networks"]}
@@ -162,7 +163,7 @@ def show(tx: Transaction, row: Json) -> Json:
     }
 
 
-def _blame_ports(tx: Transaction, name: str, before: set[str], now: set[str]) -> None:
+def _update_port_status(tx: Transaction, name: str, before: set[str], now: set[str]) -> None:
     """Show ports in ERROR for as long as their host names them among its problems."""
     for ids, old, new in ((now, "ACTIVE", "ERROR"), (before - now, "ERROR", "ACTIVE")):
         if ids:
@@ -170,7 +171,7 @@ def _blame_ports(tx: Transaction, name: str, before: set[str], now: set[str]) ->
             tx.execute(named.filter_by(host=name, status=old).values(status=new))
 
 
-def _heard(tx: Transaction, name: str) -> Json:
+def _record_heartbeat(tx: Transaction, name: str) -> HostRow:
     """Return a host that was just heard of, maybe for the first time."""
     enrol(tx, name)
     (row,) = tx.where(HOSTS, name=name)
@@ -179,7 +180,7 @@ def _heard(tx: Transaction, name: str) -> Json:
     return row
 
 
-def _store(tx: Transaction, row: Json, changes: Json) -> None:
+def _store(tx: Transaction, row: HostRow, changes: Json) -> None:
     if row | changes != row:
         tx.execute(update(HOSTS).filter_by(id=row["id"]).values(changes))
 
@@ -195,7 +196,7 @@ def _reconsider(tx: Transaction, name: str, *, is_first: bool) -> None:
     )
     is_here = (ports.c.host == name) | (ports.c.inactive_host == name)
     if is_first:
-        is_here |= (ports.c.host == "") & ports.c.device_owner.not_in(OURS)
+        is_here |= (ports.c.host == "") & ports.c.device_owner.not_in(SERVICE_OWNERS)
         tx.touch("network", *tx.column(select(model.networks.c.id).filter_by(is_external=True)))
     tx.touch("network", *tx.column(select(ports.c.network_id).where(is_here).distinct()))
     tx.woken.update(hosts)  # whom they watch changes
@@ -206,20 +207,20 @@ def _is_anything_plugged(tx: Transaction) -> bool:
     ports = model.ports
     first = tx.column(select(ports.c.network_id).filter_by(device_owner=AWAITED))
     is_routed = (ports.c.device_owner == INTERFACE) & ports.c.network_id.not_in(first)
-    return tx.exists(ports.c.device_owner.not_in((*(OURS - {VIP}), AWAITED)) | is_routed)
+    return tx.exists(ports.c.device_owner.not_in((*(SERVICE_OWNERS - {VIP}), AWAITED)) | is_routed)
 
 
-def _candidates(tx: Transaction, router: Json) -> dict[str, Json]:
+def _candidates(tx: Transaction, router: RouterRow) -> dict[str, HostSummary]:
     ports = scheduling.ports_of_router(tx, router["id"])
     return scheduling.candidates(tx, ports, router["availability_zone_hints"])
 
 
-def _move(tx: Transaction, router: Json, host: str) -> None:
+def _move(tx: Transaction, router: RouterRow, host: str) -> None:
     tx.revise(model.routers, model.routers.c.id == router["id"], host=host)
     tx.touch("router", router["id"])
 
 
-def _pin(tx: Transaction, network: Json, hosts: set[str]) -> None:
+def _pin(tx: Transaction, network: NetworkRow, hosts: set[str]) -> None:
     tx.revise(model.networks, model.networks.c.id == network["id"], dhcp_hosts=sorted(hosts))
     tx.touch("network", network["id"])
 

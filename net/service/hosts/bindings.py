@@ -3,32 +3,33 @@
 from __future__ import annotations
 
 from atoll.json_types import Json
+from net.model.rows import PortRow
 from net.service import ports
 from net.service.transaction import Transaction
 
 
-def add(tx: Transaction, port: Json, host: str) -> Json:
+def add(tx: Transaction, port: PortRow, host: str) -> PortRow:
     """Bind a port to one more host. The first binding is the active one."""
     if host == port["host"]:
         return port
     return ports.change(tx, port, {"inactive_host" if port["host"] else "host": host})
 
 
-def activate(tx: Transaction, port: Json, host: str) -> Json:
+def activate(tx: Transaction, port: PortRow, host: str) -> PortRow:
     """Make a host the active one; the one before stays bound."""
     if host == port["host"]:
         return port
     return ports.change(tx, port, {"host": host, "inactive_host": port["host"]})
 
 
-def drop(tx: Transaction, port: Json, host: str) -> None:
+def drop(tx: Transaction, port: PortRow, host: str) -> None:
     """End the binding to a host, if there is one."""
     for column in ("host", "inactive_host"):
         if port[column] == host:
             ports.change(tx, port, {column: ""})
 
 
-def show(port: Json) -> dict[str, Json]:
+def show(port: PortRow) -> dict[str, Json]:
     """Return the bindings of a port as Neutron shows them, by host."""
     common = {
         "vif_type": "tap",

@@ -7,22 +7,24 @@ which is kept until it reports that as done.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from typing import Any
 
-from sqlalchemy import delete, func, insert, select, update
+from sqlalchemy import Table, delete, func, insert, select, update
 
 from atoll.agent.revisions import Version, fill_page
 from atoll.bus import Body
 from atoll.json_types import Json
 from net import model
+from net.model.rows import DeliveryRow
 from net.protocol.networks import Document, dump
 from net.service.hosts import scheduling
-from net.service.hosts.desired_state import thing_of
+from net.service.hosts.desired_state import desired_state_of
 from net.service.owners import DHCP
 from net.service.transaction import Transaction
 
-_SENT = model.deliveries
-_PLACING = {
+_DELIVERIES = model.deliveries
+_PLACING: Mapping[str, tuple[Table, Callable[[Transaction, Any], set[str]]]] = {
     "router": (model.routers, scheduling.place_router),
     "balancer": (model.balancers, scheduling.place_balancer),
     "network": (model.networks, scheduling.place_network),
@@ -38,7 +40,7 @@ def commit_changes(tx: Transaction) -> None:
     for revision, (id_, hosts) in enumerate(_place(tx).items(), first):
         tx.woken.update(_deliver(tx, id_, hosts, revision))
     for id_, network_id in tx.gone_ports.items():
-        if tx.count(_SENT, id=network_id, is_gone=False):
+        if tx.count(_DELIVERIES, id=network_id, is_gone=False):
             tx.execute(delete(model.gone_ports).filter_by(id=id_))  # an id may have come back
             tx.execute(
                 insert(model.gone_ports),
@@ -48,7 +50,7 @@ def commit_changes(tx: Transaction) -> None:
         tx.execute(insert(model.progress).values(revision=revision))
 
 
-def tell(tx: Transaction, cloud: str, host: str, epoch: int, revision: int) -> Json:
+def changes_since(tx: Transaction, cloud: str, host: str, epoch: int, revision: int) -> Json:
     """Return the documents that changed since a host asked last, oldest first.
 
     Args:
@@ -65,24 +67,27 @@ def tell(tx: Transaction, cloud: str, host: str, epoch: int, revision: int) -> J
         return answer
     if 0 <= epoch < tx.epoch:  # restored tables do not know which routers have moved here since
         for id_ in tx.column(
-            select(_SENT.c.id).where(
-                _SENT.c.kind != "network", _SENT.c.host != host, ~_SENT.c.is_gone
+            select(_DELIVERIES.c.id).where(
+                _DELIVERIES.c.kind != "network", _DELIVERIES.c.host != host, ~_DELIVERIES.c.is_gone
             )
         ):
             answer["documents"].append(
                 dump(Document(cloud=cloud, epoch=tx.epoch, revision=0, id=id_, thing=None))
             )
 
-    def render(row: Json) -> Body:
-        thing = None if row["is_gone"] else thing_of(tx, row["kind"], row["id"], found[0])
+    def render(row: DeliveryRow) -> Body:
+        thing = None if row["is_gone"] else desired_state_of(tx, row["kind"], row["id"], found[0])
         return dump(
             Document(
                 cloud=cloud, epoch=tx.epoch, revision=row["revision"], id=row["id"], thing=thing
             )
         )
 
-    newer = select(_SENT).where(_SENT.c.host == host, _SENT.c.revision > since)
-    changes = [(row["revision"], row) for row in tx.rows(newer.order_by(_SENT.c.revision))]
+    newer = select(_DELIVERIES).where(_DELIVERIES.c.host == host, _DELIVERIES.c.revision > since)
+    changes = [
+        (row["revision"], row)
+        for row in tx.rows(newer.order_by(_DELIVERIES.c.revision), DeliveryRow)
+    ]
     page = fill_page(changes, render, since=since, latest=tx.next_revision() - 1)
     answer["documents"] += page.documents
     return answer | {"revision": page.revision, "more": page.has_more}
@@ -92,11 +97,15 @@ def acknowledge(tx: Transaction, host: str, done: Mapping[str, int]) -> None:
     """Take note of what a host has carried out: ids of documents → revisions."""
     ports, gone = model.ports, model.gone_ports
     for id_, revision in done.items():
-        is_it = (_SENT.c.id == id_) & (_SENT.c.host == host)
-        tx.execute(delete(_SENT).where(is_it, _SENT.c.is_gone, _SENT.c.revision <= revision))
-        tx.execute(update(_SENT).where(is_it).values(done_revision=revision))
-        everywhere = select(func.coalesce(func.min(_SENT.c.done_revision), revision)).where(
-            _SENT.c.id == id_
+        is_it = (_DELIVERIES.c.id == id_) & (_DELIVERIES.c.host == host)
+        tx.execute(
+            delete(_DELIVERIES).where(
+                is_it, _DELIVERIES.c.is_gone, _DELIVERIES.c.revision <= revision
+            )
+        )
+        tx.execute(update(_DELIVERIES).where(is_it).values(done_revision=revision))
+        everywhere = select(func.coalesce(func.min(_DELIVERIES.c.done_revision), revision)).where(
+            _DELIVERIES.c.id == id_
         )
         tx.execute(
             delete(gone).where(
@@ -113,8 +122,8 @@ def acknowledge(tx: Transaction, host: str, done: Mapping[str, int]) -> None:
 def is_pending(tx: Transaction, id_: str) -> bool:
     """Return whether a working host has yet to carry out a change of a document."""
     working = select(model.hosts.c.name).filter_by(is_used=True, is_failed=False)
-    is_behind = _SENT.c.done_revision < _SENT.c.revision
-    return bool(tx.where(_SENT, is_behind, _SENT.c.host.in_(working), id=id_))
+    is_behind = _DELIVERIES.c.done_revision < _DELIVERIES.c.revision
+    return bool(tx.where(_DELIVERIES, is_behind, _DELIVERIES.c.host.in_(working), id=id_))
 
 
 def _place(tx: Transaction) -> dict[str, set[str]]:
@@ -134,14 +143,14 @@ def _place(tx: Transaction) -> dict[str, set[str]]:
 
 def _deliver(tx: Transaction, id_: str, wanted: set[str], revision: int) -> set[str]:
     """Have a document be on some hosts, and on no others; return who has to hear of that."""
-    old = {row["host"]: row["is_gone"] for row in tx.where(_SENT, id=id_)}
+    old = {row["host"]: row["is_gone"] for row in tx.where(_DELIVERIES, id=id_)}
     woken = {host for host, is_gone in old.items() if host in wanted or not is_gone}
-    stale = update(_SENT).where(_SENT.c.id == id_, _SENT.c.host.in_(woken))
-    tx.execute(stale.values(revision=revision, is_gone=_SENT.c.host.not_in(wanted)))
+    stale = update(_DELIVERIES).where(_DELIVERIES.c.id == id_, _DELIVERIES.c.host.in_(woken))
+    tx.execute(stale.values(revision=revision, is_gone=_DELIVERIES.c.host.not_in(wanted)))
     for host in wanted - old.keys() - {""}:
         if tx.count(model.hosts, name=host):  # else it gets its documents when it joins
             tx.execute(
-                insert(_SENT),
+                insert(_DELIVERIES),
                 [{"id": id_, "host": host, "kind": tx.touched[id_], "revision": revision}],
             )
             woken.add(host)

@@ -8,8 +8,17 @@ from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_inte
 
 from sqlalchemy import select
 
-from atoll.json_types import Json
 from net import model
+from net.model.rows import (
+    BalancerRow,
+    ForwardingRow,
+    HostRow,
+    NetworkRow,
+    RouterRow,
+    SegmentRow,
+    StaticRoute,
+    SubnetRow,
+)
 from net.protocol.networks import (
     PORTS_MAX,
     Floating,
@@ -40,15 +49,19 @@ from net.service.groups import PROTOCOLS
 from net.service.hosts import scheduling
 from net.service.hosts.security import security_groups
 from net.service.networks import NETWORKS
-from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS, LOCAL, VIP
+from net.service.owners import DHCP, FLOATING, GATEWAY, LOCAL, ROUTER_OWNERS, VIP
 from net.service.ports import PORTS, groups_of, subnets_of
-from net.service.resource import grouped
-from net.service.routers import ROUTERS, connected, gateways
+from net.service.resource import group_by
+from net.service.routers import ROUTERS, RouterSubnet, connected, gateways
 from net.service.subnets import SUBNETS
 from net.service.transaction import Transaction
 
 
-def thing_of(tx: Transaction, kind: str, id_: str, host: Json) -> Thing:
+class _FloatingForwarding(ForwardingRow):
+    floating_ip_address: str
+
+
+def desired_state_of(tx: Transaction, kind: str, id_: str, host: HostRow) -> Thing:
     """Return what should be of a network, router or load balancer on a host."""
     if kind == "network":
         return _network(tx, NETWORKS.get(tx, id_), host)
@@ -57,10 +70,10 @@ def thing_of(tx: Transaction, kind: str, id_: str, host: Json) -> Thing:
     return _lone_balancer(tx, tx.where(model.balancers, id=id_)[0])
 
 
-def router_of(tx: Transaction, row: Json) -> Router:
+def router_of(tx: Transaction, row: RouterRow) -> Router:
     """Return what should be of a router; an interface without any address is none yet."""
     subnets = connected(tx, row["id"])
-    legs = {id_: _leg(tx, id_, own) for id_, own in grouped(subnets, "port_id").items()}
+    legs = {id_: _leg(tx, id_, own) for id_, own in group_by(subnets, "port_id").items()}
     gateway, *extra = [legs.pop(port["id"], None) for port in gateways(tx, row)] or [None]
     outer = [one for one in subnets if gateway and one["port_id"] == gateway.id]
     hops = {
@@ -92,7 +105,12 @@ def router_of(tx: Transaction, row: Json) -> Router:
             for one in tx.where(floating, router_id=row["id"])
             if one["port_id"]
         ),
-        forwardings=tuple(map(_forwarding, tx.rows(forwarded.order_by(model.forwardings.c.id)))),
+        forwardings=tuple(
+            map(
+                _forwarding,
+                tx.rows(forwarded.order_by(model.forwardings.c.id), _FloatingForwarding),
+            )
+        ),
         routes=_routes(row["routes"]),
         is_up=row["admin_state_up"],
         qos=_qos(tx, row["qos_policy_id"]),
@@ -107,12 +125,12 @@ def router_of(tx: Transaction, row: Json) -> Router:
     )
 
 
-def _published(tx: Transaction, router: Json) -> tuple[IPv6Address, ...]:
+def _published(tx: Transaction, router: RouterRow) -> tuple[IPv6Address, ...]:
     proxies = tx.where(model.ndp_proxies, router_id=router["id"])
     return tuple(IPv6Address(one["ip_address"]) for one in proxies)
 
 
-def _network(tx: Transaction, row: Json, host: Json) -> Network:
+def _network(tx: Transaction, row: NetworkRow, host: HostRow) -> Network:
     subnets, first = subnets_of(tx, row["id"]), scheduling.first_host(tx)
     ports, carriers = (
         tuple(_ports(tx, row, host["name"], first)),
@@ -145,7 +163,7 @@ def _network(tx: Transaction, row: Json, host: Json) -> Network:
     )
 
 
-def _segment(tx: Transaction, host: Json, carriers: Sequence[Json]) -> Segment | None:
+def _segment(tx: Transaction, host: HostRow, carriers: Sequence[SegmentRow]) -> Segment | None:
     """Return what carries a network on a host. One that it cannot reach, its agent will report."""
     row = scheduling.segment_for(host, carriers) or next(iter(carriers), None)
     if row is None or row["network_type"] == "local":
@@ -166,7 +184,7 @@ def _segment(tx: Transaction, host: Json, carriers: Sequence[Json]) -> Segment |
     )
 
 
-def _subnet(row: Json) -> Subnet:
+def _subnet(row: SubnetRow) -> Subnet:
     return Subnet(
         id=row["id"],
         range=ip_network(row["cidr"]),
@@ -182,7 +200,7 @@ def _subnet(row: Json) -> Subnet:
     )
 
 
-def _ports(tx: Transaction, network: Json, host: str, first: str) -> Iterator[Port]:
+def _ports(tx: Transaction, network: NetworkRow, host: str, first: str) -> Iterator[Port]:
     rows = tx.where(
         model.ports, model.ports.c.device_owner.not_in((FLOATING, LOCAL)), network_id=network["id"]
     )
@@ -199,7 +217,7 @@ def _ports(tx: Transaction, network: Json, host: str, first: str) -> Iterator[Po
             .where(model.trunks.c.port_id.in_(ids))
         )
     )
-    routers = {row["id"]: row["device_id"] for row in rows if row["device_owner"] in LEGS}
+    routers = {row["id"]: row["device_id"] for row in rows if row["device_owner"] in ROUTER_OWNERS}
     routers |= {
         one["vip_port_id"]: one["id"]
         for one in tx.where(model.balancers, vip_network_id=network["id"])
@@ -259,28 +277,31 @@ def _qos(tx: Transaction, policy_id: str | None) -> Qos | None:
     }
 
     def limit(direction: str) -> Limit | None:
-        bits, packets = (
-            rules.get((one, direction), {}) for one in ("bandwidth_limit", "packet_rate_limit")
-        )
+        bits = rules.get(("bandwidth_limit", direction))
+        packets = rules.get(("packet_rate_limit", direction))
         found = Limit(
-            kbps=bits.get("max_kbps") or None,
-            burst_kbits=bits.get("max_burst_kbps", 0),
-            kpps=packets.get("max_kpps") or None,
-            burst_kpackets=packets.get("max_burst_kpps", 0),
+            kbps=(bits["max_kbps"] or None) if bits else None,
+            burst_kbits=bits["max_burst_kbps"] if bits else 0,
+            kpps=(packets["max_kpps"] or None) if packets else None,
+            burst_kpackets=packets["max_burst_kpps"] if packets else 0,
         )
         return found if found.kbps or found.kpps else None
 
+    marking = rules.get(("dscp_marking", "egress"))
+    minimum = rules.get(("minimum_bandwidth", "egress"))
     return Qos(
         egress=limit("egress"),
         ingress=limit("ingress"),
-        dscp=rules.get(("dscp_marking", "egress"), {}).get("dscp_mark"),
-        egress_kbps_min=rules.get(("minimum_bandwidth", "egress"), {}).get("min_kbps", 0),
+        dscp=marking["dscp_mark"] if marking else None,
+        egress_kbps_min=minimum["min_kbps"] if minimum else 0,
     )
 
 
-def _lone_balancer(tx: Transaction, row: Json) -> Router:
+def _lone_balancer(tx: Transaction, row: BalancerRow) -> Router:
     """Return a router that only carries a load balancer, whose subnet has no other."""
-    subnet = SUBNETS.get(tx, row["vip_subnet_id"]) | {
+    subnet: RouterSubnet = {
+        **SUBNETS.get(tx, row["vip_subnet_id"] or ""),
+        "port_id": row["vip_port_id"],
         "ip_address": row["vip_address"],
         "device_owner": VIP,
     }
@@ -298,7 +319,7 @@ def _lone_balancer(tx: Transaction, row: Json) -> Router:
     )
 
 
-def _leg(tx: Transaction, port_id: str, subnets: Sequence[Json]) -> Leg:
+def _leg(tx: Transaction, port_id: str, subnets: Sequence[RouterSubnet]) -> Leg:
     port = PORTS.get(tx, port_id)
     return Leg(
         id=port_id,
@@ -320,7 +341,7 @@ def _leg(tx: Transaction, port_id: str, subnets: Sequence[Json]) -> Leg:
     )
 
 
-def _forwarding(row: Json) -> Forwarding:
+def _forwarding(row: _FloatingForwarding) -> Forwarding:
     return Forwarding(
         protocol=PROTOCOLS[row["protocol"]],
         outside=IPv4Address(row["floating_ip_address"]),
@@ -330,11 +351,11 @@ def _forwarding(row: Json) -> Forwarding:
     )
 
 
-def _interface(subnet: Json, address: str) -> Interface:
+def _interface(subnet: SubnetRow, address: str) -> Interface:
     return ip_interface((address, ip_network(subnet["cidr"]).prefixlen))
 
 
-def _routes(routes: Sequence[Json]) -> tuple[Route, ...]:
+def _routes(routes: Sequence[StaticRoute]) -> tuple[Route, ...]:
     return tuple(
         Route(to=ip_network(one["destination"]), via=ip_address(one["nexthop"])) for one in routes
     )

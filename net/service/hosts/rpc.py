@@ -16,7 +16,7 @@ from atoll.log import get_logger
 from atoll.sql.transaction import SYSTEM
 from net.facade import Net
 from net.service.hosts import agents, delivery, scheduling
-from net.service.metadata import tell_guest
+from net.service.metadata import forward_request
 
 log = get_logger()
 
@@ -27,17 +27,20 @@ async def answer(net: Net, message: Message) -> Body | None:
     host = str(body["host"])
     net.heard[host] = trio.current_time()
     if "metadata" in body:
-        return await tell_guest(net, body["metadata"])
+        return await forward_request(net, body["metadata"])
     if "beat" in body:
         if unreachable := body["beat"]["unreachable"]:
             await _suspect(net, unreachable, host)
         return None
     if "report" in body:
-        await net.write(SYSTEM, agents.hear, host, body["report"])
+        await net.write(SYSTEM, agents.handle_report, host, body["report"])
         return None
-    watch = await net.write(SYSTEM, agents.greet, host, body.get("about") or {})
+    watch = await net.write(SYSTEM, agents.register, host, body.get("about") or {})
     known = int(body["wanted"]["epoch"]), int(body["wanted"]["revision"])
-    return {**await net.read(SYSTEM, delivery.tell, net.cloud, host, *known), "watch": watch}
+    return {
+        **await net.read(SYSTEM, delivery.changes_since, net.cloud, host, *known),
+        "watch": watch,
+    }
 
 
 async def _suspect(net: Net, addresses: Sequence[str], witness: str) -> None:

@@ -14,20 +14,30 @@ from atoll.agent import liveness
 from atoll.json_types import Json
 from net import model
 from net.errors import ZoneNotFound
+from net.model.rows import (
+    BalancerRow,
+    HostSummary,
+    NetworkRow,
+    PortRow,
+    ResourceRow,
+    RouterRow,
+    SegmentRow,
+)
 from net.service import addresses
 from net.service.balancers.flavors import capabilities_of
 from net.service.extensions import segments
-from net.service.owners import INTERFACE, LEGS, OURS, ZONE
-from net.service.resource import grouped
+from net.service.owners import INTERFACE, ROUTER_OWNERS, SERVICE_OWNERS, ZONE
+from net.service.resource import group_by
 from net.service.transaction import Transaction
 
 _JOINED = (model.hosts.c.ordinal, model.hosts.c.created_at, model.hosts.c.id)
 
 
-def all_hosts(tx: Transaction) -> dict[str, Json]:
+def all_hosts(tx: Transaction) -> dict[str, HostSummary]:
     """Return the hosts by name, in the order in which they joined, without their reports."""
     columns = [one for one in model.hosts.c if one.name not in ("report", "leases")]
-    return {row["name"]: row for row in tx.rows(select(*columns).order_by(*_JOINED))}
+    rows = tx.rows(select(*columns).order_by(*_JOINED), HostSummary)
+    return {row["name"]: row for row in rows}
 
 
 def first_host(tx: Transaction) -> str:
@@ -42,7 +52,7 @@ def bindings_on(host: str, first: str) -> tuple[str, ...]:
     return (first, "") if host in (first, "") else (host,)
 
 
-def is_alive(tx: Transaction, host: Json) -> bool:
+def is_alive(tx: Transaction, host: HostSummary) -> bool:
     """Return whether the agent of a host is heard of."""
     return not host["is_failed"] and tx.now_s - host["heard_s"] <= liveness.NET.down_s
 
@@ -52,30 +62,30 @@ def zones(tx: Transaction) -> set[str]:
     return set(tx.column(select(model.hosts.c.zone).distinct())) or {ZONE}
 
 
-def check_zones(tx: Transaction, ref: Json) -> None:
+def check_zones(tx: Transaction, body: Json) -> None:
     """See that the zones exist which something new asks for."""
-    for zone in ref.get("availability_zone_hints") or ():
+    for zone in body.get("availability_zone_hints") or ():
         if zone not in zones(tx):
             raise ZoneNotFound(zone)
 
 
-def zones_of(tx: Transaction, rows: Sequence[Json]) -> dict[str, list[str]]:
+def zones_of(tx: Transaction, rows: Sequence[ResourceRow]) -> dict[str, list[str]]:
     """Return the zones in which hosts have some networks or routers."""
     sent, hosts, ids = model.deliveries, model.hosts, [row["id"] for row in rows]
     statement = select(sent.c.id, hosts.c.zone).join(hosts, hosts.c.name == sent.c.host)
-    found = grouped(tx.rows(statement.where(sent.c.id.in_(ids), ~sent.c.is_gone).distinct()), "id")
+    found = group_by(tx.rows(statement.where(sent.c.id.in_(ids), ~sent.c.is_gone).distinct()), "id")
     return {id_: sorted(one["zone"] for one in found[id_]) for id_ in ids}
 
 
-def segment_for(host: Json, of_network: Sequence[Json]) -> Json | None:
+def segment_for(host: HostSummary, of_network: Sequence[SegmentRow]) -> SegmentRow | None:
     """Return the first segment of a network that a host can reach."""
     reached = (None, *host["physical_networks"])
     return next((one for one in of_network if one["physical_network"] in reached), None)
 
 
 def candidates(
-    tx: Transaction, ports: Sequence[Json], hints: Sequence[str] = ()
-) -> dict[str, Json]:
+    tx: Transaction, ports: Sequence[PortRow], hints: Sequence[str] = ()
+) -> dict[str, HostSummary]:
     """Return the hosts that could have a device with some ports, in one of some zones."""
     needed = [segments.of_network(tx, port["network_id"]) for port in ports]
     return {
@@ -88,22 +98,22 @@ def candidates(
     }
 
 
-def least_busy(tx: Transaction, hosts: Sequence[Json]) -> str:
+def least_busy(tx: Transaction, hosts: Sequence[HostSummary]) -> str:
     """Return the best of some hosts: alive, with a tunnel, and with the fewest routers."""
 
-    def burden(host: Json) -> tuple[bool, bool, int]:
+    def burden(host: HostSummary) -> tuple[bool, bool, int]:
         routers = tx.count(model.routers, host=host["name"]) if host["address"] else 0
         return not is_alive(tx, host), not host["address"], routers
 
     return str(min(hosts, key=burden)["name"])
 
 
-def ports_of_router(tx: Transaction, router_id: str) -> list[Json]:
+def ports_of_router(tx: Transaction, router_id: str) -> list[PortRow]:
     """Return the interfaces of a router, and its gateway."""
-    return tx.where(model.ports, model.ports.c.device_owner.in_(LEGS), device_id=router_id)
+    return tx.where(model.ports, model.ports.c.device_owner.in_(ROUTER_OWNERS), device_id=router_id)
 
 
-def place_router(tx: Transaction, row: Json) -> set[str]:
+def place_router(tx: Transaction, row: RouterRow) -> set[str]:
     """Return the host of a router, to which its ports and load balancers follow it."""
     ports, table = ports_of_router(tx, row["id"]), model.balancers
     is_pinned = row["host"] and not row["ha"]
@@ -118,7 +128,7 @@ def place_router(tx: Transaction, row: Json) -> set[str]:
     return {host}
 
 
-def place_balancer(tx: Transaction, row: Json) -> set[str]:
+def place_balancer(tx: Transaction, row: BalancerRow) -> set[str]:
     """Put a load balancer on the router of its subnet; return its own host where there is none."""
     ports, router = tx.where(model.ports, id=row["vip_port_id"]), _router_of(tx, row)
     host = router["host"] if router else _choose(tx, row, ports)
@@ -132,7 +142,7 @@ def place_balancer(tx: Transaction, row: Json) -> set[str]:
     return set() if router else {host}
 
 
-def place_network(tx: Transaction, row: Json) -> set[str]:
+def place_network(tx: Transaction, row: NetworkRow) -> set[str]:
     """Return the hosts that need a network."""
     ports = model.ports
     statement = select(*ports.c["host", "inactive_host", "device_owner"]).filter_by(
@@ -140,7 +150,9 @@ def place_network(tx: Transaction, row: Json) -> set[str]:
     )
     found = tx.execute(statement.distinct()).all()
     hosts = {*row["dhcp_hosts"], *(name for one in found for name in (one.host, one.inactive_host))}
-    if row["is_external"] or any(not one.host and one.device_owner not in OURS for one in found):
+    if row["is_external"] or any(
+        not one.host and one.device_owner not in SERVICE_OWNERS for one in found
+    ):
         hosts.add(first_host(tx))
     for zone in row["availability_zone_hints"]:  # it is ready there before any guest comes
         hosts.update(
@@ -149,12 +161,19 @@ def place_network(tx: Transaction, row: Json) -> set[str]:
     return hosts
 
 
-def _choose(tx: Transaction, row: Json, ports: Sequence[Json], hints: Sequence[str] = ()) -> str:
+def _choose(
+    tx: Transaction,
+    row: RouterRow | BalancerRow,
+    ports: Sequence[PortRow],
+    hints: Sequence[str] = (),
+) -> str:
     fit = candidates(tx, ports, hints)
     return least_busy(tx, list(fit.values())) if fit and row["host"] not in fit else row["host"]
 
 
-def _move(tx: Transaction, table: Table, row: Json, ports: Sequence[Json], host: str) -> None:
+def _move(
+    tx: Transaction, table: Table, row: RouterRow | BalancerRow, ports: Sequence[PortRow], host: str
+) -> None:
     if row["host"] != host:
         tx.execute(update(table).filter_by(id=row["id"]).values(host=host))
     for port in ports:
@@ -164,7 +183,7 @@ def _move(tx: Transaction, table: Table, row: Json, ports: Sequence[Json], host:
             tx.touch("network", port["network_id"])
 
 
-def _router_of(tx: Transaction, balancer: Json) -> Json | None:
+def _router_of(tx: Transaction, balancer: BalancerRow) -> RouterRow | None:
     """Return the gateway of a load balancer's subnet, if that is a router that may carry it."""
     (subnet,) = tx.where(model.subnets, id=balancer["vip_subnet_id"])
     router = addresses.router_at_gateway(tx, subnet)

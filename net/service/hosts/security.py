@@ -7,19 +7,19 @@ from ipaddress import ip_network
 
 from sqlalchemy import select
 
-from atoll.json_types import Json
 from net import model
+from net.model.rows import SecurityRuleRow
 from net.protocol.networks import Group, Rule
 from net.protocol.values import Range
 from net.service.groups import protocol_number
-from net.service.resource import grouped
+from net.service.resource import group_by
 from net.service.transaction import Transaction
 
 
 def security_groups(tx: Transaction, ids: Collection[str]) -> Iterator[Group]:
     """Yield security groups, and the groups whose members they admit."""
     rows = tx.where(model.rules, model.rules.c.security_group_id.in_(ids))
-    rules, asked = grouped(rows, "security_group_id"), {row["remote_group_id"] for row in rows}
+    rules, asked = group_by(rows, "security_group_id"), {row["remote_group_id"] for row in rows}
     for id_, group in tx.by_id(model.groups, {*ids, *asked}).items():
         members = tuple(_members(tx, id_)) if id_ in asked else ()
         yield Group(
@@ -28,10 +28,10 @@ def security_groups(tx: Transaction, ids: Collection[str]) -> Iterator[Group]:
             members=members,
             is_stateful=group["stateful"],
         )
-    for id_, group in tx.by_id(
+    for id_, address_group in tx.by_id(
         model.address_groups, (row["remote_address_group_id"] for row in rows)
     ).items():
-        yield Group(id=id_, members=tuple(map(ip_network, group["addresses"])))
+        yield Group(id=id_, members=tuple(map(ip_network, address_group["addresses"])))
 
 
 def _members(tx: Transaction, group_id: str) -> list[Range]:
@@ -44,10 +44,10 @@ def _members(tx: Transaction, group_id: str) -> list[Range]:
     return [ip_network(text, strict=False) for text in sorted(texts)]
 
 
-def _rule(row: Json) -> Rule:
+def _rule(row: SecurityRuleRow) -> Rule:
     return Rule(
         direction="in" if row["direction"] == "ingress" else "out",
-        protocol=protocol_number(row),
+        protocol=protocol_number(row["protocol"], row["ethertype"]),
         first=row["port_range_min"],
         last=row["port_range_max"],
         remote=ip_network(row["remote_ip_prefix"]) if row["remote_ip_prefix"] else None,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from atoll.json_types import Json
+from net.model.rows import ResourceRow
 from net.protocol.networks import ICMP, ICMP6, TCP, UDP
 from net.protocol.values import Address
 
@@ -75,6 +76,6 @@ class Obstacle(Exception):
 
     kind: str
     type: str
-    row: Json
+    row: ResourceRow
     predicate: str
     remedy: Remedy | None = None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from atoll.json_types import Json
+from net.model.rows import FirewallGroupRow
 from net.protocol.networks import FirewallRule, Router
 from net.service.firewalls.parts import GROUPS, POLICIES, POLICY_COLUMNS, RULES
 from net.service.reachability import remedies, routing
@@ -54,7 +54,11 @@ def _matches(rule: FirewallRule, packet: Packet) -> bool:
 
 
 def _obstacle(
-    tx: Transaction, group: Json, direction: str, rule: FirewallRule | None, packet: Packet
+    tx: Transaction,
+    group: FirewallGroupRow,
+    direction: str,
+    rule: FirewallRule | None,
+    packet: Packet,
 ) -> Obstacle:
     if not tx.owns(group):
         return Obstacle("firewall", "firewall_group", group, f"stops {packet}")
@@ -65,7 +69,7 @@ def _obstacle(
     if rule:
         name = RULES.get(tx, rule.id)["name"] or rule.id
         predicate = f"stops {packet} by its {direction} rule {name}"
-    policy = POLICIES.find(tx, group[POLICY_COLUMNS[direction]] or "")
+    policy = POLICIES.find(tx, str(group.get(POLICY_COLUMNS[direction]) or ""))
     remedy = (
         remedies.allow_first(policy, packet)
         if policy and not policy["shared"]

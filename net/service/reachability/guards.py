@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from ipaddress import ip_network
 
-from atoll.json_types import Json
 from net import model
 from net.agent.connection_filter import Flow, Judge
+from net.model.rows import NetworkRow, PortRow, RouterRow
 from net.protocol.networks import Network, Port
 from net.protocol.values import Address
 from net.service import addresses
@@ -20,7 +20,7 @@ from net.service.reachability.findings import Obstacle, Packet
 from net.service.transaction import Transaction
 
 
-def check_up(tx: Transaction, port: Json) -> None:
+def check_up(tx: Transaction, port: PortRow) -> None:
     """See that frames pass a port at all."""
     check_enabled("network", NETWORKS.get(tx, port["network_id"]))
     check_enabled("port", port)
@@ -28,13 +28,13 @@ def check_up(tx: Transaction, port: Json) -> None:
         raise Obstacle("host_down", "port", port, "is on a host that has failed")
 
 
-def check_enabled(type_: str, row: Json) -> None:
+def check_enabled(type_: str, row: NetworkRow | PortRow | RouterRow) -> None:
     """See that a port, network or router is not switched off."""
     if not row["admin_state_up"]:
         raise Obstacle(f"{type_}_down", type_, row, "is disabled", remedies.enable(type_, row))
 
 
-def has_pair(port: Json, address: Address) -> bool:
+def has_pair(port: PortRow, address: Address) -> bool:
     """Return whether an address is among the allowed address pairs of a port."""
     return any(
         address in ip_network(one["ip_address"], strict=False)
@@ -42,9 +42,9 @@ def has_pair(port: Json, address: Address) -> bool:
     )
 
 
-def check_source(tx: Transaction, port: Json, address: Address) -> None:
+def check_source(tx: Transaction, port: PortRow, address: Address) -> None:
     """See that anti-spoofing lets a port send from an address."""
-    own = [one["ip_address"] for one in addresses.held(tx, port["id"])]
+    own = [one["ip_address"] for one in addresses.of_port(tx, port["id"])]
     if port["port_security_enabled"] and str(address) not in own and not has_pair(port, address):
         raise Obstacle(
             "address_not_allowed",
@@ -55,7 +55,7 @@ def check_source(tx: Transaction, port: Json, address: Address) -> None:
         )
 
 
-def check_groups(tx: Transaction, port: Json, direction: str, packet: Packet) -> None:
+def check_groups(tx: Transaction, port: PortRow, direction: str, packet: Packet) -> None:
     """See that the security groups of a port let a packet pass, as "ingress" or "egress"."""
     groups = tx.by_id(model.groups, groups_of(tx, [port["id"]])[port["id"]])
     is_known = packet.is_reply and all(one["stateful"] for one in groups.values())
@@ -86,7 +86,7 @@ def check_groups(tx: Transaction, port: Json, direction: str, packet: Packet) ->
         )
 
 
-def check_listener(tx: Transaction, port: Json, packet: Packet) -> None:
+def check_listener(tx: Transaction, port: PortRow, packet: Packet) -> None:
     """See that the load balancer with a port takes a packet."""
     (row,) = tx.where(model.balancers, vip_port_id=port["id"])
     if packet.port is None:

@@ -14,11 +14,12 @@ from atoll.sql.transaction import Caller
 from net import model
 from net.errors import InvalidInput
 from net.facade import Net
+from net.model.rows import FixedIp, HostRow, PortRow
 from net.protocol.values import Address
 from net.service import addresses
 from net.service.hosts.scheduling import first_host, is_alive
 from net.service.ip import parse_address
-from net.service.owners import OURS
+from net.service.owners import SERVICE_OWNERS
 from net.service.ports import PORTS, subnets_of
 from net.service.reachability import remedies
 from net.service.reachability.findings import Obstacle, Packet, Remedy
@@ -36,14 +37,14 @@ class Trace:
     packet: Packet
     hops: list[Hop]
     obstacle: Obstacle | None = None
-    receiver: Json | None = None
+    receiver: PortRow | None = None
 
 
 async def ask(net: Net, caller: Caller, question: Json) -> Json:
     """Return the verdict as the API shows it. On cancel: nothing happens."""
     found = await net.read(caller, trace, question)
     obstacle, port = found.obstacle, found.receiver
-    if port and port is not OUTSIDE and port["device_owner"] not in OURS:
+    if port and port is not OUTSIDE and port["device_owner"] not in SERVICE_OWNERS:
         obstacle = await _probe(net, caller, port, found.packet.target.version)
     verdict = {"hops": [_show(caller, hop) for hop in found.hops], "obstacle": None, "remedy": None}
     if obstacle is None:
@@ -73,7 +74,7 @@ def trace(tx: Transaction, question: Json) -> Trace:
     packet = Packet(*pairs[0], question["protocol"], question["port"])
     if (packet.port is None) != (packet.protocol == "icmp"):
         raise InvalidInput("tcp and udp need a port, and icmp has none")
-    if source["device_owner"] in OURS or (source is not OUTSIDE and source == goal):
+    if source["device_owner"] in SERVICE_OWNERS or (source is not OUTSIDE and source == goal):
         raise InvalidInput("the source must be the port of another guest, or an address outside")
     direct = _walk(tx, source, goal, packet)
     is_lost = direct.obstacle is not None and direct.obstacle.kind == "no_route"
@@ -105,7 +106,7 @@ def trace(tx: Transaction, question: Json) -> Trace:
     return direct
 
 
-def _walk(tx: Transaction, source: Json, goal: Json, packet: Packet) -> Trace:
+def _walk(tx: Transaction, source: PortRow, goal: PortRow, packet: Packet) -> Trace:
     walk = Walk(tx)
     try:
         return Trace(packet, walk.hops, receiver=walk.connect(source, goal, packet))
@@ -113,13 +114,13 @@ def _walk(tx: Transaction, source: Json, goal: Json, packet: Packet) -> Trace:
         return Trace(packet, walk.hops, obstacle)
 
 
-def _end(tx: Transaction, end: Json) -> tuple[Json, list[Address]]:
+def _end(tx: Transaction, end: Json) -> tuple[PortRow, list[Address]]:
     """Return the port at one end, and the addresses that may be meant."""
-    port = PORTS.own(tx, end["port_id"]) if end["port_id"] else OUTSIDE
+    port = PORTS.get_owned(tx, end["port_id"]) if end["port_id"] else OUTSIDE
     if not end["ip_address"]:
         if port is OUTSIDE:
             raise InvalidInput("source and destination each need a port_id or an ip_address")
-        return port, [ip_address(one["ip_address"]) for one in addresses.held(tx, port["id"])]
+        return port, [ip_address(one["ip_address"]) for one in addresses.of_port(tx, port["id"])]
     address = parse_address(end["ip_address"])
     if (
         address.is_multicast
@@ -132,33 +133,33 @@ def _end(tx: Transaction, end: Json) -> tuple[Json, list[Address]]:
     return port, [address]
 
 
-def _own_port_at(tx: Transaction, source: Json, address: Address) -> Json | None:
+def _own_port_at(tx: Transaction, source: PortRow, address: Address) -> PortRow | None:
     """Return the port of the sender's project that has an address, if it is the only one."""
     holders = select(model.fixed_ips.c.port_id).filter_by(ip_address=str(address))
     found = tx.where(model.ports, model.ports.c.id.in_(holders), project_id=source["project_id"])
     return found[0] if len(found) == 1 and source is not OUTSIDE else None
 
 
-def _from_outside(tx: Transaction, port: Json, packet: Packet) -> Packet | None:
+def _from_outside(tx: Transaction, port: PortRow, packet: Packet) -> Packet | None:
     """Return the packet that a floating IP or a port forwarding turns into this one."""
     if packet.target.version != 4:
         return None
-    for one in tx.where(model.floating_ips, port_id=port["id"]):
-        return replace(packet, target=ip_address(one["floating_ip_address"]))
+    for floating in tx.where(model.floating_ips, port_id=port["id"]):
+        return replace(packet, target=ip_address(floating["floating_ip_address"]))
     for one in tx.where(model.forwardings, internal_port_id=port["id"], protocol=packet.protocol):
-        if one["internal_first"] <= packet.port <= one["internal_last"]:
+        if packet.port is not None and one["internal_first"] <= packet.port <= one["internal_last"]:
             (floating,) = tx.where(model.floating_ips, id=one["floatingip_id"])
             number = one["external_first"] - one["internal_first"] + packet.port
             return replace(packet, target=ip_address(floating["floating_ip_address"]), port=number)
     return None
 
 
-async def _probe(net: Net, caller: Caller, port: Json, version: int) -> Obstacle | None:
+async def _probe(net: Net, caller: Caller, port: PortRow, version: int) -> Obstacle | None:
     """Have the host of a port ask its guest by ARP or ND; return what is wrong."""
 
-    def find(tx: Transaction) -> tuple[list[Json], list[Json]]:
+    def find(tx: Transaction) -> tuple[list[HostRow], list[FixedIp]]:
         hosts = tx.where(model.hosts, name=port["host"] or first_host(tx))
-        return [one for one in hosts if is_alive(tx, one)], addresses.held(tx, port["id"])
+        return [one for one in hosts if is_alive(tx, one)], addresses.of_port(tx, port["id"])
 
     hosts, held = await net.read(caller, find)
     own = [one["ip_address"] for one in held if ip_address(one["ip_address"]).version == version]
@@ -203,7 +204,7 @@ def _show(caller: Caller, place: Hop | Obstacle) -> Json:
         row, subject = OUTSIDE, f"A {noun} of another project"
     return {
         "type": place.type,
-        "id": row["id"],
+        "id": row["id"] or None,
         "name": row["name"],
         "description": f"{subject} {place.predicate}.",
     }

@@ -7,8 +7,17 @@ from collections.abc import Sequence
 from ipaddress import ip_address, ip_network
 
 from atoll.json_types import Json
-from atoll.listing import ALL
 from net import model
+from net.model.rows import (
+    FirewallGroupRow,
+    FirewallPolicyRow,
+    PortRow,
+    ResourceRow,
+    RouterRow,
+    SecurityGroupRow,
+    StaticRoute,
+    SubnetRow,
+)
 from net.protocol.values import Address
 from net.service import addresses, routers
 from net.service.networks import NETWORKS
@@ -17,12 +26,12 @@ from net.service.reachability.findings import Packet, Remedy
 from net.service.transaction import Transaction
 
 
-def enable(type_: str, row: Json) -> Remedy:
+def enable(type_: str, row: ResourceRow) -> Remedy:
     """Switch on a port, network or router."""
     return _set(f"Enable the {type_}.", type_, row, "--enable", admin_state_up=True)
 
 
-def allow_address(port: Json, address: Address) -> Remedy:
+def allow_address(port: PortRow, address: Address) -> Remedy:
     """Let a port send from one more address."""
     pairs = [*port["allowed_address_pairs"], {"ip_address": str(address)}]
     return _set(
@@ -35,7 +44,11 @@ def allow_address(port: Json, address: Address) -> Remedy:
 
 
 def admit(
-    tx: Transaction, port: Json, groups: Sequence[Json], direction: str, packet: Packet
+    tx: Transaction,
+    port: PortRow,
+    groups: Sequence[SecurityGroupRow],
+    direction: str,
+    packet: Packet,
 ) -> Remedy | None:
     """Add a rule for this packet alone, to the group of a port that has the fewest others."""
     own = [group for group in groups if tx.owns(group)]
@@ -73,7 +86,7 @@ def admit(
     )
 
 
-def enable_firewall(group: Json) -> Remedy:
+def enable_firewall(group: FirewallGroupRow) -> Remedy:
     """Switch on a firewall group."""
     return Remedy(
         "Enable the firewall group.",
@@ -84,7 +97,7 @@ def enable_firewall(group: Json) -> Remedy:
     )
 
 
-def allow_first(policy: Json, packet: Packet) -> Remedy:
+def allow_first(policy: FirewallPolicyRow, packet: Packet) -> Remedy:
     """Put a rule for this packet alone at the top of a firewall policy."""
     rule: Json = {
         "action": "allow",
@@ -105,7 +118,7 @@ def allow_first(policy: Json, packet: Packet) -> Remedy:
     )
 
 
-def publish(router: Json, port: Json, address: Address) -> Remedy:
+def publish(router: RouterRow, port: PortRow, address: Address) -> Remedy:
     """Give an address an NDP proxy."""
     body = {"router_id": router["id"], "port_id": port["id"], "ip_address": str(address)}
     return Remedy(
@@ -116,11 +129,11 @@ def publish(router: Json, port: Json, address: Address) -> Remedy:
     )
 
 
-def way_out(tx: Transaction, router: Json) -> Remedy | None:
+def way_out(tx: Transaction, router: RouterRow) -> Remedy | None:
     """Give a router a gateway with SNAT."""
     outer = [port["network_id"] for port in routers.gateways(tx, router)]
     external = sorted(
-        NETWORKS.list(tx, ALL, model.networks.c.is_external),
+        NETWORKS.list(tx, model.networks.c.is_external),
         key=lambda one: not one["is_default"],
     )
     for id_ in (*outer, *(one["id"] for one in external)):
@@ -135,7 +148,7 @@ def way_out(tx: Transaction, router: Json) -> Remedy | None:
     return None
 
 
-def way_in(tx: Transaction, port: Json, subnet: Json, address: Address) -> Remedy | None:
+def way_in(tx: Transaction, port: PortRow, subnet: SubnetRow, address: Address) -> Remedy | None:
     """Give a port a floating IP, or first the router that this needs."""
     router = addresses.router_at_gateway(tx, subnet)
     if router is None:
@@ -156,7 +169,7 @@ def way_in(tx: Transaction, port: Json, subnet: Json, address: Address) -> Remed
     return way_out(tx, router)
 
 
-def attach(tx: Transaction, subnet: Json, goal: Json | None) -> Remedy | None:
+def attach(tx: Transaction, subnet: SubnetRow, goal: SubnetRow | None) -> Remedy | None:
     """Give a subnet the router of the one that it is to reach, or else one that leads outside."""
     own = tx.where(model.routers, project_id=subnet["project_id"])
     own.sort(key=lambda one: not routers.legs(tx, one["id"], GATEWAY))
@@ -172,7 +185,10 @@ def attach(tx: Transaction, subnet: Json, goal: Json | None) -> Remedy | None:
 
 
 def reroute(
-    tx: Transaction, path: Sequence[tuple[Json, Address | None]], goal: Json, target: Address
+    tx: Transaction,
+    path: Sequence[tuple[RouterRow, Address | None]],
+    goal: SubnetRow,
+    target: Address,
 ) -> Remedy | None:
     """Correct the last router on a packet's path that did not send it towards a subnet.
 
@@ -189,10 +205,10 @@ def reroute(
     return _add_interface(tx, path[-1][0], goal)
 
 
-def _hops_towards(tx: Transaction, goal: Json) -> dict[str, Address | None]:
+def _hops_towards(tx: Transaction, goal: SubnetRow) -> dict[str, Address | None]:
     """Return the next hop of each router on its shortest way to a subnet; None for those in it."""
     hops: dict[str, Address | None] = {}
-    queue: deque[tuple[Json, Address | None]] = deque([(goal, None)])
+    queue: deque[tuple[SubnetRow, Address | None]] = deque([(goal, None)])
     while queue:
         subnet, via = queue.popleft()
         for leg in tx.where(model.ports, network_id=subnet["network_id"], device_owner=INTERFACE):
@@ -211,14 +227,14 @@ def _hops_towards(tx: Transaction, goal: Json) -> dict[str, Address | None]:
     return hops
 
 
-def _set_route(router: Json, goal: Json, target: Address, via: Address | None) -> Remedy:
+def _set_route(router: RouterRow, goal: SubnetRow, target: Address, via: Address | None) -> Remedy:
     length = ip_network(goal["cidr"]).prefixlen
     wrong = [
         one
         for one in router["routes"]
         if target in (to := ip_network(one["destination"])) and to.prefixlen >= length
     ]
-    right = [{"destination": goal["cidr"], "nexthop": str(via)}] if via else []
+    right: list[StaticRoute] = [{"destination": goal["cidr"], "nexthop": str(via)}] if via else []
     commands = [
         f"openstack router {verb} route "
         f"--route destination={one['destination']},gateway={one['nexthop']} {router['id']}"
@@ -234,9 +250,9 @@ def _set_route(router: Json, goal: Json, target: Address, via: Address | None) -
     )
 
 
-def _add_interface(tx: Transaction, router: Json, subnet: Json) -> Remedy | None:
+def _add_interface(tx: Transaction, router: RouterRow, subnet: SubnetRow) -> Remedy | None:
     range_ = ip_network(subnet["cidr"])
-    is_free = subnet["gateway_ip"] and not addresses.holder(
+    is_free = subnet["gateway_ip"] and not addresses.port_id_at(
         tx, subnet["id"], ip_address(subnet["gateway_ip"])
     )
     is_apart = not any(
@@ -251,7 +267,7 @@ def _add_interface(tx: Transaction, router: Json, subnet: Json) -> Remedy | None
     )
 
 
-def _set(description: str, type_: str, row: Json, flags: str, **changes: object) -> Remedy:
+def _set(description: str, type_: str, row: ResourceRow, flags: str, **changes: object) -> Remedy:
     return Remedy(
         description,
         f"openstack {type_} set {flags} {row['id']}",

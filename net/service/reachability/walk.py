@@ -9,9 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from ipaddress import ip_address, ip_network
 
-from atoll.json_types import Json
-from atoll.listing import ALL
 from net import model
+from net.model.rows import NetworkRow, PortRow, ResourceRow, RouterRow, SubnetRow
 from net.protocol.networks import LocalIp
 from net.protocol.values import Address
 from net.service import addresses, routers
@@ -19,14 +18,38 @@ from net.service.extensions.local_ips import local_ips_on
 from net.service.hosts.desired_state import router_of
 from net.service.hosts.scheduling import bindings_on, first_host
 from net.service.networks import NETWORKS
-from net.service.owners import DHCP, FLOATING, GATEWAY, LEGS, LOCAL, VIP
+from net.service.owners import DHCP, FLOATING, GATEWAY, LOCAL, ROUTER_OWNERS, VIP
 from net.service.ports import PORTS, subnets_of
 from net.service.reachability import firewalls, guards, remedies, routing
 from net.service.reachability.findings import Obstacle, Packet
 from net.service.routers import ROUTERS
 from net.service.transaction import Transaction
 
-OUTSIDE: Json = {"id": None, "name": "", "project_id": "", "device_owner": ""}
+OUTSIDE = PortRow(
+    id="",
+    project_id="",
+    name="",
+    description="",
+    revision_number=0,
+    created_at="",
+    updated_at="",
+    network_id="",
+    admin_state_up=True,
+    mac_address="",
+    device_id="",
+    device_owner="",
+    port_security_enabled=False,
+    allowed_address_pairs=[],
+    host="",
+    inactive_host="",
+    wanted_revision=0,
+    dns_name="",
+    extra_dhcp_opts=[],
+    qos_policy_id=None,
+    vnic_type="",
+    profile={},
+    status="",
+)
 """Stands for a port where a packet is beyond the cloud."""
 NOT_VISIBLE = "not_visible"
 
@@ -36,7 +59,7 @@ class Hop:
     """A place that a packet passes, and what happens there."""
 
     type: str
-    row: Json
+    row: ResourceRow
     predicate: str
 
 
@@ -49,12 +72,14 @@ class Walk:
 
     def __init__(self, tx: Transaction) -> None:
         self.hops: list[Hop] = []
-        self._work = tx
+        self._tx = tx
         self._goal = OUTSIDE
-        self._path: list[tuple[Json, Address | None]] = []  # routers, with the next hop of each
+        self._path: list[
+            tuple[RouterRow, Address | None]
+        ] = []  # routers, with the next hop of each
         self._tracked: dict[tuple[str, Packet], Packet] = {}  # how routers translate replies
 
-    def connect(self, source: Json, goal: Json, packet: Packet) -> Json:
+    def connect(self, source: PortRow, goal: PortRow, packet: Packet) -> PortRow:
         """Return the port at which a packet arrives.
 
         Args:
@@ -81,17 +106,17 @@ class Walk:
                 )
         return receiver
 
-    def _local_ip(self, source: Json, packet: Packet) -> LocalIp | None:
+    def _local_ip(self, source: PortRow, packet: Packet) -> LocalIp | None:
         """Return the local IP that takes a packet on its sender's host."""
         if source is not OUTSIDE:
-            hosts = bindings_on(source["host"], first_host(self._work))
-            for one in local_ips_on(self._work, source["network_id"], hosts):
+            hosts = bindings_on(source["host"], first_host(self._tx))
+            for one in local_ips_on(self._tx, source["network_id"], hosts):
                 if one.address == packet.target and one.port != source["id"]:
                     return one
         return None
 
-    def _cut_short(self, sender: Json, local: LocalIp, packet: Packet) -> tuple[Json, Packet]:
-        tx, led = self._work, replace(packet, target=local.target)
+    def _cut_short(self, sender: PortRow, local: LocalIp, packet: Packet) -> tuple[PortRow, Packet]:
+        tx, led = self._tx, replace(packet, target=local.target)
         self._note("port", sender, packet, f"sends {packet}, which is a local IP on its host")
         guards.check_up(tx, sender)
         guards.check_source(tx, sender, packet.source)
@@ -100,13 +125,13 @@ class Walk:
         self._receive(receiver, led)
         return receiver, led
 
-    def _travel(self, sender: Json, goal: Json, packet: Packet) -> tuple[Json, Packet]:
+    def _travel(self, sender: PortRow, goal: PortRow, packet: Packet) -> tuple[PortRow, Packet]:
         self._goal, self._path = goal, []
         if sender is OUTSIDE:
             port = self._enter(packet)
         else:
-            port = sender if sender["device_owner"] in LEGS else self._send(sender, packet)
-        while port["device_owner"] in LEGS:
+            port = sender if sender["device_owner"] in ROUTER_OWNERS else self._send(sender, packet)
+        while port["device_owner"] in ROUTER_OWNERS:
             following, packet = self._forward(port, packet)
             if following is None:
                 return port, packet
@@ -120,15 +145,16 @@ class Walk:
         self._receive(port, packet)
         return port, packet
 
-    def _enter(self, packet: Packet) -> Json:
+    def _enter(self, packet: Packet) -> PortRow:
         """Return the port at which a packet from outside arrives."""
         self._note("outside", OUTSIDE, packet, f"sends {packet}")
-        for network in NETWORKS.list(self._work, ALL):
+        for network in NETWORKS.list(self._tx):
             if self._is_open(network) and self._subnet(network["id"], packet.target):
                 return self._neighbour(OUTSIDE, network["id"], packet.target, packet)
-        for proxy in self._work.where(model.ndp_proxies, ip_address=str(packet.target)):
-            if ROUTERS.get(self._work, proxy["router_id"])["enable_ndp_proxy"]:
-                return routers.first_gateway(self._work, proxy["router_id"])
+        for proxy in self._tx.where(model.ndp_proxies, ip_address=str(packet.target)):
+            gateway = routers.first_gateway(self._tx, proxy["router_id"])
+            if gateway and ROUTERS.get(self._tx, proxy["router_id"])["enable_ndp_proxy"]:
+                return gateway
         passed = [hop.row for hop in self.hops if hop.type == "router"]
         if passed and packet.target.version == 4:
             raise Obstacle(
@@ -136,17 +162,19 @@ class Walk:
                 "router",
                 passed[-1],
                 f"does not translate {packet.target}, to which the outside has no route",
-                remedies.way_out(self._work, passed[-1]),
+                remedies.way_out(self._tx, ROUTERS.get(self._tx, passed[-1]["id"])),
             )
         raise Obstacle("no_route", "outside", OUTSIDE, f"has no known route to {packet.target}")
 
-    def _send(self, port: Json, packet: Packet) -> Json:
+    def _send(self, port: PortRow, packet: Packet) -> PortRow:
         """Return the port that a guest hands a packet to."""
-        tx, network_id = self._work, port["network_id"]
+        tx, network_id = self._tx, port["network_id"]
         self._note("port", port, packet, f"sends {packet}")
         guards.check_up(tx, port)
         guards.check_source(tx, port, packet.source)
-        own = tx.by_id(model.subnets, (one["subnet_id"] for one in addresses.held(tx, port["id"])))
+        own = tx.by_id(
+            model.subnets, (one["subnet_id"] for one in addresses.of_port(tx, port["id"]))
+        )
         near = [one for one in own.values() if one["ip_version"] == packet.target.version]
         subnet = self._subnet(network_id, packet.source) or next(iter(near), None)
         if subnet is None:
@@ -166,9 +194,9 @@ class Walk:
             guards.check_groups(tx, port, "egress", packet)
         return neighbour
 
-    def _forward(self, leg: Json, packet: Packet) -> tuple[Json | None, Packet]:
+    def _forward(self, leg: PortRow, packet: Packet) -> tuple[PortRow | None, Packet]:
         """Return whom a router hands a packet to, and as what; nobody if it is for the router."""
-        tx, row = self._work, ROUTERS.get(self._work, leg["device_id"])
+        tx, row = self._tx, ROUTERS.get(self._tx, leg["device_id"])
         is_inbound = leg["device_owner"] == GATEWAY
         if is_inbound and self._goal is OUTSIDE:
             self._check_visible("router", row)
@@ -216,21 +244,24 @@ class Walk:
         guards.check_up(tx, PORTS.get(tx, out.id))
         return self._neighbour(leg, out.network, via, sent), sent
 
-    def _neighbour(self, sender: Json, network_id: str, address: Address, packet: Packet) -> Json:
+    def _neighbour(
+        self, sender: PortRow, network_id: str, address: Address, packet: Packet
+    ) -> PortRow:
         """Return the port that answers for an address in a network."""
-        tx, port = self._work, addresses.port_at(self._work, network_id, address)
+        tx, port = self._tx, addresses.port_at(self._tx, network_id, address)
         if port and port["device_owner"] == FLOATING:
             (floating,) = tx.where(model.floating_ips, id=port["device_id"])
-            if not floating["router_id"]:
+            gateway = floating["router_id"] and routers.first_gateway(tx, floating["router_id"])
+            if not gateway:
                 self._check_visible("floatingip", floating)
                 raise Obstacle("no_floating_ip", "floatingip", floating, "leads to no port")
-            return routers.first_gateway(tx, floating["router_id"])
+            return gateway
         if port and (port["device_id"] or port["id"] == self._goal["id"]):
             return port
         subnet = self._subnet(network_id, address)
         is_gateway = subnet is not None and subnet["gateway_ip"] == str(address)
         if not is_gateway:  # a virtual IP has no port, or one that only reserves it
-            if not port and address == packet.target and self._goal.get("network_id") == network_id:
+            if not port and address == packet.target and self._goal["network_id"] == network_id:
                 return self._goal
             sharing = (
                 one
@@ -255,12 +286,12 @@ class Walk:
         self, network_id: str, packet: Packet, via: Address, *, is_gateway: bool
     ) -> bool:
         """Return whether something beyond the cloud takes a packet that no port does."""
-        network = NETWORKS.get(self._work, network_id)
+        network = NETWORKS.get(self._tx, network_id)
         if self._is_physical(network):
             return True
         if not (network["is_external"] and is_gateway):
             return False
-        is_host = packet.target == via or self._work.count(model.hosts, address=str(packet.target))
+        is_host = packet.target == via or self._tx.count(model.hosts, address=str(packet.target))
         if is_host and packet.port and not packet.is_reply:
             raise Obstacle(
                 "host_protected",
@@ -270,7 +301,7 @@ class Walk:
             )
         return True
 
-    def _receive(self, port: Json, packet: Packet) -> None:
+    def _receive(self, port: PortRow, packet: Packet) -> None:
         if port is OUTSIDE:
             self._note("outside", port, packet, f"gets {packet}; what it does with that is unknown")
             return
@@ -282,13 +313,13 @@ class Walk:
             raise Obstacle(
                 "no_listener", "port", port, "is a local IP with no port on the sender's host"
             )
-        guards.check_up(self._work, port)
-        guards.check_groups(self._work, port, "ingress", packet)
+        guards.check_up(self._tx, port)
+        guards.check_groups(self._tx, port, "ingress", packet)
         if port["device_owner"] == VIP:
-            guards.check_listener(self._work, port, packet)
+            guards.check_listener(self._tx, port, packet)
         self._note("port", port, packet, f"receives {packet}")
 
-    def _lost(self, sender: Json, packet: Packet, predicate: str) -> Obstacle:
+    def _lost(self, sender: PortRow, packet: Packet, predicate: str) -> Obstacle:
         """Return the obstacle of a packet that has gone astray, at the last who had it."""
         if not self._path:
             return Obstacle(
@@ -297,30 +328,30 @@ class Walk:
         (router, via), goal = self._path[-1], self._goal_subnet(packet)
         remedy = None
         if goal:
-            remedy = remedies.reroute(self._work, self._path, goal, packet.target)
-        elif via is None and not routers.legs(self._work, router["id"], GATEWAY):
-            remedy = remedies.way_out(self._work, router)
+            remedy = remedies.reroute(self._tx, self._path, goal, packet.target)
+        elif via is None and not routers.legs(self._tx, router["id"], GATEWAY):
+            remedy = remedies.way_out(self._tx, router)
         return Obstacle("no_route", "router", router, predicate, remedy)
 
-    def _goal_subnet(self, packet: Packet) -> Json | None:
-        return self._subnet(self._goal.get("network_id", ""), packet.target)
+    def _goal_subnet(self, packet: Packet) -> SubnetRow | None:
+        return self._subnet(self._goal["network_id"], packet.target)
 
-    def _subnet(self, network_id: str, address: Address) -> Json | None:
-        return addresses.subnet_with(subnets_of(self._work, network_id), address)
+    def _subnet(self, network_id: str, address: Address) -> SubnetRow | None:
+        return addresses.subnet_with(subnets_of(self._tx, network_id), address)
 
-    def _is_open(self, network: Json) -> bool:
+    def _is_open(self, network: NetworkRow) -> bool:
         return network["is_external"] or self._is_physical(network)
 
-    def _is_physical(self, network: Json) -> bool:
+    def _is_physical(self, network: NetworkRow) -> bool:
         return any(
             one["physical_network"]
-            for one in self._work.where(model.segments, network_id=network["id"])
+            for one in self._tx.where(model.segments, network_id=network["id"])
         )
 
-    def _check_visible(self, type_: str, row: Json) -> None:
-        if not self._work.owns(row):
+    def _check_visible(self, type_: str, row: ResourceRow) -> None:
+        if not self._tx.owns(row):
             raise Obstacle(NOT_VISIBLE, type_, row, "decides; that project or an operator can ask")
 
-    def _note(self, type_: str, row: Json, packet: Packet, predicate: str) -> None:
+    def _note(self, type_: str, row: ResourceRow, packet: Packet, predicate: str) -> None:
         if not packet.is_reply:
             self.hops.append(Hop(type_, row, predicate))
