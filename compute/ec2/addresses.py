@@ -146,7 +146,7 @@ async def release_address(account: Account, asked: ReleaseAddress) -> Answer:
     found = await _find(account, asked.allocation_id, asked.public_ip)
 
     def run(transaction: Transaction) -> None:
-        row = FLOATING_IPS.own(transaction, found["id"])
+        row = FLOATING_IPS.get_owned(transaction, found["id"])
         if row["port_id"]:
             told = f"Address {row['floating_ip_address']} is in use."
             raise Ec2Error("InvalidIPAddress.InUse", told)
@@ -179,7 +179,7 @@ async def associate_address(account: Account, asked: AssociateAddress) -> Answer
         port_id = await account.find(INTERFACE, asked.network_interface_id)
 
     def run(transaction: Transaction) -> None:
-        row = FLOATING_IPS.own(transaction, found["id"])
+        row = FLOATING_IPS.get_owned(transaction, found["id"])
         if row["port_id"] not in (None, port_id) and not asked.allow_reassociation:
             told = f"Address {row['floating_ip_address']} is already associated."
             raise Ec2Error("Resource.AlreadyAssociated", told)
@@ -216,7 +216,7 @@ async def disassociate_address(account: Account, asked: DisassociateAddress) -> 
         wanted = (await _find(account, "", asked.public_ip))["id"]
 
     def run(transaction: Transaction) -> None:
-        row = FLOATING_IPS.own(transaction, wanted)
+        row = FLOATING_IPS.get_owned(transaction, wanted)
         if asked.association_id and not row["port_id"]:
             raise missing(ASSOCIATION, asked.association_id)
         floating_ips.change(transaction, row, {"port_id": None})

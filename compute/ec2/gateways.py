@@ -102,7 +102,7 @@ async def attach_internet_gateway(account: Account, asked: AttachInternetGateway
 
     def run(transaction: Transaction) -> None:
         outside = {"network_id": external_network(transaction)}
-        router = ROUTERS.own(transaction, vpc_id)
+        router = ROUTERS.get_owned(transaction, vpc_id)
         routers.change(transaction, router, {"external_gateway_info": outside})
 
     await account.write_net(run)
@@ -118,7 +118,7 @@ async def detach_internet_gateway(account: Account, asked: DetachInternetGateway
         raise Ec2Error("Gateway.NotAttached", told)
 
     def run(transaction: Transaction) -> None:
-        router = ROUTERS.own(transaction, vpc_id)
+        router = ROUTERS.get_owned(transaction, vpc_id)
         routers.change(transaction, router, {"external_gateway_info": None})
 
     await account.write_net(run)

@@ -31,7 +31,7 @@ from compute.service import interfaces
 from compute.service.sagas.attach import plug_in, unplug
 from net.service import ports
 from net.service.groups import GROUPS
-from net.service.owners import OURS, ZONE
+from net.service.owners import SERVICE_OWNERS, ZONE
 from net.service.ports import PORTS
 from net.service.transaction import Transaction
 
@@ -59,7 +59,7 @@ async def _find(account: Account, here: Topology) -> list[Shown]:
     """Return the interfaces of a project, without those that networks themselves have."""
 
     def run(transaction: Transaction) -> tuple[list[Json], dict[str, str]]:
-        rows = [row for row in PORTS.list(transaction) if row["device_owner"] not in OURS]
+        rows = [row for row in PORTS.list(transaction) if row["device_owner"] not in SERVICE_OWNERS]
         own = [row for row in rows if row["project_id"] == account.project_id]
         names = {str(row["id"]): str(row["name"]) for row in GROUPS.list(transaction)}
         return ports.show(transaction, own), names
@@ -203,7 +203,7 @@ async def delete_network_interface(account: Account, asked: DeleteNetworkInterfa
     port_id = await account.find(INTERFACE, asked.network_interface_id)
 
     def run(transaction: Transaction) -> None:
-        row = PORTS.own(transaction, port_id)
+        row = PORTS.get_owned(transaction, port_id)
         if row["device_id"]:
             told = f"Network interface '{asked.network_interface_id}' is currently in use."
             raise Ec2Error("InvalidNetworkInterface.InUse", told)

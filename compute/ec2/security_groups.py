@@ -61,7 +61,7 @@ async def find_group(account: Account, group_id: str, name: str) -> str:
 
 def _own_groups(tx: Transaction) -> list[Json]:
     """Return the project's groups, with the default one, which is made when it is first needed."""
-    groups.ensure_default(tx, tx.project_id)
+    groups.ensure_default(tx, tx.caller.project_id)
     return GROUPS.list(tx)
 
 
@@ -150,7 +150,7 @@ async def delete_security_group(account: Account, asked: DeleteSecurityGroup) ->
     group_id = await find_group(account, asked.group_id, asked.group_name)
 
     def run(transaction: Transaction) -> None:
-        groups.remove(transaction, GROUPS.own(transaction, group_id))
+        groups.remove(transaction, GROUPS.get_owned(transaction, group_id))
 
     await account.write_net(run)
     (short_id,) = await account.ec2.ids.settle([Id(GROUP, group_id)])

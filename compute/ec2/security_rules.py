@@ -144,7 +144,7 @@ async def _authorize(account: Account, asked: _NewRules, direction: str) -> Answ
     group_id, wanted = await _read(account, asked, direction)
 
     def run(transaction: Transaction) -> list[Json]:
-        GROUPS.own(transaction, group_id)
+        GROUPS.get_owned(transaction, group_id)
         about = {"security_group_id": group_id, "project_id": account.project_id}
         rows = [groups.create_rule(transaction, {**about, **rule}) for rule in wanted]
         return groups.show_rules(transaction, rows)
@@ -178,7 +178,7 @@ async def _revoke(account: Account, asked: _OldRules, direction: str) -> Answer:
     group_id, wanted = await _read(account, asked, direction, is_any=bool(ids))
 
     def run(transaction: Transaction) -> list[Json]:
-        group = groups.show(transaction, [GROUPS.own(transaction, group_id)])[0]
+        group = groups.show(transaction, [GROUPS.get_owned(transaction, group_id)])[0]
         there = [rule for rule in group["security_group_rules"] if rule["direction"] == direction]
         found = [rule for rule in there if rule["id"] in ids]
         for one in wanted:

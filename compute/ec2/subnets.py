@@ -105,7 +105,7 @@ async def create_subnet(account: Account, asked: CreateSubnet) -> Answer:
         network = networks.create(transaction, dict(about))
         inner = {**about, "network_id": network["id"], "cidr": str(cidr)}
         subnet = subnets.create(transaction, inner)
-        router = ROUTERS.own(transaction, vpc.id)
+        router = ROUTERS.get_owned(transaction, vpc.id)
         routers.add_interface(transaction, router, {"subnet_id": subnet["id"]})
         return str(subnet["id"])
 
@@ -130,13 +130,13 @@ async def delete_subnet(account: Account, asked: DeleteSubnet) -> Answer:
         raise missing(SUBNET, asked.subnet_id)
 
     def run(transaction: Transaction) -> None:
-        row = SUBNETS.own(transaction, subnet.id)
+        row = SUBNETS.get_owned(transaction, subnet.id)
         if here.vpcs[subnet.vpc_id].is_router:
-            router = ROUTERS.own(transaction, subnet.vpc_id)
+            router = ROUTERS.get_owned(transaction, subnet.vpc_id)
             routers.remove_interface(transaction, router, {"subnet_id": subnet.id})
         subnets.remove(transaction, row)
         if not subnets_of(transaction, subnet.network_id):
-            networks.remove(transaction, NETWORKS.own(transaction, subnet.network_id))
+            networks.remove(transaction, NETWORKS.get_owned(transaction, subnet.network_id))
 
     await account.write_net(run)
     await account.forget(asked.subnet_id)

@@ -142,7 +142,7 @@ async def delete_vpc(account: Account, asked: DeleteVpc) -> Answer:
         raise Ec2Error("DependencyViolation", told)
 
     def run(transaction: Transaction) -> None:
-        routers.remove(transaction, ROUTERS.own(transaction, vpc.id))
+        routers.remove(transaction, ROUTERS.get_owned(transaction, vpc.id))
 
     await account.write_net(run)
     await account.forget(asked.vpc_id, vpc.id, Fact.CIDR)

@@ -58,7 +58,7 @@ async def list_agents(net: Net, call: Call[None]) -> ResponseBody:
     """List the agents; only administrators see any."""
 
     def run(transaction: Transaction) -> list[Json]:
-        rows = transaction.where(model.hosts) if transaction.is_admin else []
+        rows = transaction.where(model.hosts) if transaction.caller.is_admin else []
         return [agents.show(transaction, row) for row in sorted(rows, key=lambda row: row["name"])]
 
     shown = queries.filtered(call, _FILTERS, await net.read(caller_of(call), run))
@@ -158,7 +158,7 @@ def _hosted(tx: Transaction, call: Call[None], of: Collection) -> ResponseBody:
 
 
 def _hosting(tx: Transaction, call: Call[None], of: Collection) -> ResponseBody:
-    row = of.kind.see(tx, call.path[f"{of.name}_id"])
+    row = of.kind.get_visible(tx, call.path[f"{of.name}_id"])
     return {"agents": [agents.show(tx, host) for host in agents.hosting(tx, row["id"])]}
 
 
@@ -169,7 +169,7 @@ def _schedule(
     move: Callable[[Transaction, Json, Json], None],
 ) -> ResponseBody:
     name = f"{of.name}_id"
-    move(tx, _host(tx, call), of.kind.own(tx, call.path.get(name) or getattr(call.body, name)))
+    move(tx, _host(tx, call), of.kind.get_owned(tx, call.path.get(name) or getattr(call.body, name)))
     return None if call.request.method == "DELETE" else {}
 
 

@@ -78,7 +78,7 @@ async def delete_binding(net: Net, call: Call[None]) -> ResponseBody:
 
 
 def _port(tx: Transaction, call: Call[Any]) -> Json:
-    port = PORTS.own(tx, call.path["port_id"])
+    port = PORTS.get_owned(tx, call.path["port_id"])
     if "host" in call.path and call.path["host"] not in bindings.show(port):
         raise BindingNotFound(port["id"], call.path["host"][:255])
     return port

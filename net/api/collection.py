@@ -32,7 +32,7 @@ from atoll.web.resource import NOBODY, Work
 from net.api import queries
 from net.api.bodies import Body
 from net.facade import Net
-from net.service.resource import Kind
+from net.service.resource import ResourceType
 from net.service.transaction import Transaction
 
 READER, MEMBER, ADMIN = "admin or reader@project", "admin or member@project", "admin"
@@ -47,7 +47,7 @@ _REVISION = re.compile(r"revision_number=(\d{1,9})")
 class Parent(NamedTuple):
     """What a collection is within: its kind, and the column and parameter with its id."""
 
-    kind: Kind
+    kind: ResourceType
     column: str
     parameter: str
 
@@ -72,7 +72,7 @@ class Collection(Resource):
 
     UPDATE_METHOD: ClassVar[str] = "PUT"
 
-    kind: Kind
+    kind: ResourceType
     service: str = "network"
     path: str = ""
     view: Callable[[Transaction, Sequence[Json]], Sequence[Json]]
@@ -104,7 +104,7 @@ class Collection(Resource):
         derived = {
             "path": self.path or f"/v2.0/{self.plural.replace('_', '-')}",
             "listing": queries.listing((*scalars, *self.filters), self.narrow),
-            "get": self.kind.see,
+            "get": self.kind.get_visible,
             "find": self.kind.list,
         }
         for name, value in derived.items():
@@ -139,7 +139,7 @@ class Collection(Resource):
         def run(tx: Transaction) -> ResponseBody:
             place, kind = self._place(tx, call), self.kind
             conditions = [kind.table.c[name] == value for name, value in place.items()]
-            conditions += [] if self.parent else [kind.seen(tx)]
+            conditions += [] if self.parent else [kind.visible(tx)]
             conditions += queries.conditions(tx, call, kind.table, self.narrow)
             rows, links = queries.page(tx, call, kind.table, conditions)
             views = queries.filtered(call, self.narrow, list(self.view(tx, rows)))
@@ -228,9 +228,9 @@ class Collection(Resource):
         return row
 
 
-def accessed(tx: Transaction, call: Call[Any], kind: Kind, id_: str) -> Json:
+def accessed(tx: Transaction, call: Call[Any], kind: ResourceType, id_: str) -> Json:
     """Return a resource that the caller sees, and for a change one that is theirs."""
-    return (kind.see if call.is_read else kind.own)(tx, id_)
+    return (kind.get_visible if call.is_read else kind.get_owned)(tx, id_)
 
 
 def _owned(ref: Json, caller: Caller) -> Json:

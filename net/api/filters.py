@@ -16,14 +16,14 @@ from net.service.transaction import Transaction
 
 def by_column(column: ColumnElement[str]) -> Narrow:
     """Return a filter that is a column under another name."""
-    return lambda _work, texts: column.in_(texts)
+    return lambda _tx, texts: column.in_(texts)
 
 
 def by_sharing(column: ColumnElement[str], object_type: str) -> Narrow:
     """Return the filter `shared`, which depends on who asks."""
 
     def narrow(tx: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
-        is_shared = column.in_(granted(tx.project_id, object_type, SHARED))
+        is_shared = column.in_(granted(tx.caller.project_id, object_type, SHARED))
         values = {QUERY_STYLE.parse_flag("shared", text) for text in texts}
         return or_(*(is_shared if value else ~is_shared for value in values))
 
@@ -43,7 +43,7 @@ def by_segment(name: str) -> Narrow:
     return narrow
 
 
-def by_version(_work: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
+def by_version(_tx: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
     """Return the condition that a network has a subnet of an IP version."""
     table = model.subnets
     return model.networks.c.id.in_(
@@ -51,7 +51,7 @@ def by_version(_work: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
     )
 
 
-def by_addresses(_work: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
+def by_addresses(_tx: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
     """Return the condition of `fixed_ips=ip_address=10.0.0.5`: any value of each key must match."""
     held = model.fixed_ips
     ways: dict[str, list[ColumnElement[bool]]] = {}
@@ -72,4 +72,4 @@ def by_addresses(_work: Transaction, texts: Sequence[str]) -> ColumnElement[bool
 def by_link(own: ColumnElement[str], other: ColumnElement[str]) -> Narrow:
     """Return a filter by a table of pairs, given its columns for the resource and for the value."""
     (key,) = own.foreign_keys
-    return lambda _work, ids: key.column.in_(select(own).where(other.in_(ids)))
+    return lambda _tx, ids: key.column.in_(select(own).where(other.in_(ids)))

@@ -12,7 +12,7 @@ from net.api.collection import accessed
 from net.api.collections import QOS_POLICIES, TAGGED
 from net.errors import InvalidInput, TagNotFound
 from net.facade import Net
-from net.service.resource import Kind, tags_of
+from net.service.resource import ResourceType, tags_of
 from net.service.transaction import Transaction
 
 _KINDS = {one.plural: one.kind for one in TAGGED}
@@ -86,7 +86,7 @@ def _without(tags: list[str], tag: str) -> list[str]:
     return [one for one in tags if one != tag]
 
 
-def _meant(call: Call[Any]) -> tuple[Kind, str]:
+def _meant(call: Call[Any]) -> tuple[ResourceType, str]:
     """Return the kind and id of the resource whose tags are meant."""
     plural = call.path.get("resource_type", QOS_POLICIES.plural).replace("-", "_")
     if plural not in _KINDS:
