@@ -44,6 +44,10 @@ Work: TypeAlias = Callable[..., Any]
 """A function that runs within a transaction, which is its first argument."""
 
 
+Row: TypeAlias = Any
+"""A resource as the service's functions pass it: a mapping, such as a `TypedDict`, with an id."""
+
+
 class Tables(Protocol):
     """The part of a service's state that handlers use: it runs functions in transactions."""
 
@@ -108,7 +112,7 @@ class Action(NamedTuple):
     """
 
     name: str
-    run: Callable[[Any, Ref, Ref], Ref]
+    run: Callable[[Any, Row, Ref], Ref]
     body: type[BaseModel] | None = None
 
 
@@ -143,12 +147,12 @@ class Resource:
     listing: Listing = BY_ID
     new: type[BaseModel] | None = None
     changes: type[BaseModel] | None = None
-    get: Callable[[Any, str], Ref]
-    find: Callable[[Any, Page], Sequence[Ref]] | None = None
-    create: Callable[[Any, Ref], Ref] | None = None
-    change: Callable[[Any, Any, Ref], Ref] | None = None
+    get: Callable[[Any, str], Row]
+    find: Callable[[Any, Page], Sequence[Row]] | None = None
+    create: Callable[[Any, Ref], Row] | None = None
+    change: Callable[[Any, Any, Ref], Row] | None = None
     delete: Callable[[Any, Any], None] | None = None
-    view: Callable[[Any, Sequence[Ref]], Sequence[Ref]] = _unchanged
+    view: Callable[[Any, Sequence[Row]], Sequence[Ref]] = _unchanged
     actions: Sequence[Action] = ()
 
     def routes(self) -> Iterator[Route[Any, Any]]:
@@ -232,7 +236,7 @@ class Resource:
         """Return the answer that is a page of resources, and the way to the next one."""
         return {self.plural: refs, **next_links(call, self.plural, refs)}
 
-    def admitted(self, work: Any, call: Call[Any]) -> Ref:
+    def admitted(self, work: Any, call: Call[Any]) -> Row:
         """Return the resource that a request is about, if the caller may do it."""
         found = self.get(work, call.path[f"{self.name}_id"])
         self.owner.judge(call, found)
@@ -278,7 +282,7 @@ class Resource:
         )
 
     async def _respond(
-        self, state: Any, call: Call[Any], run: Callable[[Any], Ref]
+        self, state: Any, call: Call[Any], run: Callable[[Any], Row]
     ) -> ResponseBody:
         """Return the response for the resource that a function returns."""
         (view,) = await self.transact(state, call, lambda tx: self.view(tx, [run(tx)]))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from sqlalchemy import func, select
+from sqlalchemy import Table, func, select
 
 from atoll.json_types import Json
 from atoll.sql.transaction import SYSTEM, Caller
@@ -16,7 +16,7 @@ from net.service import guests
 from net.service.guests import Guest, Holder
 from net.service.transaction import Transaction
 
-_COUNTED = {
+_COUNTED: Mapping[str, Table] = {
     "floating_ips": model.floating_ips,
     "security_groups": model.groups,
     "security_group_rules": model.rules,

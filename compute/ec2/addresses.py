@@ -105,7 +105,7 @@ async def allocate_address(account: Account, asked: AllocateAddress) -> Answer:
 
     def run(transaction: Transaction) -> Json:
         about = {"floating_network_id": external_network(transaction)}
-        return floating_ips.create(transaction, {**about, "project_id": account.project_id})
+        return dict(floating_ips.create(transaction, {**about, "project_id": account.project_id}))
 
     row = await account.write_net(run)
     await account.tag(ADDRESS, [row["id"]], tags)
@@ -131,7 +131,7 @@ async def _find(account: Account, allocation_id: str, public_ip: str) -> Json:
     uuid = await account.find(ADDRESS, allocation_id) if allocation_id else ""
     for row in await account.read_net(FLOATING_IPS.list):
         if uuid == row["id"] or public_ip == row["floating_ip_address"]:
-            return row
+            return dict(row)
     if allocation_id:
         raise missing(ADDRESS, allocation_id)
     raise Ec2Error("InvalidAddress.NotFound", f"Address '{public_ip}' not found.")

@@ -180,7 +180,7 @@ async def create_network_interface(account: Account, asked: CreateNetworkInterfa
 
     def run(transaction: Transaction) -> Json:
         there = [row for row in PORTS.list(transaction) if row["id"] == new.get("id")]
-        return there[0] if there else ports.create(transaction, new)
+        return dict(there[0] if there else ports.create(transaction, new))
 
     port_id = str((await account.write_net(run))["id"])
     await account.tag(INTERFACE, [port_id], tags)

@@ -62,7 +62,7 @@ async def find_group(account: Account, group_id: str, name: str) -> str:
 def _own_groups(tx: Transaction) -> list[Json]:
     """Return the project's groups, with the default one, which is made when it is first needed."""
     groups.ensure_default(tx, tx.caller.project_id)
-    return GROUPS.list(tx)
+    return groups.show(tx, GROUPS.list(tx))
 
 
 class DescribeSecurityGroups(Listed):
@@ -76,7 +76,7 @@ async def describe_security_groups(account: Account, asked: DescribeSecurityGrou
     """Show security groups with their rules."""
 
     def run(transaction: Transaction) -> list[Json]:
-        return groups.show(transaction, _own_groups(transaction))
+        return _own_groups(transaction)
 
     rows = await account.write_net(run)
     homes = await account.facts(Fact.VPC)
@@ -129,7 +129,7 @@ async def create_security_group(account: Account, asked: CreateSecurityGroup) ->
             told = f"The security group '{asked.group_name}' already exists"
             raise Ec2Error("InvalidGroup.Duplicate", told)
         about = {"name": asked.group_name, "description": asked.group_description}
-        return groups.create(transaction, {**about, "project_id": account.project_id})
+        return dict(groups.create(transaction, {**about, "project_id": account.project_id}))
 
     group_id = str((await account.write_net(run))["id"])
     if vpc_id:

@@ -98,12 +98,12 @@ def look(tx: Transaction, cidrs: Mapping[str, str]) -> Topology:
         tx: the transaction.
         cidrs: the ranges of VPCs that EC2 made.
     """
-    networks = {row["id"]: row for row in _oldest_first(NETWORKS.list(tx))}
+    networks = {row["id"]: row for row in _oldest_first(map(dict, NETWORKS.list(tx)))}
     inner = {id_: row for id_, row in networks.items() if not row["is_external"]}
-    rows = [row for row in _oldest_first(SUBNETS.list(tx)) if row["network_id"] in inner]
+    rows = [row for row in _oldest_first(map(dict, SUBNETS.list(tx))) if row["network_id"] in inner]
     rows = [row for row in rows if row["ip_version"] == 4]
     homes = {row["id"]: row["network_id"] for row in rows}
-    routers = _oldest_first(ROUTERS.list(tx))
+    routers = _oldest_first(map(dict, ROUTERS.list(tx)))
     for router in routers:
         ports = [port["id"] for port in legs(tx, router["id"], INTERFACE)]
         for fixed in addresses.fixed_ips(tx, ports).values():

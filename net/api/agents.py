@@ -17,6 +17,7 @@ from net.api.collection import Collection
 from net.api.collections import NETWORKS, ROUTERS
 from net.api.extension_bodies import OfNetwork
 from net.facade import Net
+from net.model.rows import HostRow, ResourceT
 from net.service.hosts import agents, scheduling
 from net.service.transaction import Transaction
 
@@ -148,16 +149,16 @@ async def list_availability_zones(net: Net, call: Call[None]) -> ResponseBody:
     return {"availability_zones": queries.filtered(call, dict.fromkeys(zones[0]), zones)}
 
 
-def _host(tx: Transaction, call: Call[Any]) -> Json:
+def _host(tx: Transaction, call: Call[Any]) -> HostRow:
     return agents.get(tx, call.path["agent_id"])
 
 
-def _hosted(tx: Transaction, call: Call[None], of: Collection) -> ResponseBody:
+def _hosted(tx: Transaction, call: Call[None], of: Collection[Any]) -> ResponseBody:
     ids = select(model.deliveries.c.id).filter_by(host=_host(tx, call)["name"], is_gone=False)
     return {of.plural: of.view(tx, tx.where(of.kind.table, of.kind.table.c.id.in_(ids)))}
 
 
-def _hosting(tx: Transaction, call: Call[None], of: Collection) -> ResponseBody:
+def _hosting(tx: Transaction, call: Call[None], of: Collection[Any]) -> ResponseBody:
     row = of.kind.get_visible(tx, call.path[f"{of.name}_id"])
     return {"agents": [agents.show(tx, host) for host in agents.hosting(tx, row["id"])]}
 
@@ -165,11 +166,13 @@ def _hosting(tx: Transaction, call: Call[None], of: Collection) -> ResponseBody:
 def _schedule(
     tx: Transaction,
     call: Call[Any],
-    of: Collection,
-    move: Callable[[Transaction, Json, Json], None],
+    of: Collection[ResourceT],
+    move: Callable[[Transaction, HostRow, ResourceT], None],
 ) -> ResponseBody:
     name = f"{of.name}_id"
-    move(tx, _host(tx, call), of.kind.get_owned(tx, call.path.get(name) or getattr(call.body, name)))
+    move(
+        tx, _host(tx, call), of.kind.get_owned(tx, call.path.get(name) or getattr(call.body, name))
+    )
     return None if call.request.method == "DELETE" else {}
 
 

@@ -11,6 +11,7 @@ from atoll.web import Call, ResponseBody, Route, caller_of
 from net.api.bodies import Body, Text
 from net.errors import BadRequest, BindingActive, BindingExists, BindingNotFound
 from net.facade import Net
+from net.model.rows import PortRow
 from net.service.hosts import bindings
 from net.service.ports import PORTS
 from net.service.transaction import Transaction
@@ -77,7 +78,7 @@ async def delete_binding(net: Net, call: Call[None]) -> ResponseBody:
     return None
 
 
-def _port(tx: Transaction, call: Call[Any]) -> Json:
+def _port(tx: Transaction, call: Call[Any]) -> PortRow:
     port = PORTS.get_owned(tx, call.path["port_id"])
     if "host" in call.path and call.path["host"] not in bindings.show(port):
         raise BindingNotFound(port["id"], call.path["host"][:255])

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, NamedTuple, TypeVar
+from typing import Any, ClassVar, Generic, NamedTuple, TypeVar
 
 from pydantic import BaseModel, create_model
 from sqlalchemy import JSON
@@ -32,6 +32,7 @@ from atoll.web.resource import NOBODY, Work
 from net.api import queries
 from net.api.bodies import Body
 from net.facade import Net
+from net.model.rows import ResourceT
 from net.service.resource import ResourceType
 from net.service.transaction import Transaction
 
@@ -47,13 +48,13 @@ _REVISION = re.compile(r"revision_number=(\d{1,9})")
 class Parent(NamedTuple):
     """What a collection is within: its kind, and the column and parameter with its id."""
 
-    kind: ResourceType
+    kind: ResourceType[Any]
     column: str
     parameter: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Collection(Resource):
+class Collection(Resource, Generic[ResourceT]):
     """A resource of Neutron or Octavia. `change` and `delete` receive the row instead of its id.
 
     Attributes:
@@ -72,14 +73,14 @@ class Collection(Resource):
 
     UPDATE_METHOD: ClassVar[str] = "PUT"
 
-    kind: ResourceType
+    kind: ResourceType[ResourceT]
     service: str = "network"
     path: str = ""
-    view: Callable[[Transaction, Sequence[Json]], Sequence[Json]]
-    create: Callable[[Transaction, Json], Json] | None = None
-    change: Callable[[Transaction, Json, Json], Json] | None = None
-    delete: Callable[[Transaction, Json], None] | None = None
-    delete_cascade: Callable[[Transaction, Json], None] | None = None
+    view: Callable[[Transaction, Sequence[ResourceT]], Sequence[Json]]
+    create: Callable[[Transaction, Json], ResourceT] | None = None
+    change: Callable[[Transaction, ResourceT, Json], ResourceT] | None = None
+    delete: Callable[[Transaction, ResourceT], None] | None = None
+    delete_cascade: Callable[[Transaction, ResourceT], None] | None = None
     filters: tuple[str, ...] = ()
     narrow: Mapping[str, queries.Narrow] = field(default_factory=dict)
     parent: Parent | None = None
@@ -88,13 +89,13 @@ class Collection(Resource):
     readers: str = READER
     writers: str = MEMBER
     prepare: Callable[[Net, Caller, Json], Awaitable[None]] | None = None
-    settle: Callable[[Net, Json], Awaitable[None]] | None = None
+    settle: Callable[[Net, ResourceT], Awaitable[None]] | None = None
 
     # These follow from `kind` and the fields above.
     owner: Owner = field(init=False, default=NOBODY)
     listing: Listing = field(init=False)
-    get: Callable[[Transaction, str], Json] = field(init=False)
-    find: Callable[[Transaction, Page], Sequence[Json]] = field(init=False)
+    get: Callable[[Transaction, str], ResourceT] = field(init=False)
+    find: Callable[[Transaction, Page], Sequence[ResourceT]] = field(init=False)
 
     def __post_init__(self) -> None:
         """Set the derived fields."""
@@ -105,7 +106,7 @@ class Collection(Resource):
             "path": self.path or f"/v2.0/{self.plural.replace('_', '-')}",
             "listing": queries.listing((*scalars, *self.filters), self.narrow),
             "get": self.kind.get_visible,
-            "find": self.kind.list,
+            "find": lambda tx, page: self.kind.page(tx, page, self.kind.visible(tx))[0],
         }
         for name, value in derived.items():
             object.__setattr__(self, name, value)
@@ -141,7 +142,7 @@ class Collection(Resource):
             conditions = [kind.table.c[name] == value for name, value in place.items()]
             conditions += [] if self.parent else [kind.visible(tx)]
             conditions += queries.conditions(tx, call, kind.table, self.narrow)
-            rows, links = queries.page(tx, call, kind.table, conditions)
+            rows, links = queries.page(tx, call, kind, conditions)
             views = queries.filtered(call, self.narrow, list(self.view(tx, rows)))
             return {
                 self.plural: [call.query.select_fields(view) for view in views],
@@ -180,7 +181,7 @@ class Collection(Resource):
         changes = attributes(call)
         await self._prepare(net, caller_of(call), changes)
 
-        def run(tx: Transaction) -> tuple[Json, Json]:
+        def run(tx: Transaction) -> tuple[ResourceT, Json]:
             old = self.admitted(tx, call)
             return old, self.view(tx, [change(tx, old, changes)])[0]
 
@@ -207,7 +208,7 @@ class Collection(Resource):
         above = accessed(tx, call, self.parent.kind, call.path[self.parent.parameter])
         return {**self.fixed, self.parent.column: above["id"], "project_id": above["project_id"]}
 
-    def admitted(self, tx: Transaction, call: Call[Any]) -> Json:
+    def admitted(self, tx: Transaction, call: Call[Any]) -> ResourceT:
         """Return the resource that a request is about, if it is as the caller believes."""
         id_, place = call.path[f"{self.name}_id"], self._place(tx, call)
         if self.parent is None:
@@ -228,7 +229,9 @@ class Collection(Resource):
         return row
 
 
-def accessed(tx: Transaction, call: Call[Any], kind: ResourceType, id_: str) -> Json:
+def accessed(
+    tx: Transaction, call: Call[Any], kind: ResourceType[ResourceT], id_: str
+) -> ResourceT:
     """Return a resource that the caller sees, and for a change one that is theirs."""
     return (kind.get_visible if call.is_read else kind.get_owned)(tx, id_)
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from atoll.json_types import Json
 from atoll.sql.transaction import Caller
 from atoll.web import Action
@@ -398,7 +400,7 @@ QOS_RULES = tuple(
     for type_ in qos.TYPES
 )
 
-TAGGED = (
+TAGGED: tuple[Collection[Any], ...] = (
     NETWORKS,
     SUBNETS,
     PORTS,
@@ -411,7 +413,7 @@ TAGGED = (
     QOS_POLICIES,
     SEGMENT_RANGES,
 )
-ALL = (
+ALL: tuple[Collection[Any], ...] = (
     *TAGGED,
     *QOS_RULES,
     FORWARDINGS,

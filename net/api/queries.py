@@ -6,13 +6,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias
 
-from sqlalchemy import ColumnElement, Table, select
+from sqlalchemy import ColumnElement, Table
 
 from atoll.json_types import Json
 from atoll.listing import TAG_FILTERS, Listing
-from atoll.sql.paging import read_page, tag_condition
+from atoll.sql.paging import tag_condition
 from atoll.web import Call, QueryStyle
 from net import model
+from net.model.rows import ResourceT
+from net.service.resource import ResourceType
 from net.service.transaction import Transaction
 
 Narrow: TypeAlias = Callable[[Transaction, Sequence[str]], ColumnElement[bool]] | None
@@ -56,24 +58,20 @@ def conditions(
 
 
 def page(
-    tx: Transaction, call: Call[Any], table: Table, narrowed: Iterable[ColumnElement[bool]]
-) -> tuple[list[Json], list[Json]]:
+    tx: Transaction,
+    call: Call[Any],
+    kind: ResourceType[ResourceT],
+    narrowed: Iterable[ColumnElement[bool]],
+) -> tuple[Sequence[ResourceT], list[Json]]:
     """Return the rows that a query asks for, and the links to the pages next to them."""
     asked, is_back = call.page, call.query.flag("page_reverse")
     order = {name: descends != is_back for name, descends in asked.sort}
     order.setdefault("id", is_back)
     if any(name == "host" for name in (*order, *(one.name for one in asked.filters))):
         tx.check_admin("get_port:binding:host_id")
-    found = read_page(
-        tx.connection,
-        select(table).where(*narrowed),
-        table,
-        replace(asked, sort=tuple(order.items())),
-    )
-    rows = [dict(row) for row in found.entries][:: -1 if is_back else 1]
-    before, after = (
-        (found.next_marker, asked.marker) if is_back else (asked.marker, found.next_marker)
-    )
+    rows, has_more = kind.page(tx, replace(asked, sort=tuple(order.items())), *narrowed)
+    rows = rows[::-1] if is_back else rows
+    before, after = (has_more, bool(asked.marker)) if is_back else (bool(asked.marker), has_more)
     links = []
     if rows and after:
         url = call.page_url(marker=rows[-1]["id"], page_reverse=None)

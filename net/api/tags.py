@@ -15,7 +15,7 @@ from net.facade import Net
 from net.service.resource import ResourceType, tags_of
 from net.service.transaction import Transaction
 
-_KINDS = {one.plural: one.kind for one in TAGGED}
+_KINDS: dict[str, ResourceType[Any]] = {one.plural: one.kind for one in TAGGED}
 
 
 class TagsBody(Body):
@@ -69,7 +69,7 @@ async def _change(
         (kind, id_), tags = _meant(call), sorted(set(change(_tags(transaction, call))))
         if len(tags) > TAGS_MAX or any(len(tag) > 255 for tag in tags):
             raise InvalidInput(f"a resource has at most {TAGS_MAX} tags of 255 characters")
-        kind.update(transaction, id_, {"tags": tags})
+        kind.change(transaction, kind.get(transaction, id_), {"tags": tags})
         return {"tags": tags}
 
     return await net.write(caller_of(call), run)
@@ -86,7 +86,7 @@ def _without(tags: list[str], tag: str) -> list[str]:
     return [one for one in tags if one != tag]
 
 
-def _meant(call: Call[Any]) -> tuple[ResourceType, str]:
+def _meant(call: Call[Any]) -> tuple[ResourceType[Any], str]:
     """Return the kind and id of the resource whose tags are meant."""
     plural = call.path.get("resource_type", QOS_POLICIES.plural).replace("-", "_")
     if plural not in _KINDS:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Literal, TypeAlias, TypedDict, TypeVar
 
 from atoll.json_types import Json
+from net.protocol.load_balancers import Header
 
 Ipv6Mode: TypeAlias = Literal["slaac", "dhcpv6-stateless", "dhcpv6-stateful"]
 
@@ -489,7 +490,7 @@ class ListenerRow(PartRow):
     default_pool_id: str | None
     connection_limit: int
     allowed_cidrs: list[str]
-    insert_headers: dict[str, str]
+    insert_headers: dict[Header, str]
     timeout_client_data: int
     timeout_member_connect: int
     timeout_member_data: int

@@ -13,7 +13,6 @@ from typing import Any
 
 from sqlalchemy import delete, insert, select, update
 
-from atoll.json_types import Json
 from net import model
 from net.errors import (
     AddressInUse,
@@ -198,7 +197,7 @@ def of_port(tx: Transaction, port_id: str) -> list[FixedIp]:
 
 def fixed_ips(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[FixedIp]]:
     """Return the addresses of ports as Neutron shows them, IPv4 first."""
-    found: dict[str, list[Json]] = {id_: [] for id_ in port_ids}
+    found: dict[str, list[FixedIp]] = {id_: [] for id_ in port_ids}
     statement = (
         select(_FIXED_IPS).where(_FIXED_IPS.c.port_id.in_(found)).order_by(_FIXED_IPS.c.position)
     )

@@ -95,7 +95,7 @@ def pools(tx: Transaction) -> list[Json]:
 
 def list_usage(tx: Transaction) -> list[Usage]:
     """Return what floating IPs use, for metering."""
-    return [usage_of(row) for row in tx.rows(select(model.floating_ips))]
+    return [usage_of(row) for row in tx.where(model.floating_ips)]
 
 
 def usage_of(row: FloatingIpRow, *, is_gone: bool = False) -> Usage:

@@ -175,7 +175,8 @@ def create_rule(tx: Transaction, body: Json) -> SecurityRuleRow:
         GROUPS.get_visible(tx, body["remote_group_id"])
     if body.get("remote_address_group_id"):
         ADDRESS_GROUPS.get_visible(tx, body["remote_address_group_id"])
-    _check_new(body, tx.where(model.rules, security_group_id=group["id"]))
+    others = tx.where(model.rules, security_group_id=group["id"])
+    _check_new(body, others)
     _revise(tx, group["id"])
     return RULES.create(tx, body)
 
@@ -185,7 +186,8 @@ def create_default_rule(tx: Transaction, body: Json) -> DefaultRuleRow:
     body = {**body, "project_id": "", **_checked(body)}
     if body.get("remote_group_id") not in (None, PARENT) or body.get("remote_address_group_id"):
         raise InvalidInput(f"a default rule is for all projects, so it names no group but {PARENT}")
-    _check_new(body, tx.where(model.default_rules))
+    others = tx.where(model.default_rules)
+    _check_new(body, others)
     return DEFAULT_RULES.create(tx, body)
 
 

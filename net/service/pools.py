@@ -136,7 +136,7 @@ def show(tx: Transaction, rows: Sequence[SubnetPoolRow]) -> list[Json]:
     lengths = ("default_prefixlen", "min_prefixlen", "max_prefixlen")
     shared = POOLS.shared(tx)
     return [
-        {**shown, **{name: str(row[name]) for name in lengths}, "shared": row["id"] in shared}
+        {**shown, **{name: str(row.get(name)) for name in lengths}, "shared": row["id"] in shared}
         for row, shown in zip(rows, standard_view(tx, rows, *columns), strict=True)
     ]
 

@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Generic
+from typing import Any, Generic
 
 from sqlalchemy import ColumnElement, Table, delete, insert, or_, select, true
 
 from atoll.failures import FormattedFailure
 from atoll.json_types import Json
+from atoll.listing import Page
 from atoll.sql import TableResource
+from atoll.sql.paging import narrowed
 from atoll.sql.typed_table import RowT, TypedTable
 from net import model
 from net.errors import NotYours
@@ -91,6 +93,14 @@ class ResourceType(Generic[ResourceT]):
         """Return the resources that the caller may see and that meet the conditions, by id."""
         rows = tx.where(self.table, self.visible(tx), *conditions)
         return sorted(rows, key=lambda row: row["id"])
+
+    def page(
+        self, tx: Transaction, page: Page, *conditions: ColumnElement[bool]
+    ) -> tuple[Sequence[ResourceT], bool]:
+        """Return a page of any project's matching resources, and whether more follow."""
+        query = narrowed(tx.connection, select(self.table).where(*conditions), self.table, page)
+        rows: Sequence[Any] = tx.rows(query.limit(page.limit + 1))
+        return rows[: page.limit], len(rows) > page.limit
 
     def create(self, tx: Transaction, body: Json) -> ResourceT:
         """Insert a resource and return its row. Attributes that are not columns are ignored."""

@@ -30,6 +30,7 @@ from net.api.octavia import bodies
 from net.api.queries import QUERY_STYLE
 from net.api.quotas import Quotas
 from net.facade import Net
+from net.model.rows import ResourceT
 from net.service.balancers import balancers, certificates, flavors, listeners, parts, pools, views
 from net.service.balancers.views import Tree
 
@@ -52,13 +53,13 @@ async def _fetch_certificates(net: Net, caller: Caller, ref: Json) -> None:
 def _collection(
     name: str,
     plural: str,
-    kind: parts.Part,
-    view: Callable[[Tree, Json], Json],
+    kind: parts.Part[ResourceT],
+    view: Callable[[Tree, ResourceT], Json],
     below: str = "",
     **more: Any,
-) -> Collection:
+) -> Collection[ResourceT]:
     narrow: dict[str, queries.Narrow] = dict.fromkeys(("provisioning_status", "operating_status"))
-    if kind is not parts.BALANCERS:
+    if "loadbalancer_id" in kind.table.c:
         narrow["load_balancer_id"] = filters.by_column(kind.table.c.loadbalancer_id)
     plain: dict[str, Any] = {"change": kind.change, "delete": kind.remove}
     return Collection(
@@ -74,7 +75,7 @@ def _collection(
     )
 
 
-_PARTS = (
+_PARTS: tuple[Collection[Any], ...] = (
     _collection(
         "loadbalancer",
         "loadbalancers",
@@ -161,7 +162,7 @@ _PARTS = (
         change=listeners.change_rule,
     ),
 )
-COLLECTIONS = (
+COLLECTIONS: tuple[Collection[Any], ...] = (
     *_PARTS,
     Collection(
         service=KIND,

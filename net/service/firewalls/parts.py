@@ -30,7 +30,7 @@ class Part(ResourceType[ResourceT]):
 
     def visible(self, tx: Transaction) -> ColumnElement[bool]:
         """Return the condition of what the caller sees."""
-        return ResourceType.seen(self, tx) | self.table.c.shared
+        return super().visible(tx) | self.table.c.shared
 
     def create(self, tx: Transaction, body: Json) -> ResourceT:
         """Keep a new one, if the project may have it."""

@@ -37,7 +37,7 @@ def enrol(tx: Transaction, name: str) -> None:
 
 def register(tx: Transaction, name: str, about: Mapping[str, Any]) -> list[str]:
     """Take note that a host asks; return the addresses of the hosts that it is to watch."""
-    facts = {
+    facts: Json = {
         "address": about.get("address") or "",
         "zone": about.get("zone") or ZONE,
         "plugin": about.get("plugin") or "",

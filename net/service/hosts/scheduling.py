@@ -185,7 +185,7 @@ def _move(
 
 def _router_of(tx: Transaction, balancer: BalancerRow) -> RouterRow | None:
     """Return the gateway of a load balancer's subnet, if that is a router that may carry it."""
-    (subnet,) = tx.where(model.subnets, id=balancer["vip_subnet_id"])
+    (subnet,) = tx.where(model.subnets, model.subnets.c.id == balancer["vip_subnet_id"])
     router = addresses.router_at_gateway(tx, subnet)
     if not router or router["project_id"] != balancer["project_id"]:
         return None
