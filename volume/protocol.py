@@ -11,7 +11,7 @@ control may have been restored from a copy that does not know the newest.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 
@@ -24,6 +24,8 @@ CHANGED = "volume.changed"
 EXTENDED = "volume.extended"
 """The topic that tells of an attached volume that has grown."""
 GIB = 2**30
+UPLOADED: Final = ("qcow2", "bare")
+"""The disk format and the container format of the images that servers' own volumes become."""
 
 CloudId = Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")]
 Id = Annotated[str, Field(pattern=r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")]

@@ -1,43 +1,35 @@
-"""The images of servers, from the cloud's own service."""
+"""The compute service's client of the image service."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
-from atoll.listing import where
-from atoll.sql.transaction import Caller
 from compute.clients.volumes import Image, NewImage
-from image import service
-from image.facade import Images
-from image.service.attributes import check_names, properties_of
-from volume.clients.images import UPLOADED
+from image.facade import ImageInfo, Images
+from volume.protocol import UPLOADED
 
 _GIB: Final = 2**30
 
 
 class Glance:
-    """See `compute.clients.volumes.Images`."""
+    """Implements `compute.clients.volumes.Images` with the image service's facade."""
 
     def __init__(self, images: Images) -> None:
-        """Use the images of a cloud."""
+        """Wrap the image service's facade."""
         self._images = images
 
     async def get(self, project_id: str, image_id: str) -> Image:
-        """Return an image that a project sees."""
-        return _image(await self._images.get(project_id, image_id), project_id)
+        """Return an image that a project can see."""
+        return _image(await self._images.describe(project_id, image_id), project_id)
 
     async def find(self, project_id: str, properties: Mapping[str, str]) -> Sequence[Image]:
-        """Return the active images of a project's own that have some properties."""
-        asker, page = Caller(project_id=project_id), where(owner=project_id, status="active")
-        query = service.Query(properties=properties)
-        return [
-            _image(one, project_id)
-            for one in await self._images.database.read(service.find, asker, page, query)
-        ]
+        """Return a project's own active images that have the given properties."""
+        matches = await self._images.find_active(project_id, properties)
+        return [_image(info, project_id) for info in matches]
 
     async def activate(self, project_id: str, image_id: str) -> None:
-        """Have an image that is to stay without bytes ready for use."""
+        """Activate an image that has no data, by uploading zero bytes."""
 
         async def nothing() -> AsyncIterator[bytes]:
             yield b""
@@ -46,10 +38,9 @@ class Glance:
             await self._images.upload(project_id, image_id, nothing())
 
     async def create(self, project_id: str, image: NewImage) -> str:
-        """Have an image without bytes."""
-        check_names(image.properties)
+        """Create a private image without data, and return its id."""
         disk_format, container_format = UPLOADED
-        told = {
+        attributes = {
             **image.properties,
             "name": image.name,
             "visibility": "private",
@@ -58,22 +49,20 @@ class Glance:
             "min_disk": image.size_gib,
             "min_ram": image.memory_mib_min,
         }
-        made = await self._images.create(project_id, told)
-        return str(made["id"])
+        return str((await self._images.create(project_id, attributes))["id"])
 
     async def delete(self, project_id: str, image_id: str) -> None:
-        """Have no such image."""
+        """Delete an image. Idempotent."""
         await self._images.remove(project_id, image_id)
 
 
-def _image(found: Mapping[str, Any], project_id: str) -> Image:
-    size_bytes = found["virtual_size"] or found["size"] or 0
+def _image(info: ImageInfo, project_id: str) -> Image:
     return Image(
-        id=found["id"],
-        name=found["name"] or "",
-        status=found["status"],
-        size_gib=max(found["min_disk"], -(-size_bytes // _GIB)),
-        memory_mib_min=found["min_ram"],
-        properties=properties_of(found),
-        is_foreign=found["owner"] != project_id,
+        id=info.id,
+        name=info.name,
+        status=info.status,
+        size_gib=max(info.min_disk_gib, -(-info.size_bytes // _GIB)),
+        memory_mib_min=info.min_ram_mib,
+        properties=info.properties,
+        is_foreign=info.owner != project_id,
     )

@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from atoll.cluster import secret_of
-from atoll.failures import ConflictError, Failure, NotFoundError
+from atoll.failures import Failure
 from atoll.reconciler import Report
 from atoll.sql.transaction import SYSTEM
 from atoll.web import ServiceContext
@@ -35,9 +35,7 @@ from compute.service.flavors import is_new
 from compute.service.transaction import Transaction
 from identity.defaults import ADMIN, DEMO
 from identity.facade import Identity
-from image import service as images_service
 from image.facade import Images
-from image.service import QUEUED
 from net.defaults.first_start import address_of_first
 from net.defaults.names import FIRST_PORT
 from net.facade import Net
@@ -76,11 +74,11 @@ async def begin(context: ServiceContext, compute: Compute) -> None:
     first = _FirstImage(images, compute.cloud, world, first_image())
     key = _first_key(secret_of(context.data, world))
     if await compute.read(SYSTEM, is_new):
-        await first.announce()
+        await first.create()
         await _keep_key(context.service(Identity), compute, key)
         with trio.move_on_after(IMAGE_DEADLINE_S):
-            await first.bring_soon()
-    context.duties.add("compute.first_image", first.bring, interval_s=IMAGE_INTERVAL_S)
+            await first.upload_with_retries()
+    context.duties.add("compute.first_image", first.upload, interval_s=IMAGE_INTERVAL_S)
     await _write_way(context, key)
 
 
@@ -94,42 +92,24 @@ class _FirstImage:
         self._world = world
         self._path = path
 
-    async def announce(self) -> None:
-        """Have an image without bytes, which listings do not show."""
-        told = {
-            "id": self._id,
-            "name": FIRST_IMAGE,
-            "visibility": "public",
-            "os_hidden": True,
-            "disk_format": "qcow2",
-            "container_format": "bare",
-        }
-        try:
-            create = images_service.create
-            await self._images.database.write(create, SYSTEM, told, self._images.now())
-        except ConflictError:
-            return  # a start that was broken off made it
+    async def create(self) -> None:
+        """Create the image, hidden and without data."""
+        await self._images.create_hidden(self._id, FIRST_IMAGE, "qcow2")
 
-    async def bring(self) -> Report:
-        """Bring the image's bytes, if it waits for them and they are here."""
-        database = self._images.database
-        try:
-            image = await database.read(images_service.get, SYSTEM, self._id)
-        except NotFoundError:
-            return {}
-        if image["status"] != QUEUED:
+    async def upload(self) -> Report:
+        """Upload the image's data, if the image is still queued and its file exists."""
+        if not await self._images.is_queued(self._id):
             return {}
         if not self._path.exists():
             return {"missing": str(self._path)}
-        await database.write(images_service.unhide, self._id)
-        await self._images.data.upload(SYSTEM, self._id, self._read())
+        await self._images.publish(self._id, self._read())
         return {"brought": 1}
 
-    async def bring_soon(self) -> None:
+    async def upload_with_retries(self) -> None:
         """Bring the bytes as soon as the store takes them, which starts at the same time."""
         while True:
             try:
-                await self.bring()
+                await self.upload()
                 return
             except Failure:
                 await trio.sleep(_RETRY_S)

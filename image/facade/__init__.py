@@ -9,17 +9,18 @@ from typing import Any
 
 from sqlalchemy import Connection
 
-from atoll.failures import InvalidError, NotFoundError
+from atoll.failures import ConflictError, InvalidError, NotFoundError
 from atoll.ids import new_uuid
 from atoll.jobs.job import Order
 from atoll.json_types import Json
+from atoll.listing import where
 from atoll.quotas import Limits
 from atoll.sql import Database
-from atoll.sql.transaction import Caller
+from atoll.sql.transaction import SYSTEM, Caller
 from atoll.usage import Usage
 from atoll.world import World
 from image.service import images, locations, quotas
-from image.service.attributes import check_names
+from image.service.attributes import check_names, properties_of
 from image.service.cache_filler import Cache
 from image.service.images import IMAGES
 from image.service.imports import Importer
@@ -28,6 +29,38 @@ from image.service.regions import Regions
 from image.service.transfers import Data
 from image.settings import OWN_STORE, ImageSettings
 from image.stores.object_store import CONTAINER, RELAYED
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImageInfo:
+    """The attributes of an image that matter for booting it.
+
+    Attributes:
+        size_bytes: the virtual size of its disk if that is known, or else the size of its data.
+        properties: the custom properties that users have set.
+    """
+
+    id: str
+    name: str
+    owner: str
+    status: str
+    size_bytes: int
+    min_disk_gib: int
+    min_ram_mib: int
+    properties: Mapping[str, Any]
+
+
+def _info(image: Mapping[str, Any]) -> ImageInfo:
+    return ImageInfo(
+        id=image["id"],
+        name=image["name"] or "",
+        owner=image["owner"] or "",
+        status=image["status"],
+        size_bytes=image["virtual_size"] or image["size"] or 0,
+        min_disk_gib=image["min_disk"],
+        min_ram_mib=image["min_ram"],
+        properties=properties_of(image),
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +117,35 @@ class Images:
     async def get(self, project_id: str, image_id: str) -> Json:
         """Return an image; raises NotFoundError."""
         return await self.database.read(images.get, Caller(project_id=project_id), image_id)
+
+    async def describe(self, project_id: str, image_id: str) -> ImageInfo:
+        """Return an image that a project can see; raises NotFoundError."""
+        return _info(await self.get(project_id, image_id))
+
+    async def find_active(self, project_id: str, properties: Mapping[str, str]) -> list[ImageInfo]:
+        """Return a project's own active images that have the given properties."""
+        caller, page = Caller(project_id=project_id), where(owner=project_id, status=images.ACTIVE)
+        query = images.Query(properties=properties)
+        return [_info(row) for row in await self.database.read(images.find, caller, page, query)]
+
+    async def create_hidden(self, image_id: str, name: str, disk_format: str) -> None:
+        """Create a public image that listings omit until `publish` is called. Idempotent."""
+        attributes = {"id": image_id, "name": name, "visibility": "public", "os_hidden": True}
+        attributes |= {"disk_format": disk_format, "container_format": "bare"}
+        with suppress(ConflictError):
+            await self.database.write(images.create, SYSTEM, attributes, self.now())
+
+    async def is_queued(self, image_id: str) -> bool:
+        """Return whether an image exists and still waits for its data."""
+        with suppress(NotFoundError):
+            image = await self.database.read(images.get, SYSTEM, image_id)
+            return bool(image["status"] == images.QUEUED)
+        return False
+
+    async def publish(self, image_id: str, chunks: AsyncIterable[bytes]) -> None:
+        """Show an image from `create_hidden` in listings, and upload its data."""
+        await self.database.write(images.unhide, image_id)
+        await self.data.upload(SYSTEM, image_id, chunks)
 
     async def upload(self, project_id: str, image_id: str, chunks: AsyncIterable[bytes]) -> None:
         """Bring the bytes of an image; see `Data.upload`."""

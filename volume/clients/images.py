@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Final, Protocol
+from typing import Any, Protocol
 
 import trio
 from sqlalchemy import ColumnElement, select
@@ -22,8 +22,6 @@ from image.service.transfers import StorePart
 from volume.errors import MissingError
 from volume.protocol import GIB
 
-UPLOADED: Final = ("qcow2", "bare")
-"""The disk format and the container format of the images that servers' own volumes become."""
 WANTS_BASE = "atoll_base"
 """The property of an image that is to be converted before its first use."""
 _RAW = ("raw", "iso", "ami", "ari", "aki")

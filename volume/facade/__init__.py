@@ -26,9 +26,9 @@ from atoll.web import ServiceContext
 from atoll.world import wall_ms
 from identity.facade import Identity
 from volume import model
-from volume.clients.images import UPLOADED, find_images
+from volume.clients.images import find_images
 from volume.errors import MissingError, NoHostError
-from volume.protocol import Answer, DiskFormat, Report, address_of
+from volume.protocol import UPLOADED, Answer, DiskFormat, Report, address_of
 from volume.service import (
     attachments,
     backends,
