@@ -78,6 +78,19 @@ class OpenObject:
     chunks: AsyncIterator[bytes | memoryview]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Reader:
+    """A user on whose behalf a service reads from the buckets of the user's project.
+
+    Attributes:
+        is_owner: whether one of the user's roles owns the project's account.
+    """
+
+    project_id: str
+    user_id: str
+    is_owner: bool
+
+
 class Multipart(Protocol):
     """An object that is written in parts: in any order, by any process, over any time.
 
@@ -192,6 +205,13 @@ class ObjectStore(Protocol):
 
     def project(self, project_id: str) -> Account:
         """Return the account of a project, which its users see and are charged for."""
+
+    async def check_policy(self, reader: Reader, bucket: str, names: Sequence[str]) -> None:
+        """Raise ForbiddenError if a bucket's policy denies a user s3:GetObject on any object.
+
+        There is no S3 request to evaluate conditions on. So a conditional denial always applies,
+        except to owners of the account, who could change the policy anyway.
+        """
 
     async def workers(self) -> Path | None:
         """Return the folder of the sockets at which this machine's workers take `atoll.jobs`.

@@ -1,12 +1,12 @@
-"""Somebody who asks in a project, which EC2 calls an account, and the services as they see them.
+"""The context of an EC2 request: the user, the project (EC2's "account"), and the services.
 
-Nobody is an administrator here: everybody sees and changes what belongs to their project.
+No caller is an administrator here: everybody sees and changes only their project's resources.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Any, Concatenate, ParamSpec, TypeVar
 from uuid import UUID
@@ -20,40 +20,35 @@ from atoll.sql.transaction import Caller
 from atoll.world import World
 from compute.ec2 import records
 from compute.ec2.errors import Ec2Error
-from compute.ec2.forms import Listed, TagSpecification
-from compute.ec2.ids import Id, Kind, ShortIds
-from compute.ec2.listing import Listing, Shown, narrow, page, pick
+from compute.ec2.forms import ListRequest, TagSpecification
+from compute.ec2.ids import Id, ResourceType, ShortIds
+from compute.ec2.listing import ListSpec, View, apply_filters, page, pick
 from compute.ec2.records import Fact
 from compute.facade import Compute
-from compute.service.transaction import Transaction as ComputeWork
+from compute.service.transaction import Transaction
+from identity.settings import IdentitySettings
 from image.facade import Images
+from image.facade.project import ProjectImages
 from net.facade import Net
-from net.service.transaction import Transaction as NetWork
+from net.facade.project import ProjectNetworks
 from storage.auth.account_ids import account_id
 from volume.facade import Volumes
-from volume.service.transaction import Transaction as VolumeWork
+from volume.facade.project import ProjectVolumes
 
 P = ParamSpec("P")
 T = TypeVar("T")
 NAME = "Name"
-"""The tag that people know a resource by."""
+"""The tag that holds a resource's display name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ec2:
-    """The services behind EC2's API, and its own tables.
+    """The state of the EC2 service: its database, and the services behind it.
 
     Attributes:
-        ids: the short ids.
-        compute: servers, their sizes and keys.
-        images: what servers are made of.
-        volumes: volumes and snapshots.
-        net: networks, addresses and security groups.
-        region: the cloud's name as a region.
-        url: of this API.
-        store: the buckets of projects.
-        duties: copies images in the background.
-        world: clock, random numbers and threads.
+        region: the region name that the cloud reports.
+        url: the endpoint of this API.
+        identity_settings: name the roles that may read a project's buckets.
     """
 
     database: Database
@@ -65,164 +60,131 @@ class Ec2:
     region: str
     url: str
     store: ObjectStore
+    identity_settings: IdentitySettings
     duties: Duties
     world: World
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
-    """A project in which somebody asks.
+    """A user who sends a request in a project.
 
     Attributes:
-        ec2: the services.
-        user_id: who asks.
+        roles: the user's roles in the project.
         require: checks permissions of the native services; see `Call.require`.
     """
 
     ec2: Ec2
     user_id: str
     project_id: str
+    roles: frozenset[str]
     request_id: str
     require: Callable[..., None]
 
     @property
     def id(self) -> str:
-        """The twelve digits by which EC2 knows the project."""
+        """The project's twelve-digit AWS account id."""
         return account_id(self.project_id)
 
     @property
-    def asker(self) -> Caller:
-        """The caller of the image service."""
-        return Caller(project_id=self.project_id)
+    def caller(self) -> Caller:
+        """The caller for transactions, without quotas. It is never an administrator."""
+        return Caller(user_id=self.user_id, project_id=self.project_id, request_id=self.request_id)
+
+    @property
+    def networks(self) -> ProjectNetworks:
+        """The project's routers, subnets, ports, floating IPs and security groups."""
+        return ProjectNetworks(self.ec2.net, self.caller)
+
+    @property
+    def volumes(self) -> ProjectVolumes:
+        """The project's volumes and snapshots."""
+        return ProjectVolumes(self.ec2.volumes, self.caller)
+
+    @property
+    def images(self) -> ProjectImages:
+        """The images that the project can see."""
+        return ProjectImages(self.ec2.images, self.project_id)
 
     def uuid_for(self, client_token: str) -> str:
-        """Return the UUID of the resource that a client token stands for; empty without a token.
+        """Derive a resource's UUID from a client token, so that a retry finds the same resource.
 
-        So whoever repeats a request with its token gets the same resource.
+        Returns an empty string if there is no token.
         """
         if not client_token:
             return ""
         digest = sha256(f"{self.project_id}/{client_token}".encode()).digest()
         return str(UUID(bytes=digest[:16], version=4))
 
-    def in_compute(self, quotas: Mapping[str, int] | None = None) -> Caller:
-        """Return the caller of transactions. It is never an administrator."""
-        return Caller(
-            user_id=self.user_id,
-            project_id=self.project_id,
-            quotas=quotas or {},
-            request_id=self.request_id,
-        )
-
     async def read_compute(
-        self,
-        function: Callable[Concatenate[ComputeWork, P], T],
-        *args: P.args,
-        **kwargs: P.kwargs,
+        self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        """Return what a function finds in the compute service."""
-        return await self.ec2.compute.read(self.in_compute(), function, *args, **kwargs)
+        """Run a function in a read transaction of the compute service."""
+        return await self.ec2.compute.read(self.caller, function, *args, **kwargs)
 
     async def write_compute(
-        self,
-        function: Callable[Concatenate[ComputeWork, P], T],
-        *args: P.args,
-        **kwargs: P.kwargs,
+        self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        """Commit what a function does in the compute service, within the project's quotas."""
-        caller = self.in_compute(await self.ec2.compute.quotas(self.project_id))
+        """Run a function in a write transaction of the compute service, within the quotas."""
+        caller = replace(self.caller, quotas=await self.ec2.compute.quotas(self.project_id))
         return await self.ec2.compute.write(caller, function, *args, **kwargs)
 
-    async def read_net(
-        self, function: Callable[Concatenate[NetWork, P], T], *args: P.args, **kwargs: P.kwargs
-    ) -> T:
-        """Return what a function finds in the network service."""
-        caller = self.in_compute()
-        return await self.ec2.net.read(caller, function, *args, **kwargs)
-
-    async def write_net(
-        self, function: Callable[Concatenate[NetWork, P], T], *args: P.args, **kwargs: P.kwargs
-    ) -> T:
-        """Commit what a function does in the network service, within the project's quotas."""
-        quotas = await self.ec2.net.identity.quotas("network", self.project_id)
-        caller = self.in_compute(quotas)
-        return await self.ec2.net.write(caller, function, *args, **kwargs)
-
-    async def read_volumes(
-        self, function: Callable[Concatenate[VolumeWork, P], T], *args: P.args, **kwargs: P.kwargs
-    ) -> T:
-        """Return what a function finds in the volume service."""
-        return await self.ec2.volumes.read(self.in_compute(), function, *args, **kwargs)
-
-    async def write_volumes(
-        self, function: Callable[Concatenate[VolumeWork, P], T], *args: P.args, **kwargs: P.kwargs
-    ) -> T:
-        """Commit what a function does in the volume service, within the project's quotas."""
-        caller = self.in_compute(await self.ec2.volumes.quotas(self.project_id))
-        return await self.ec2.volumes.write(caller, function, *args, **kwargs)
-
-    async def find(self, kind: Kind, short_id: str) -> str:
-        """Return the UUID of a resource.
-
-        Raises:
-            Refusal: nothing has this id.
-        """
+    async def find(self, kind: ResourceType, short_id: str) -> str:
+        """Return the UUID for a short id; raises Ec2Error if it is malformed or unknown."""
         return await self.ec2.ids.find(kind, short_id)
 
-    async def find_all(self, kind: Kind, short_ids: Iterable[str]) -> list[str]:
-        """Return the UUIDs of some resources; raises as `find` does."""
+    async def find_all(self, kind: ResourceType, short_ids: Iterable[str]) -> list[str]:
+        """Return the UUIDs for some short ids, without duplicates; raises as `find` does."""
         return [await self.find(kind, one) for one in dict.fromkeys(short_ids)]
 
     async def facts(self, name: Fact) -> Mapping[str, str]:
-        """Return a fact of all resources of the project that have it."""
+        """Return one fact for all of the project's resources that have it, by UUID."""
         return await self.ec2.database.read(records.read_facts, self.project_id, name)
 
     async def facts_of(self, resource_ids: Iterable[str], name: Fact) -> Mapping[str, str]:
-        """Return a fact of those of some resources that have it."""
-        wanted = sorted(set(resource_ids))
-        return await self.ec2.database.read(records.facts_of, wanted, name)
+        """Return one fact for those of the given resources that have it, by UUID."""
+        unique_ids = sorted(set(resource_ids))
+        return await self.ec2.database.read(records.facts_of, unique_ids, name)
 
-    async def note(self, name: Fact, values: Mapping[str, str]) -> None:
-        """Keep a fact of some resources."""
+    async def set_facts(self, name: Fact, values: Mapping[str, str]) -> None:
+        """Store one fact for some resources, given its values by UUID."""
         if values:
-            await self.ec2.database.write(records.note, self.project_id, name, values)
+            await self.ec2.database.write(records.set_facts, self.project_id, name, values)
 
     async def select(
-        self, shown: Sequence[Shown], names: Sequence[str], asked: Listed, listing: Listing
-    ) -> tuple[list[Shown], str | None]:
-        """Return the page of a listing that a request asks for, and the token of the next page.
+        self, views: Sequence[View], names: Sequence[str], params: ListRequest, listing: ListSpec
+    ) -> tuple[list[View], str | None]:
+        """Filter and page a listing. Returns the page, and the token of the next one.
 
         Args:
-            shown: all resources that the caller sees.
-            names: those that the request names; none for all.
-            asked: the request.
-            listing: what can be asked of such resources.
+            views: all resources that the caller can see.
+            names: the ids or names that the request selects; empty selects all.
 
         Raises:
-            Refusal: a named resource does not exist, or there is no such filter.
+            Ec2Error: a named resource does not exist, or a filter is unknown.
         """
-        settled: list[Shown] = await self.ec2.ids.settle(shown)
+        resolved: list[View] = await self.ec2.ids.resolve(views)
         if listing.has_tags:
-            settled = await self.with_tags(settled, listing.id)
-        found = narrow(pick(settled, names, listing), asked.filter, listing)
-        return page(found, asked, listing)
+            resolved = await self.with_tags(resolved, listing.id)
+        matching = apply_filters(pick(resolved, names, listing), params.filter, listing)
+        return page(matching, params, listing)
 
-    async def with_tags(self, settled: Sequence[Shown], id_name: str) -> list[Shown]:
-        """Return resources with their tags. Without a tag Name, their service's name is shown."""
+    async def with_tags(self, views: Sequence[View], id_name: str) -> list[View]:
+        """Add `tagSet` to resources. The native name is the default for the tag Name."""
         tags = await self.ec2.database.read(records.read_tags, self.project_id)
         return [
-            {**one, "tagSet": tag_set({**one.get("tagSet", {}), **tags.get(one[id_name], {})})}
-            for one in settled
+            {**view, "tagSet": tag_set({**view.get("tagSet", {}), **tags.get(view[id_name], {})})}
+            for view in views
         ]
 
-    async def tag(self, kind: Kind, uuids: Sequence[str], tags: Mapping[str, str]) -> None:
-        """Give new resources the tags that the request has for them."""
+    async def tag(self, kind: ResourceType, uuids: Sequence[str], tags: Mapping[str, str]) -> None:
+        """Tag newly created resources."""
         if tags and uuids:
-            short_ids = await self.ec2.ids.settle([Id(kind, one) for one in uuids])
+            short_ids = await self.ec2.ids.resolve([Id(kind, one) for one in uuids])
             await self.ec2.database.write(records.set_tags, self.project_id, short_ids, tags)
 
     async def forget(self, short_id: str, resource_id: str = "", *names: Fact) -> None:
-        """Forget the tags of a resource that is gone, and some facts."""
+        """Delete the tags of a deleted resource, and the named facts."""
 
         def run(connection: Connection) -> None:
             records.remove_tags(connection, self.project_id, [short_id])
@@ -232,34 +194,32 @@ class Account:
 
 
 def named(name: str | None) -> Mapping[str, str]:
-    """Return the tags of a resource that its service has a name for."""
+    """Return a resource's native name as the tag Name, or no tags if it has no name."""
     return {NAME: name} if name else {}
 
 
 def tags_for(
-    kind: Kind, specifications: Sequence[TagSpecification], *others: Kind
+    kind: ResourceType, specifications: Sequence[TagSpecification], *others: ResourceType
 ) -> dict[str, str]:
-    """Return the tags that a request has for new resources of a kind.
+    """Return the tags that a request specifies for new resources of one type.
 
     Args:
-        specifications: from the request.
-        others: kinds that the request may also tag.
+        others: further resource types that the request may tag.
 
     Raises:
-        Refusal: it has tags for what it does not create.
+        Ec2Error: it specifies tags for a type that the action does not create.
     """
-    found: dict[str, str] = {}
-    for one in specifications:
-        if one.resource_type not in (kind.name, *(other.name for other in others)):
-            told = (
-                f"'{one.resource_type}' is not a valid taggable resource type for this operation."
-            )
-            raise Ec2Error("InvalidParameterValue", told)
-        if one.resource_type == kind.name:
-            found |= {tag.key: tag.value for tag in one.tag}
-    return found
+    tags: dict[str, str] = {}
+    for specification in specifications:
+        if specification.resource_type not in (kind.name, *(other.name for other in others)):
+            name = specification.resource_type
+            message = f"'{name}' is not a valid taggable resource type for this operation."
+            raise Ec2Error("InvalidParameterValue", message)
+        if specification.resource_type == kind.name:
+            tags |= {tag.key: tag.value for tag in specification.tag}
+    return tags
 
 
 def tag_set(tags: Mapping[str, str]) -> list[Any]:
-    """Return tags as EC2 shows them."""
+    """Return tags in the form of EC2's `tagSet`."""
     return [{"key": key, "value": tags[key]} for key in sorted(tags)]

@@ -1,24 +1,20 @@
-"""Elastic IP addresses, which are floating IPs."""
+"""Elastic IP addresses, which are Neutron's floating IPs."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from atoll.json_types import Json
 from compute.clients.networks import Port
 from compute.ec2.account import Account, tags_for
-from compute.ec2.errors import Ec2Error, wrong_value
-from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
-from compute.ec2.ids import ADDRESS, ASSOCIATION, INSTANCE, INTERFACE, Id, missing
-from compute.ec2.listing import Listing, Shown
-from compute.ec2.operation import Answer, changes, reads
+from compute.ec2.errors import Ec2Error, invalid_value
+from compute.ec2.forms import CreateRequest, Ec2Request, ListRequest, Text, Texts
+from compute.ec2.ids import ADDRESS, ASSOCIATION, INSTANCE, INTERFACE, Id, not_found
+from compute.ec2.listing import ListSpec, View
+from compute.ec2.operation import Result, changes, reads
 from compute.service import interfaces, servers
-from net.service import floating_ips
-from net.service.floating_ips import FLOATING_IPS
-from net.service.networks import NETWORKS
-from net.service.transaction import Transaction
+from net.facade.values import FloatingIp
 
-ADDRESSES = Listing(
+ADDRESSES = ListSpec(
     id="allocationId",
     kind=ADDRESS,
     filters=(
@@ -28,138 +24,115 @@ ADDRESSES = Listing(
 )
 
 
-def external_network(tx: Transaction) -> str:
-    """Return the network that leads outside: the default one, or else the oldest.
-
-    Raises:
-        Refusal: there is none.
-    """
-    found = [row for row in NETWORKS.list(tx) if row["is_external"]]
-    if not found:
+async def external_network(account: Account) -> str:
+    """Return the id of the external network to use; raises Ec2Error if there is none."""
+    network_id = await account.networks.external_network()
+    if network_id is None:
         raise Ec2Error("InsufficientAddressCapacity", "This cloud has no external network.")
-    first = min(found, key=lambda row: (not row["is_default"], row["created_at"], row["id"]))
-    return str(first["id"])
+    return network_id
 
 
-async def show_addresses(account: Account) -> list[Shown]:
-    """Return the project's addresses as EC2 shows them."""
-
-    def run(transaction: Transaction) -> list[Json]:
-        return floating_ips.show(transaction, FLOATING_IPS.list(transaction))
-
-    rows = await account.read_net(run)
-    port_ids = [row["port_id"] for row in rows if row["port_id"]]
+async def show_addresses(account: Account) -> list[View]:
+    """Return the project's addresses in EC2's form."""
+    floating_ips = await account.networks.floating_ips()
+    port_ids = [ip.port_id for ip in floating_ips if ip.port_id]
+    # Tenants can write a port's `device_id`, so only compute's table links it to a server.
     attached = await account.read_compute(interfaces.of_ports, account.project_id, port_ids)
-    return [_show(account, row, attached.get(row["port_id"])) for row in rows]
+    server_ids = {port_id: row["server_id"] for port_id, row in attached.items()}
+    return [_show(account, ip, server_ids.get(ip.port_id)) for ip in floating_ips]
 
 
-def _show(account: Account, row: Json, interface: Json | None) -> Shown:
-    shown: dict[str, Any] = {
-        "allocationId": Id(ADDRESS, row["id"]),
-        "publicIp": row["floating_ip_address"],
+def _show(account: Account, ip: FloatingIp, server_id: str | None) -> View:
+    view: dict[str, Any] = {
+        "allocationId": Id(ADDRESS, ip.id),
+        "publicIp": ip.address,
         "domain": "vpc",
         "tagSet": {},
     }
-    if row["port_details"] is None:
-        return shown
+    if not ip.port_id:
+        return view
     return {
-        **shown,
-        "associationId": Id(ASSOCIATION, row["id"]),
-        "instanceId": Id(INSTANCE, interface["server_id"]) if interface else "",
-        "networkInterfaceId": Id(INTERFACE, row["port_id"]),
+        **view,
+        "associationId": Id(ASSOCIATION, ip.id),
+        "instanceId": Id(INSTANCE, server_id) if server_id else "",
+        "networkInterfaceId": Id(INTERFACE, ip.port_id),
         "networkInterfaceOwnerId": account.id,
-        "privateIpAddress": row["fixed_ip_address"],
+        "privateIpAddress": ip.fixed_ip,
     }
 
 
-class DescribeAddresses(Listed):
-    """Which addresses to show."""
+class DescribeAddresses(ListRequest):
+    """Selects addresses by allocation id or IP."""
 
     allocation_id: Texts = ()
     public_ip: Texts = ()
 
 
-async def describe_addresses(account: Account, asked: DescribeAddresses) -> Answer:
-    """Show the project's public addresses."""
-    shown = await show_addresses(account)
-    for ip in asked.public_ip:
-        if ip not in [one["publicIp"] for one in shown]:
+async def describe_addresses(account: Account, params: DescribeAddresses) -> Result:
+    """List the project's Elastic IP addresses."""
+    views = await show_addresses(account)
+    for ip in params.public_ip:
+        if ip not in [one["publicIp"] for one in views]:
             raise Ec2Error("InvalidAddress.NotFound", f"Address '{ip}' not found.")
-    if asked.public_ip:
-        shown = [one for one in shown if one["publicIp"] in asked.public_ip]
-    page, _ = await account.select(shown, asked.allocation_id, asked, ADDRESSES)
+    if params.public_ip:
+        views = [one for one in views if one["publicIp"] in params.public_ip]
+    page, _ = await account.select(views, params.allocation_id, params, ADDRESSES)
     return {"addressesSet": page}
 
 
-class AllocateAddress(Tagged):
-    """A new address."""
+class AllocateAddress(CreateRequest):
+    """The domain and tags of a new address."""
 
     domain: Text = "vpc"
 
 
-async def allocate_address(account: Account, asked: AllocateAddress) -> Answer:
-    """Take a public address for the project."""
-    if asked.domain != "vpc":
-        raise wrong_value(asked.domain, "Domain", "It must be vpc.")
-    tags = tags_for(ADDRESS, asked.tag_specification)
-
-    def run(transaction: Transaction) -> Json:
-        about = {"floating_network_id": external_network(transaction)}
-        return dict(floating_ips.create(transaction, {**about, "project_id": account.project_id}))
-
-    row = await account.write_net(run)
-    await account.tag(ADDRESS, [row["id"]], tags)
-    return {
-        "allocationId": Id(ADDRESS, row["id"]),
-        "publicIp": row["floating_ip_address"],
-        "domain": "vpc",
-    }
+async def allocate_address(account: Account, params: AllocateAddress) -> Result:
+    """Allocate an Elastic IP address from the external network."""
+    if params.domain != "vpc":
+        raise invalid_value(params.domain, "Domain", "It must be vpc.")
+    tags = tags_for(ADDRESS, params.tag_specification)
+    ip = await account.networks.create_floating_ip(await external_network(account))
+    await account.tag(ADDRESS, [ip.id], tags)
+    return {"allocationId": Id(ADDRESS, ip.id), "publicIp": ip.address, "domain": "vpc"}
 
 
-class _One(Asked):
-    """An address, by its id or by itself."""
+class _AddressRequest(Ec2Request):
+    """Names one address, by allocation id or IP."""
 
     allocation_id: Text = ""
     public_ip: Text = ""
 
 
-async def _find(account: Account, allocation_id: str, public_ip: str) -> Json:
+async def _find(account: Account, allocation_id: str, public_ip: str) -> FloatingIp:
     """Return the floating IP that a request names."""
     if bool(allocation_id) == bool(public_ip):
-        told = "The request must contain either AllocationId or PublicIp."
-        raise Ec2Error("MissingParameter", told)
+        message = "The request must contain either AllocationId or PublicIp."
+        raise Ec2Error("MissingParameter", message)
     uuid = await account.find(ADDRESS, allocation_id) if allocation_id else ""
-    for row in await account.read_net(FLOATING_IPS.list):
-        if uuid == row["id"] or public_ip == row["floating_ip_address"]:
-            return dict(row)
+    for ip in await account.networks.floating_ips():
+        if uuid == ip.id or public_ip == ip.address:
+            return ip
     if allocation_id:
-        raise missing(ADDRESS, allocation_id)
+        raise not_found(ADDRESS, allocation_id)
     raise Ec2Error("InvalidAddress.NotFound", f"Address '{public_ip}' not found.")
 
 
-class ReleaseAddress(_One):
-    """Which address to give back."""
+class ReleaseAddress(_AddressRequest):
+    """The address to release."""
 
 
-async def release_address(account: Account, asked: ReleaseAddress) -> Answer:
-    """Give a public address back."""
-    found = await _find(account, asked.allocation_id, asked.public_ip)
-
-    def run(transaction: Transaction) -> None:
-        row = FLOATING_IPS.get_owned(transaction, found["id"])
-        if row["port_id"]:
-            told = f"Address {row['floating_ip_address']} is in use."
-            raise Ec2Error("InvalidIPAddress.InUse", told)
-        floating_ips.remove(transaction, row)
-
-    await account.write_net(run)
-    (short_id,) = await account.ec2.ids.settle([Id(ADDRESS, found["id"])])
+async def release_address(account: Account, params: ReleaseAddress) -> Result:
+    """Release an Elastic IP address that is not associated."""
+    ip = await _find(account, params.allocation_id, params.public_ip)
+    if not await account.networks.delete_unused_floating_ip(ip.id):
+        raise Ec2Error("InvalidIPAddress.InUse", f"Address {ip.address} is in use.")
+    (short_id,) = await account.ec2.ids.resolve([Id(ADDRESS, ip.id)])
     await account.forget(short_id)
     return None
 
 
-class AssociateAddress(_One):
-    """An address for an instance or a network interface."""
+class AssociateAddress(_AddressRequest):
+    """An address, and the instance or network interface to associate it with."""
 
     instance_id: Text = ""
     network_interface_id: Text = ""
@@ -167,27 +140,21 @@ class AssociateAddress(_One):
     allow_reassociation: bool = True
 
 
-async def associate_address(account: Account, asked: AssociateAddress) -> Answer:
-    """Have a public address lead to an instance or a network interface."""
-    found = await _find(account, asked.allocation_id, asked.public_ip)
-    if bool(asked.instance_id) == bool(asked.network_interface_id):
-        told = "The request must contain either InstanceId or NetworkInterfaceId."
-        raise Ec2Error("MissingParameter", told)
-    if asked.instance_id:
-        port_id = (await _port_of(account, asked.instance_id)).id
+async def associate_address(account: Account, params: AssociateAddress) -> Result:
+    """Associate an Elastic IP address with an instance or a network interface."""
+    ip = await _find(account, params.allocation_id, params.public_ip)
+    if bool(params.instance_id) == bool(params.network_interface_id):
+        message = "The request must contain either InstanceId or NetworkInterfaceId."
+        raise Ec2Error("MissingParameter", message)
+    if params.instance_id:
+        port_id = (await _port_of(account, params.instance_id)).id
     else:
-        port_id = await account.find(INTERFACE, asked.network_interface_id)
-
-    def run(transaction: Transaction) -> None:
-        row = FLOATING_IPS.get_owned(transaction, found["id"])
-        if row["port_id"] not in (None, port_id) and not asked.allow_reassociation:
-            told = f"Address {row['floating_ip_address']} is already associated."
-            raise Ec2Error("Resource.AlreadyAssociated", told)
-        target = {"port_id": port_id, "fixed_ip_address": asked.private_ip_address or None}
-        floating_ips.change(transaction, row, target)
-
-    await account.write_net(run)
-    return {"return": True, "associationId": Id(ASSOCIATION, found["id"])}
+        port_id = await account.find(INTERFACE, params.network_interface_id)
+    if not await account.networks.associate(
+        ip.id, port_id, params.private_ip_address, may_move=params.allow_reassociation
+    ):
+        raise Ec2Error("Resource.AlreadyAssociated", f"Address {ip.address} is already associated.")
+    return {"return": True, "associationId": Id(ASSOCIATION, ip.id)}
 
 
 async def _port_of(account: Account, instance_id: str) -> Port:
@@ -196,32 +163,26 @@ async def _port_of(account: Account, instance_id: str) -> Port:
     await account.read_compute(servers.find, server_id)
     ports = (await account.ec2.compute.ports([server_id])).get(server_id)
     if not ports:
-        told = f"The instance {instance_id} has no network interface yet."
-        raise Ec2Error("InvalidInstanceID", told)
+        message = f"The instance {instance_id} has no network interface yet."
+        raise Ec2Error("InvalidInstanceID", message)
     return ports[0]
 
 
-class DisassociateAddress(Asked):
-    """Which address is to lead nowhere."""
+class DisassociateAddress(Ec2Request):
+    """The address to disassociate, by association id or IP."""
 
     association_id: Text = ""
     public_ip: Text = ""
 
 
-async def disassociate_address(account: Account, asked: DisassociateAddress) -> Answer:
-    """Have a public address lead nowhere."""
-    if asked.association_id:
-        wanted = await account.find(ASSOCIATION, asked.association_id)
+async def disassociate_address(account: Account, params: DisassociateAddress) -> Result:
+    """Disassociate an Elastic IP address from its network interface."""
+    if params.association_id:
+        floating_ip_id = await account.find(ASSOCIATION, params.association_id)
     else:
-        wanted = (await _find(account, "", asked.public_ip))["id"]
-
-    def run(transaction: Transaction) -> None:
-        row = FLOATING_IPS.get_owned(transaction, wanted)
-        if asked.association_id and not row["port_id"]:
-            raise missing(ASSOCIATION, asked.association_id)
-        floating_ips.change(transaction, row, {"port_id": None})
-
-    await account.write_net(run)
+        floating_ip_id = (await _find(account, "", params.public_ip)).id
+    if not await account.networks.disassociate(floating_ip_id) and params.association_id:
+        raise not_found(ASSOCIATION, params.association_id)
     return None
 
 

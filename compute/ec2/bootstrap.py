@@ -1,4 +1,4 @@
-"""The address of EC2's API, for `credentials.env`."""
+"""Adds the EC2 endpoint to `credentials.env`."""
 
 from __future__ import annotations
 
@@ -11,6 +11,6 @@ from atoll.world import World
 
 
 def variables(config: Config, _data: Path, _world: World) -> dict[str, str]:
-    """Return the variable from which AWS's clients learn the address; none without the service."""
+    """Return the environment variable that gives AWS clients the endpoint, if EC2 is enabled."""
     url = url_for_clients(config, SERVICES, "ec2")
     return {"AWS_ENDPOINT_URL_EC2": url} if url else {}

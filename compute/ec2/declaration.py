@@ -1,4 +1,4 @@
-"""EC2's API as a service of the cloud."""
+"""Declares the EC2 API as a service: its routes, permissions and duties."""
 
 from __future__ import annotations
 
@@ -35,24 +35,25 @@ from compute.ec2.image_copies import DUTY, INTERVAL_S, copy_images
 from compute.ec2.model import SCHEMA
 from compute.facade import Compute
 from identity.bootstrap import region
+from identity.settings import IdentitySettings
 from image.facade import Images
 from net.facade import Net
 from volume.facade import Volumes
 
 NAME = "ec2"
-"""The service's type, its name in URLs, and what clients sign requests for."""
-_SUBJECTS = (
+"""The service's type, its name in URLs, and the service name in request signatures."""
+_MODULES = (
     *(launch, instances, instance_attributes, images, key_pairs, offerings, tags),
     *(volumes, snapshots, security_groups, security_rules),
     *(addresses, interfaces, vpcs, subnets, gateways, unsupported),
 )
-ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
+ROUTES = tuple(chain.from_iterable(module.ROUTES for module in _MODULES))
 _CONFIDENTIAL = (
     "ec2:describe_instance_attribute",
     "ec2:get_console_output",
     "ec2:get_password_data",
 )
-"""What guests write, and user data, may contain secrets."""
+"""Reads that need the member role, because user data and console output may contain secrets."""
 PERMISSIONS = {
     route.permission: "member@project"
     if route.is_audited or route.permission in _CONFIDENTIAL
@@ -63,11 +64,7 @@ PERMISSIONS = {
 
 @asynccontextmanager
 async def open_ec2(context: ServiceContext) -> AsyncIterator[Ec2]:
-    """Find the services behind EC2's API.
-
-    Raises:
-        RefusedError: one of them does not run.
-    """
+    """Look up the services behind the EC2 API; raises RefusedError if one is not running."""
     yield Ec2(
         database=context.database,
         ids=ShortIds(context.database),
@@ -78,13 +75,14 @@ async def open_ec2(context: ServiceContext) -> AsyncIterator[Ec2]:
         region=region(context.config),
         url=context.urls[NAME],
         store=context.store,
+        identity_settings=context.config[IdentitySettings],
         duties=context.duties,
         world=context.world,
     )
 
 
 async def purge(ec2: Ec2, project_id: str) -> None:
-    """Forget everything about the resources of a project."""
+    """Delete the tags and facts of a project's resources."""
     await ec2.database.write(records.purge, project_id)
 
 

@@ -15,7 +15,7 @@ from pydantic_core import ErrorDetails
 from starlette.requests import Request
 from starlette.responses import Response
 
-from compute.ec2.errors import Ec2Error, wrong_value
+from compute.ec2.errors import Ec2Error, invalid_value
 from storage.s3.xml import Content, document
 
 VERSION: Final = "2016-11-15"
@@ -132,7 +132,7 @@ def explain(error: ErrorDetails) -> Ec2Error:
     if error["type"] == "extra_forbidden":
         return Ec2Error("UnknownParameter", f"The parameter {name} is not supported here.")
     shown = error["input"] if isinstance(error["input"], str) else "a list or structure"
-    return wrong_value(shown, name, f"{error['msg']}.")
+    return invalid_value(shown, name, f"{error['msg']}.")
 
 
 def _content(value: Any) -> Content:

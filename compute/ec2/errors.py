@@ -1,6 +1,6 @@
-"""EC2's codes for what goes wrong, here and in the services behind it.
+"""EC2's error codes, for its own errors and for those of the services behind it.
 
-Clients look at the code, people at the sentence. Source: "Error codes for the Amazon EC2 API".
+Source: "Error codes for the Amazon EC2 API".
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Ec2Error(CodedError):
 
 
 class DryRunError(HttpError):
-    """The request would have been carried out, but for its parameter DryRun."""
+    """The request has DryRun set, and would have been authorized."""
 
     code = "DryRunOperation"
 
@@ -41,14 +41,14 @@ class DryRunError(HttpError):
 
 
 def unsupported(what: str) -> Ec2Error:
-    """Return the refusal of something that EC2 has and this cloud has not."""
+    """Return the error for an EC2 feature that this cloud lacks."""
     return Ec2Error("UnsupportedOperation", f"{what} is not supported here.")
 
 
-def wrong_value(value: object, parameter: str, reason: str = "") -> Ec2Error:
-    """Return the refusal of a parameter's value."""
-    told = f"Value ({str(value)[:100]}) for parameter {parameter} is invalid."
-    return Ec2Error("InvalidParameterValue", f"{told} {reason}".strip())
+def invalid_value(value: object, parameter: str, reason: str = "") -> Ec2Error:
+    """Return the error for an invalid parameter value."""
+    message = f"Value ({str(value)[:100]}) for parameter {parameter} is invalid."
+    return Ec2Error("InvalidParameterValue", f"{message} {reason}".strip())
 
 
 CODES: Mapping[type[Failure], str] = MappingProxyType(
@@ -91,7 +91,7 @@ CODES: Mapping[type[Failure], str] = MappingProxyType(
         Failure: "InvalidRequest",
     }
 )
-"""Failures of the services → EC2's codes; for each failure the most specific one counts."""
+"""EC2's code for each error class of the services. The most specific class applies."""
 
 _MISSING: Mapping[str, str] = MappingProxyType(
     {
@@ -100,7 +100,7 @@ _MISSING: Mapping[str, str] = MappingProxyType(
         "Snapshot": "InvalidSnapshot.NotFound",
     }
 )
-"""What images and volumes call a thing that is not there → EC2's code."""
+"""EC2's code for each `NotFoundError.kind` of the image and volume services."""
 _OF_CHASSIS: Mapping[str, str] = MappingProxyType({"UnknownActionError": "InvalidAction"})
 _OF_STATUS: Mapping[int, str] = MappingProxyType(
     {
@@ -118,14 +118,14 @@ def code_of(failure: Failure) -> str:
     """Return EC2's code for a failure of any service."""
     cause = failure.__cause__
     if type(failure) is InvalidError and isinstance(cause, NotFoundError):
-        failure = cause  # it is the request that names what is not there
+        failure = cause  # The request refers to a resource that does not exist.
     if isinstance(failure, NotFoundError) and failure.kind in _MISSING:
         return _MISSING[failure.kind]
     return failure.code or next(CODES[kind] for kind in type(failure).__mro__ if kind in CODES)
 
 
 def error_body(problem: Problem) -> Mapping[str, object]:
-    """Describe an error as EC2 does."""
+    """Return the body of an EC2 error response."""
     code = problem.code or _OF_CHASSIS.get(problem.kind) or _OF_STATUS.get(problem.status)
-    told = {"Code": code or "InvalidRequest", "Message": problem.message}
-    return {"Errors": {"Error": told}, "RequestID": problem.request_id}
+    error = {"Code": code or "InvalidRequest", "Message": problem.message}
+    return {"Errors": {"Error": error}, "RequestID": problem.request_id}

@@ -1,7 +1,7 @@
-"""What the parameters of many actions have in common.
+"""Base models and field types for the parameters of EC2 actions.
 
-The field `vpc_id` is the parameter `VpcId`. A parameter that a model does not have is refused,
-because whoever sends it counts on its effect.
+The field `vpc_id` is the parameter `VpcId`. Unknown parameters are rejected, because the client
+relies on their effect.
 """
 
 from __future__ import annotations
@@ -24,32 +24,32 @@ def _is_off(value: bool) -> bool:
     return value
 
 
-Off = Annotated[bool, AfterValidator(_is_off)]
-"""Something that this cloud does not have. Some clients always say that they do not want it."""
+FalseOnly = Annotated[bool, AfterValidator(_is_off)]
+"""A boolean for an unsupported feature. False is accepted, because some clients always send it."""
 Text = Annotated[str, Field(max_length=255)]
 Texts = Annotated[tuple[Text, ...], Field(max_length=PAGE_SIZE_MAX)]
 
 
 class Form(BaseModel):
-    """Parameters, or a structure among them."""
+    """A set of parameters, or a structure nested in one."""
 
     model_config = ConfigDict(extra="forbid", alias_generator=to_pascal)
 
 
-class Asked(Form):
+class Ec2Request(Form):
     """The parameters of an action."""
 
     dry_run: bool = False
 
 
 class Filter(Form):
-    """A condition, which one of the values fulfils."""
+    """A filter of a listing. A resource matches if it has any of the values."""
 
     name: Text
     value: Annotated[Texts, Field(max_length=VALUES_MAX)] = ()
 
 
-class Listed(Asked):
+class ListRequest(Ec2Request):
     """The parameters of an action that lists resources."""
 
     filter: Annotated[tuple[Filter, ...], Field(max_length=VALUES_MAX)] = ()
@@ -58,20 +58,20 @@ class Listed(Asked):
 
 
 class Tag(Form):
-    """A tag."""
+    """A key and its value."""
 
     key: Annotated[str, Field(min_length=1, max_length=TAG_KEY_LENGTH)]
     value: Annotated[str, Field(max_length=TAG_VALUE_LENGTH)] = ""
 
 
 class TagSpecification(Form):
-    """Tags for resources of some type that the request creates."""
+    """Tags for the resources of one type that a request creates."""
 
     resource_type: Text
     tag: Annotated[tuple[Tag, ...], Field(max_length=TAGS_MAX)] = ()
 
 
-class Tagged(Asked):
+class CreateRequest(Ec2Request):
     """The parameters of an action that creates resources."""
 
     tag_specification: Annotated[tuple[TagSpecification, ...], Field(max_length=10)] = ()

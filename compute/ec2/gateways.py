@@ -1,7 +1,7 @@
-"""Internet gateways: the way of a router to an external network.
+"""Internet gateways, which are the external gateways of routers.
 
-One that is not attached exists only here. A router that got its way outside through OpenStack has a
-gateway with the router's own UUID.
+A detached one exists only in EC2's tables. If a router got its gateway through Neutron, the
+internet gateway has the router's UUID.
 """
 
 from __future__ import annotations
@@ -12,17 +12,14 @@ from atoll.ids import new_uuid
 from compute.ec2.account import Account, tag_set, tags_for
 from compute.ec2.addresses import external_network
 from compute.ec2.errors import Ec2Error
-from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
-from compute.ec2.ids import GATEWAY, VPC, Id, missing
-from compute.ec2.listing import Listing, Shown
-from compute.ec2.operation import Answer, changes, reads
+from compute.ec2.forms import CreateRequest, Ec2Request, ListRequest, Text, Texts
+from compute.ec2.ids import GATEWAY, VPC, Id, not_found
+from compute.ec2.listing import ListSpec, View
+from compute.ec2.operation import Result, changes, reads
 from compute.ec2.records import Fact
-from compute.ec2.topology import Topology, topology
-from net.service import routers
-from net.service.routers import ROUTERS
-from net.service.transaction import Transaction
+from compute.ec2.topology import Topology, read_topology
 
-GATEWAYS = Listing(
+GATEWAYS = ListSpec(
     id="internetGatewayId",
     kind=GATEWAY,
     filters=("internet-gateway-id", "owner-id"),
@@ -30,133 +27,124 @@ GATEWAYS = Listing(
 )
 
 
-async def gateways_of(account: Account, here: Topology) -> Mapping[str, str]:
-    """Return the internet gateways of a project: UUID → that of the VPC, or nothing."""
-    outside = {vpc.id for vpc in here.vpcs.values() if vpc.outside}
-    known = await account.facts(Fact.GATEWAY)
-    made = {id_: vpc_id if vpc_id in outside else "" for id_, vpc_id in known.items()}
-    return {**made, **{vpc_id: vpc_id for vpc_id in outside - {*made.values()}}}
+async def gateways_of(account: Account, topology: Topology) -> Mapping[str, str]:
+    """Return the UUID of each internet gateway's VPC, by gateway UUID; empty if it is detached."""
+    connected = {vpc.id for vpc in topology.vpcs.values() if vpc.has_gateway}
+    stored = await account.facts(Fact.GATEWAY)
+    created = {id_: vpc_id if vpc_id in connected else "" for id_, vpc_id in stored.items()}
+    return {**created, **{vpc_id: vpc_id for vpc_id in connected - {*created.values()}}}
 
 
-def _show(account: Account, gateway_id: str, vpc_id: str) -> Shown:
-    held = [{"state": "available", "vpcId": Id(VPC, vpc_id)}] if vpc_id else []
+def _show(account: Account, gateway_id: str, vpc_id: str) -> View:
+    attachments = [{"state": "available", "vpcId": Id(VPC, vpc_id)}] if vpc_id else []
     return {
         "internetGatewayId": Id(GATEWAY, gateway_id),
         "ownerId": account.id,
-        "attachmentSet": held,
+        "attachmentSet": attachments,
         "tagSet": {},
     }
 
 
-class DescribeInternetGateways(Listed):
-    """Which internet gateways to show."""
+class DescribeInternetGateways(ListRequest):
+    """Selects internet gateways by id."""
 
     internet_gateway_id: Texts = ()
 
 
-async def describe_internet_gateways(account: Account, asked: DescribeInternetGateways) -> Answer:
-    """Show internet gateways."""
-    found = await gateways_of(account, await topology(account))
-    shown = [_show(account, gateway_id, vpc_id) for gateway_id, vpc_id in found.items()]
-    page, token = await account.select(shown, asked.internet_gateway_id, asked, GATEWAYS)
+async def describe_internet_gateways(account: Account, params: DescribeInternetGateways) -> Result:
+    """List internet gateways."""
+    gateways = await gateways_of(account, await read_topology(account))
+    views = [_show(account, gateway_id, vpc_id) for gateway_id, vpc_id in gateways.items()]
+    page, token = await account.select(views, params.internet_gateway_id, params, GATEWAYS)
     return {"internetGatewaySet": page, "nextToken": token}
 
 
-class CreateInternetGateway(Tagged):
-    """A new internet gateway."""
+class CreateInternetGateway(CreateRequest):
+    """The tags of a new internet gateway."""
 
 
-async def create_internet_gateway(account: Account, asked: CreateInternetGateway) -> Answer:
-    """Create an internet gateway, which leads nowhere until it is attached."""
-    tags = tags_for(GATEWAY, asked.tag_specification)
+async def create_internet_gateway(account: Account, params: CreateInternetGateway) -> Result:
+    """Create a detached internet gateway."""
+    tags = tags_for(GATEWAY, params.tag_specification)
     gateway_id = new_uuid(account.ec2.world.random)
-    await account.note(Fact.GATEWAY, {gateway_id: ""})
+    await account.set_facts(Fact.GATEWAY, {gateway_id: ""})
     await account.tag(GATEWAY, [gateway_id], tags)
     return {"internetGateway": {**_show(account, gateway_id, ""), "tagSet": tag_set(tags)}}
 
 
-class _Pair(Asked):
+class _AttachmentRequest(Ec2Request):
     """An internet gateway and a VPC."""
 
     internet_gateway_id: Text
     vpc_id: Text
 
 
-class AttachInternetGateway(_Pair):
-    """What to connect."""
+class AttachInternetGateway(_AttachmentRequest):
+    """The gateway and the VPC to attach it to."""
 
 
-class DetachInternetGateway(_Pair):
-    """What to separate."""
+class DetachInternetGateway(_AttachmentRequest):
+    """The gateway and the VPC to detach it from."""
 
 
-async def attach_internet_gateway(account: Account, asked: AttachInternetGateway) -> Answer:
-    """Lead a VPC to the external network."""
-    here, gateway_id, vpc_id = await _find(account, asked)
-    if (await gateways_of(account, here))[gateway_id]:
-        told = f"The gateway '{asked.internet_gateway_id}' is already attached to a network."
-        raise Ec2Error("Resource.AlreadyAssociated", told)
-    if here.vpcs[vpc_id].outside:
-        told = f"Network {asked.vpc_id} already has an internet gateway attached"
-        raise Ec2Error("InvalidParameterValue", told)
-
-    def run(transaction: Transaction) -> None:
-        outside = {"network_id": external_network(transaction)}
-        router = ROUTERS.get_owned(transaction, vpc_id)
-        routers.change(transaction, router, {"external_gateway_info": outside})
-
-    await account.write_net(run)
-    await account.note(Fact.GATEWAY, {gateway_id: vpc_id})
+async def attach_internet_gateway(account: Account, params: AttachInternetGateway) -> Result:
+    """Attach an internet gateway to a VPC, which connects its router to the external network."""
+    topology, gateway_id, vpc_id = await _find(account, params)
+    if (await gateways_of(account, topology))[gateway_id]:
+        message = f"The gateway '{params.internet_gateway_id}' is already attached to a network."
+        raise Ec2Error("Resource.AlreadyAssociated", message)
+    if topology.vpcs[vpc_id].has_gateway:
+        message = f"Network {params.vpc_id} already has an internet gateway attached"
+        raise Ec2Error("InvalidParameterValue", message)
+    await account.networks.set_gateway(vpc_id, await external_network(account))
+    await account.set_facts(Fact.GATEWAY, {gateway_id: vpc_id})
     return None
 
 
-async def detach_internet_gateway(account: Account, asked: DetachInternetGateway) -> Answer:
-    """Take a VPC's way to the external network."""
-    here, gateway_id, vpc_id = await _find(account, asked)
-    if (await gateways_of(account, here))[gateway_id] != vpc_id:
-        told = f"resource {asked.internet_gateway_id} is not attached to network {asked.vpc_id}"
-        raise Ec2Error("Gateway.NotAttached", told)
-
-    def run(transaction: Transaction) -> None:
-        router = ROUTERS.get_owned(transaction, vpc_id)
-        routers.change(transaction, router, {"external_gateway_info": None})
-
-    await account.write_net(run)
-    await account.note(Fact.GATEWAY, {gateway_id: ""})
+async def detach_internet_gateway(account: Account, params: DetachInternetGateway) -> Result:
+    """Detach an internet gateway, which disconnects the VPC's router from the external network."""
+    topology, gateway_id, vpc_id = await _find(account, params)
+    if (await gateways_of(account, topology))[gateway_id] != vpc_id:
+        message = (
+            f"resource {params.internet_gateway_id} is not attached to network {params.vpc_id}"
+        )
+        raise Ec2Error("Gateway.NotAttached", message)
+    await account.networks.set_gateway(vpc_id, None)
+    await account.set_facts(Fact.GATEWAY, {gateway_id: ""})
     return None
 
 
-async def _find(account: Account, asked: _Pair) -> tuple[Topology, str, str]:
-    """Return the topology, and the UUIDs of a gateway and of a router."""
-    here = await topology(account)
-    gateway_id = await _find_gateway(account, here, asked.internet_gateway_id)
-    vpc_id = await account.find(VPC, asked.vpc_id)
-    if vpc_id not in here.vpcs:
-        raise missing(VPC, asked.vpc_id)
-    return here, gateway_id, vpc_id
+async def _find(account: Account, params: _AttachmentRequest) -> tuple[Topology, str, str]:
+    """Return the topology, and the UUIDs of the gateway and the VPC that a request names."""
+    topology = await read_topology(account)
+    gateway_id = await _find_gateway(account, topology, params.internet_gateway_id)
+    vpc_id = await account.find(VPC, params.vpc_id)
+    if vpc_id not in topology.vpcs:
+        raise not_found(VPC, params.vpc_id)
+    return topology, gateway_id, vpc_id
 
 
-async def _find_gateway(account: Account, here: Topology, short_id: str) -> str:
+async def _find_gateway(account: Account, topology: Topology, short_id: str) -> str:
     gateway_id = await account.find(GATEWAY, short_id)
-    if gateway_id not in await gateways_of(account, here):
-        raise missing(GATEWAY, short_id)
+    if gateway_id not in await gateways_of(account, topology):
+        raise not_found(GATEWAY, short_id)
     return gateway_id
 
 
-class DeleteInternetGateway(Asked):
-    """Which internet gateway to delete."""
+class DeleteInternetGateway(Ec2Request):
+    """The internet gateway to delete."""
 
     internet_gateway_id: Text
 
 
-async def delete_internet_gateway(account: Account, asked: DeleteInternetGateway) -> Answer:
-    """Delete an internet gateway that is attached to nothing."""
-    here = await topology(account)
-    gateway_id = await _find_gateway(account, here, asked.internet_gateway_id)
-    if (await gateways_of(account, here))[gateway_id]:
-        told = f"The gateway '{asked.internet_gateway_id}' is attached and cannot be deleted."
-        raise Ec2Error("DependencyViolation", told)
-    await account.forget(asked.internet_gateway_id, gateway_id, Fact.GATEWAY)
+async def delete_internet_gateway(account: Account, params: DeleteInternetGateway) -> Result:
+    """Delete a detached internet gateway."""
+    topology = await read_topology(account)
+    gateway_id = await _find_gateway(account, topology, params.internet_gateway_id)
+    if (await gateways_of(account, topology))[gateway_id]:
+        message = f"The gateway '{params.internet_gateway_id}' is attached and cannot be deleted."
+        raise Ec2Error("DependencyViolation", message)
+    await account.forget(params.internet_gateway_id, gateway_id, Fact.GATEWAY)
     return None
 
 

@@ -1,7 +1,7 @@
-"""EC2's ids, such as `i-0123456789abcdef0`, for the UUIDs of the services.
+"""Maps the services' UUIDs to EC2's short ids, such as `i-0123456789abcdef0`.
 
-An answer contains `Id`s at first. `ShortIds.settle` replaces all of them at once, and keeps those
-that are new. An id begins like its UUID, unless another resource has these digits already.
+Handlers put `Id` placeholders into their responses. `ShortIds.resolve` replaces them all at once,
+and stores new short ids. A short id has the first digits of its UUID, unless those are taken.
 """
 
 from __future__ import annotations
@@ -24,12 +24,13 @@ _UUID: Final = re.compile(r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
 _DIGITS: Final = 32
 
 
-class Kind(NamedTuple):
-    """A kind of resource.
+class ResourceType(NamedTuple):
+    """A type of EC2 resource.
 
     Attributes:
-        code: how codes of errors about its ids begin.
-        name: EC2's name of such a resource, as in tags.
+        prefix: the start of its short ids.
+        code: the start of the error codes about its ids.
+        name: its `ResourceType` in tag specifications.
     """
 
     prefix: str
@@ -37,63 +38,51 @@ class Kind(NamedTuple):
     name: str
 
 
-INSTANCE = Kind("i", "InvalidInstanceID", "instance")
-IMAGE = Kind("ami", "InvalidAMIID", "image")
-VOLUME = Kind("vol", "InvalidVolume", "volume")
-SNAPSHOT = Kind("snap", "InvalidSnapshot", "snapshot")
-KEY_PAIR = Kind("key", "InvalidKeyPair", "key-pair")
-GROUP = Kind("sg", "InvalidGroup", "security-group")
-RULE = Kind("sgr", "InvalidSecurityGroupRuleId", "security-group-rule")
-ADDRESS = Kind("eipalloc", "InvalidAllocationID", "elastic-ip")
-ASSOCIATION = Kind("eipassoc", "InvalidAssociationID", "association")
-VPC = Kind("vpc", "InvalidVpcID", "vpc")
-SUBNET = Kind("subnet", "InvalidSubnetID", "subnet")
-INTERFACE = Kind("eni", "InvalidNetworkInterfaceID", "network-interface")
-ATTACHMENT = Kind("eni-attach", "InvalidAttachmentID", "attachment")
-GATEWAY = Kind("igw", "InvalidInternetGatewayID", "internet-gateway")
-ROUTE_TABLE = Kind("rtb", "InvalidRouteTableID", "route-table")
-KINDS: Final = (
+INSTANCE = ResourceType("i", "InvalidInstanceID", "instance")
+IMAGE = ResourceType("ami", "InvalidAMIID", "image")
+VOLUME = ResourceType("vol", "InvalidVolume", "volume")
+SNAPSHOT = ResourceType("snap", "InvalidSnapshot", "snapshot")
+KEY_PAIR = ResourceType("key", "InvalidKeyPair", "key-pair")
+GROUP = ResourceType("sg", "InvalidGroup", "security-group")
+RULE = ResourceType("sgr", "InvalidSecurityGroupRuleId", "security-group-rule")
+ADDRESS = ResourceType("eipalloc", "InvalidAllocationID", "elastic-ip")
+ASSOCIATION = ResourceType("eipassoc", "InvalidAssociationID", "association")
+VPC = ResourceType("vpc", "InvalidVpcID", "vpc")
+SUBNET = ResourceType("subnet", "InvalidSubnetID", "subnet")
+INTERFACE = ResourceType("eni", "InvalidNetworkInterfaceID", "network-interface")
+ATTACHMENT = ResourceType("eni-attach", "InvalidAttachmentID", "attachment")
+GATEWAY = ResourceType("igw", "InvalidInternetGatewayID", "internet-gateway")
+ROUTE_TABLE = ResourceType("rtb", "InvalidRouteTableID", "route-table")
+RESOURCE_TYPES: Final = (
     *(INSTANCE, IMAGE, VOLUME, SNAPSHOT, KEY_PAIR, GROUP, RULE, ADDRESS, ASSOCIATION, VPC),
     *(SUBNET, INTERFACE, ATTACHMENT, GATEWAY, ROUTE_TABLE),
 )
 
 
 class Id(NamedTuple):
-    """The place of a short id in an answer.
+    """A placeholder in a response for the short id of the resource with a UUID."""
 
-    Attributes:
-        resource_id: the resource's UUID.
-    """
-
-    kind: Kind
+    kind: ResourceType
     resource_id: str
 
 
-def missing(kind: Kind, short_id: str) -> Ec2Error:
-    """Return the refusal of an id that nothing has, or nothing that the caller sees."""
+def not_found(kind: ResourceType, short_id: str) -> Ec2Error:
+    """Return the error for a resource that does not exist, or that the caller cannot see."""
     name = kind.name.replace("-", " ")
     return Ec2Error(f"{kind.code}.NotFound", f"The {name} '{short_id}' does not exist.")
 
 
-def kind_of(short_id: str) -> Kind:
-    """Return the kind of resource that an id names.
-
-    Raises:
-        Refusal: it is no id.
-    """
+def type_of(short_id: str) -> ResourceType:
+    """Return the resource type of a short id; raises Ec2Error if it is malformed."""
     prefix, _, digits = short_id.rpartition("-")
-    for kind in KINDS:
+    for kind in RESOURCE_TYPES:
         if kind.prefix == prefix and _FORM.fullmatch(digits):
             return kind
     raise Ec2Error("InvalidID", f"The ID '{short_id[:100]}' is not valid.")
 
 
-def check_form(kind: Kind, short_id: str) -> None:
-    """Check that a text may be an id of some kind.
-
-    Raises:
-        Refusal: it cannot.
-    """
+def check_form(kind: ResourceType, short_id: str) -> None:
+    """Raise Ec2Error unless a string has the form of a short id of the given type."""
     prefix, _, digits = short_id.rpartition("-")
     if prefix != kind.prefix or not _FORM.fullmatch(digits):
         expected = f'(expecting "{kind.prefix}-...")'
@@ -101,39 +90,35 @@ def check_form(kind: Kind, short_id: str) -> None:
 
 
 class ShortIds:
-    """The short ids of a cloud.
-
-    Args:
-        database: of EC2's API.
-    """
+    """Looks up and assigns short ids in EC2's database."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
 
-    async def settle(self, value: Any) -> Any:
-        """Return an answer with short ids in the place of each `Id`."""
-        wanted = list(dict.fromkeys(_ids_in(value)))
-        if not wanted:
+    async def resolve(self, value: Any) -> Any:
+        """Return a response with each `Id` replaced by its short id."""
+        ids = list(dict.fromkeys(_ids_in(value)))
+        if not ids:
             return value
-        known = await self._database.read(_known, wanted)
-        if len(known) < len(wanted):
-            known = await self._database.write(_keep, wanted)
-        return _settled(value, known)
+        known = await self._database.read(_known, ids)
+        if len(known) < len(ids):
+            known = await self._database.write(_assign, ids)
+        return _resolved(value, known)
 
-    async def find(self, kind: Kind, short_id: str) -> str:
-        """Return the UUID of a resource. Its service knows whether the caller sees it.
+    async def find(self, kind: ResourceType, short_id: str) -> str:
+        """Return the UUID for a short id, without checking that the caller may see the resource.
 
         Raises:
-            Refusal: no resource has this id.
+            Ec2Error: the id is malformed or unknown.
         """
         check_form(kind, short_id)
-        found = await self._database.read(_resource, kind, short_id)
-        if found is None:
-            raise missing(kind, short_id)
-        return found
+        uuid = await self._database.read(_resource, kind, short_id)
+        if uuid is None:
+            raise not_found(kind, short_id)
+        return uuid
 
     async def shorten(self, text: str) -> str:
-        """Return a message of a service with short ids in the place of UUIDs."""
+        """Replace the UUIDs in a service's error message by short ids."""
         uuids = set(_UUID.findall(text))
         if not uuids:
             return text
@@ -145,65 +130,65 @@ def _ids_in(value: Any) -> Iterator[Id]:
     if isinstance(value, Id):
         yield value
     elif isinstance(value, Mapping):
-        for one in value.values():
-            yield from _ids_in(one)
+        for item in value.values():
+            yield from _ids_in(item)
     elif isinstance(value, list | tuple):
-        for one in value:
-            yield from _ids_in(one)
+        for item in value:
+            yield from _ids_in(item)
 
 
-def _settled(value: Any, known: Mapping[Id, str]) -> Any:
+def _resolved(value: Any, known: Mapping[Id, str]) -> Any:
     if isinstance(value, Id):
         return known[value]
     if isinstance(value, Mapping):
-        return {name: _settled(one, known) for name, one in value.items()}
+        return {name: _resolved(one, known) for name, one in value.items()}
     if isinstance(value, list | tuple):
-        return [_settled(one, known) for one in value]
+        return [_resolved(one, known) for one in value]
     return value
 
 
-def _known(connection: Connection, wanted: list[Id]) -> dict[Id, str]:
-    """Return the short ids that resources have."""
-    kinds = {kind.prefix: kind for kind in KINDS}
-    found = {}
-    for start in range(0, len(wanted), AT_ONCE_MAX):
-        some = wanted[start : start + AT_ONCE_MAX]
-        is_one = short_ids.c.resource_id.in_({one.resource_id for one in some})
-        for row in connection.execute(select(short_ids).where(is_one)):
-            found[Id(kinds[row.kind], row.resource_id)] = row.id
-    return {one: found[one] for one in wanted if one in found}
+def _known(connection: Connection, ids: list[Id]) -> dict[Id, str]:
+    """Return the short ids that are already assigned."""
+    kinds = {kind.prefix: kind for kind in RESOURCE_TYPES}
+    known = {}
+    for start in range(0, len(ids), AT_ONCE_MAX):
+        batch = ids[start : start + AT_ONCE_MAX]
+        is_in_batch = short_ids.c.resource_id.in_({one.resource_id for one in batch})
+        for row in connection.execute(select(short_ids).where(is_in_batch)):
+            known[Id(kinds[row.kind], row.resource_id)] = row.id
+    return {one: known[one] for one in ids if one in known}
 
 
-def _keep(connection: Connection, wanted: list[Id]) -> dict[Id, str]:
-    """Return the short ids of resources; those without one get one."""
-    known = _known(connection, wanted)
-    for one in wanted:
-        if one not in known:
-            known[one] = _free(connection, one)
-            row = {"id": known[one], "kind": one.kind.prefix, "resource_id": one.resource_id}
+def _assign(connection: Connection, ids: list[Id]) -> dict[Id, str]:
+    """Return the short ids of resources, assigning those that are missing."""
+    known = _known(connection, ids)
+    for id_ in ids:
+        if id_ not in known:
+            known[id_] = _unused_id(connection, id_)
+            row = {"id": known[id_], "kind": id_.kind.prefix, "resource_id": id_.resource_id}
             connection.execute(insert(short_ids).values(row))
     return known
 
 
-def _free(connection: Connection, one: Id) -> str:
-    """Return an id made of a UUID's digits that no other resource has."""
-    digits = one.resource_id.replace("-", "")
-    invariant(len(digits) == _DIGITS, "resources have UUIDs", id=one.resource_id)
-    choices = [ec2_id(one.kind.prefix, digits[at:] + digits[:at]) for at in range(_DIGITS)]
+def _unused_id(connection: Connection, id_: Id) -> str:
+    """Return an unused short id, made of the UUID's digits."""
+    digits = id_.resource_id.replace("-", "")
+    invariant(len(digits) == _DIGITS, "resources have UUIDs", id=id_.resource_id)
+    choices = [ec2_id(id_.kind.prefix, digits[at:] + digits[:at]) for at in range(_DIGITS)]
     taken = set(connection.scalars(select(short_ids.c.id).where(short_ids.c.id.in_(choices))))
     free = [choice for choice in choices if choice not in taken]
-    invariant(bool(free), "a UUID has digits for an id of its own", id=one.resource_id)
+    invariant(bool(free), "a UUID has digits for an id of its own", id=id_.resource_id)
     return free[0]
 
 
-def _resource(connection: Connection, kind: Kind, short_id: str) -> str | None:
-    is_it = and_(short_ids.c.id == short_id, short_ids.c.kind == kind.prefix)
-    return connection.scalar(select(short_ids.c.resource_id).where(is_it))
+def _resource(connection: Connection, kind: ResourceType, short_id: str) -> str | None:
+    matches = and_(short_ids.c.id == short_id, short_ids.c.kind == kind.prefix)
+    return connection.scalar(select(short_ids.c.resource_id).where(matches))
 
 
 def _names(connection: Connection, uuids: Iterable[str]) -> dict[str, str]:
-    """Return one short id of each resource. For a router it is that of the VPC."""
-    order = [kind.prefix for kind in KINDS]
+    """Return one short id for each UUID. A router gets its VPC id, not its route table id."""
+    order = [kind.prefix for kind in RESOURCE_TYPES]
     rows = connection.execute(select(short_ids).where(short_ids.c.resource_id.in_(list(uuids))))
     last_first = sorted(rows, key=lambda row: order.index(row.kind), reverse=True)
     return {row.resource_id: row.id for row in last_first}

@@ -1,11 +1,10 @@
-"""Copies disks and bundles from projects' buckets into images.
+"""Copies disks and bundles from projects' buckets into images, in the background.
 
-What is yet to be copied is in the table of facts, so a copy that a crash interrupts begins anew.
+Pending copies are stored as facts, so a copy that a crash interrupts starts again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
@@ -22,15 +21,12 @@ from atoll.failures import (
 from atoll.ids import new_uuid
 from atoll.log import get_logger
 from atoll.reconciler import Report
-from atoll.sql.transaction import Caller
 from compute.ec2 import manifests, records
 from compute.ec2.account import Account, Ec2
+from compute.ec2.bucket_access import check_read
 from compute.ec2.errors import Ec2Error
 from compute.ec2.records import Fact
-from image import service
-from image.content import HEAD_SIZE_BYTES, look_into
-from image.jobs.bundle import Bundle
-from image.service import QUEUED, SAVING
+from image.facade.project import HEAD_SIZE_BYTES, Bundle, ProjectImages, disk_format_of
 
 DUTY: Final = "copy_images"
 INTERVAL_S: Final = 60.0
@@ -40,32 +36,30 @@ INTERRUPTED: Final = "The registration was interrupted; register the image again
 log = get_logger(part="ec2")
 
 
-async def begin_copy(account: Account, bucket: str, name: str, told: Mapping[str, str]) -> str:
-    """Create an image that an object is copied into; return the image's id.
+async def start_copy(
+    account: Account, bucket: str, name: str, image_name: str, description: str
+) -> str:
+    """Create an image, schedule the copy of an object into it, and return the image's id.
 
-    Args:
-        account: whose bucket it is.
-        bucket: with the object.
-        name: of the object: a disk, or the manifest of a bundle.
-        told: attributes of the image.
+    The object is a disk, or the manifest of a bundle.
 
     Raises:
-        Refusal: there is no such object, or it is no image that can be used.
+        ForbiddenError: the user may not read the object, or a part of the bundle.
+        Ec2Error: the object does not exist, or is not a usable image.
     """
     ec2, project_id = account.ec2, account.project_id
-    disk_format = await _look(ec2, project_id, bucket, name)
+    disk_format = await _inspect(account, bucket, name)
     image_id = new_uuid(ec2.world.random)
-    formats = {"disk_format": disk_format, "container_format": "bare"}
-    new = {"id": image_id, **formats, **told}
 
     def wait_for_copy(connection: Connection) -> None:
         records.forget(connection, [image_id], Fact.PROBLEM)
-        records.note(connection, project_id, Fact.SOURCE, {image_id: f"{bucket}/{name}"})
+        records.set_facts(connection, project_id, Fact.SOURCE, {image_id: f"{bucket}/{name}"})
 
-    # Images are in another database. A crash between the two must leave none pending for ever.
-    await account.note(Fact.PROBLEM, {image_id: INTERRUPTED})
+    # Images are in another database. If we crash in between, the image shows as failed instead of
+    # staying pending.
+    await account.set_facts(Fact.PROBLEM, {image_id: INTERRUPTED})
     try:
-        await ec2.images.database.write(service.create, account.asker, new, ec2.images.now())
+        await account.images.create(image_id, image_name, description, disk_format)
     except (InvalidError, TooLargeError):
         await ec2.database.write(records.forget, [image_id], Fact.PROBLEM)
         raise
@@ -74,20 +68,23 @@ async def begin_copy(account: Account, bucket: str, name: str, told: Mapping[str
     return image_id
 
 
-async def _look(ec2: Ec2, project_id: str, bucket: str, name: str) -> str | None:
-    """Return the disk format of an object, by its first bytes. A bundle's shows only later."""
+async def _inspect(account: Account, bucket: str, name: str) -> str | None:
+    """Authorize the read, and return the disk's format; None for a bundle, which is encrypted."""
+    ec2, project_id = account.ec2, account.project_id
+    await check_read(account, bucket, [name])
     if manifests.is_manifest(name):
-        await _bundle(ec2, project_id, bucket, name)
+        bundle = await _bundle(ec2, project_id, bucket, name)
+        await check_read(account, bucket, [part for part, _ in bundle.parts])
         return None
     head = await _head(ec2, project_id, bucket, name, HEAD_SIZE_BYTES)
     try:
-        return look_into(head).disk_format or "raw"
+        return disk_format_of(head)
     except InvalidError as error:
         raise Ec2Error("InvalidManifest", str(error)) from error
 
 
 async def _bundle(ec2: Ec2, project_id: str, bucket: str, name: str) -> Bundle:
-    """Read a manifest; its keys are stored nowhere else, so each attempt does."""
+    """Read a bundle's manifest. Each attempt reads it again, so that its keys are never stored."""
     data = await _head(ec2, project_id, bucket, name, manifests.SIZE_BYTES_MAX + 1)
     key = await ec2.compute.bundle_key.get()
     return await ec2.world.threads.run(manifests.read_manifest, data, name, key)
@@ -101,43 +98,46 @@ async def _head(ec2: Ec2, project_id: str, bucket: str, name: str, size_bytes_ma
         async with buckets.read(bucket, name, 0, size_bytes) as opened:
             return b"".join([bytes(chunk) async for chunk in opened.chunks])
     except NotFoundError as error:
-        told = f"There is no object {bucket}/{name} in the project's buckets."
-        raise Ec2Error("InvalidManifest", told) from error
+        message = f"There is no object {bucket}/{name} in the project's buckets."
+        raise Ec2Error("InvalidManifest", message) from error
     except InvalidError as error:
         raise Ec2Error("InvalidManifest", str(error)) from error
 
 
 async def copy_images(ec2: Ec2) -> Report:
-    """Copy all objects that are to become images."""
-    wanted = await ec2.database.read(records.sources)
+    """Run all pending copies, and count the outcomes."""
+    pending = await ec2.database.read(records.sources)
     report = {"copied": 0, "failed": 0, "waiting": 0}
-    for image_id, (project_id, place) in wanted.items():
+    for image_id, (project_id, location) in pending.items():
         try:
-            outcome = await _copy(ec2, project_id, image_id, place)
-        except (ConflictError, UnavailableError) as error:  # somebody else copies it, or it waits
+            outcome = await _copy(ec2, project_id, image_id, location)
+        except (
+            ConflictError,
+            UnavailableError,
+        ) as error:  # Another process copies it, or a service is down.
             log.debug("an image is not copied yet", image=image_id, reason=str(error))
             outcome = "waiting"
         report[outcome] += 1
     return report
 
 
-async def _copy(ec2: Ec2, project_id: str, image_id: str, place: str) -> str:
-    """Copy an object into its image, if the image waits for that; return what came of it."""
-    asker, problem = Caller(project_id=project_id), ""
-    bucket, _, name = place.partition("/")
+async def _copy(ec2: Ec2, project_id: str, image_id: str, location: str) -> str:
+    """Copy an object into its image if that is still queued; return the outcome for the report."""
+    images, problem = ProjectImages(ec2.images, project_id), ""
+    bucket, _, name = location.partition("/")
     try:
-        status = (await ec2.images.database.read(service.get, asker, image_id))["status"]
+        status = (await images.image(image_id)).status
     except NotFoundError:
         status = ""  # it was deleted meanwhile
-    if status == SAVING:
+    if status == "saving":
         return "waiting"
-    if status == QUEUED:
+    if status == "queued":
         try:
             if manifests.is_manifest(name):
                 bundle = await _bundle(ec2, project_id, bucket, name)
-                await ec2.images.data.copy_bundle(asker, image_id, bucket, bundle)
+                await images.copy_bundle(image_id, bucket, bundle)
             else:
-                await ec2.images.data.copy_object(asker, image_id, bucket, name)
+                await images.copy_object(image_id, bucket, name)
         except (ConflictError, UnavailableError):
             raise
         except Failure as failure:
@@ -150,4 +150,4 @@ async def _copy(ec2: Ec2, project_id: str, image_id: str, place: str) -> str:
 def _end(project_id: str, image_id: str, problem: str, connection: Connection) -> None:
     records.forget(connection, [image_id], Fact.SOURCE)
     if problem:
-        records.note(connection, project_id, Fact.PROBLEM, {image_id: problem})
+        records.set_facts(connection, project_id, Fact.PROBLEM, {image_id: problem})

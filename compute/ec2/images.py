@@ -1,36 +1,31 @@
-"""Images. A new one is made of an instance, an object or a bundle (`image_copies`)."""
+"""Images (AMIs). A new one comes from an instance, or from a bucket (see `image_copies`)."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Final, Literal
 
-from atoll.json_types import Json
-from atoll.listing import ALL
 from compute.ec2.account import Account, tags_for
-from compute.ec2.errors import Ec2Error, wrong_value
-from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
+from compute.ec2.errors import Ec2Error, invalid_value
+from compute.ec2.forms import CreateRequest, Ec2Request, ListRequest, Text, Texts
 from compute.ec2.ids import IMAGE, INSTANCE, Id
-from compute.ec2.image_copies import begin_copy
+from compute.ec2.image_copies import start_copy
 from compute.ec2.instance_view import ROOT_DEVICE
-from compute.ec2.listing import Listing, Shown
-from compute.ec2.operation import Answer, changes, reads
+from compute.ec2.listing import ListSpec, View
+from compute.ec2.operation import Result, changes, reads
 from compute.ec2.records import Fact
 from compute.service import servers, states
 from compute.service.sagas.snapshots import start_snapshot
-from image import service
-from image.service import Query
+from image.facade.project import ProjectImage
 from storage.auth.account_ids import account_id
 
 _STATES: Final = {
-    service.ACTIVE: "available",
-    service.DEACTIVATED: "disabled",
-    service.QUEUED: "pending",
-    service.SAVING: "pending",
-    service.UPLOADING: "pending",
-    service.IMPORTING: "pending",
+    "active": "available",
+    "deactivated": "disabled",
+    **dict.fromkeys(("queued", "saving", "uploading", "importing"), "pending"),
 }
-IMAGES = Listing(
+"""EC2's state for each status of Glance. All others are "failed"."""
+IMAGES = ListSpec(
     id="imageId",
     time="creationDate",
     kind=IMAGE,
@@ -42,26 +37,19 @@ IMAGES = Listing(
 )
 
 
-async def _find(account: Account) -> list[Json]:
-    """Return the images that the project sees."""
-    database = account.ec2.images.database
-    return await database.read(service.find, account.asker, ALL, Query())
-
-
-def _show(image: Json, problems: Mapping[str, str]) -> Shown:
-    name, owner = image["name"] or "", account_id(image["owner"])
-    state, problem = _STATES.get(image["status"], "failed"), problems.get(image["id"])
-    shown = {
-        "imageId": Id(IMAGE, image["id"]),
-        "imageLocation": f"{owner}/{name}",
-        "imageState": "failed" if problem else state,
+def _show(image: ProjectImage, problems: Mapping[str, str]) -> View:
+    owner, problem = account_id(image.owner), problems.get(image.id)
+    view: dict[str, object] = {
+        "imageId": Id(IMAGE, image.id),
+        "imageLocation": f"{owner}/{image.name}",
+        "imageState": "failed" if problem else _STATES.get(image.status, "failed"),
         "imageOwnerId": owner,
-        "creationDate": image["created_at"],
-        "isPublic": image["visibility"] == "public",
-        "architecture": image.get("architecture") or "x86_64",
+        "creationDate": image.created_at,
+        "isPublic": image.is_public,
+        "architecture": image.architecture or "x86_64",
         "imageType": "machine",
-        "name": name,
-        "description": image.get("description"),
+        "name": image.name,
+        "description": image.description,
         "rootDeviceType": "ebs",
         "rootDeviceName": ROOT_DEVICE,
         "blockDeviceMapping": [],
@@ -69,12 +57,12 @@ def _show(image: Json, problems: Mapping[str, str]) -> Shown:
         "tagSet": {},
     }
     if problem:
-        shown["stateReason"] = {"code": "Client.InvalidImage", "message": problem}
-    return shown
+        view["stateReason"] = {"code": "Client.InvalidImage", "message": problem}
+    return view
 
 
-class DescribeImages(Listed):
-    """Which images to show."""
+class DescribeImages(ListRequest):
+    """Selects images by id, owner or launch permission."""
 
     image_id: Texts = ()
     owner: Texts = ()
@@ -83,47 +71,41 @@ class DescribeImages(Listed):
     include_disabled: bool = False
 
 
-async def describe_images(account: Account, asked: DescribeImages) -> Answer:
-    """Show images: the project's own, public ones, and those that others share with it."""
-    found = await _find(account)
-    if asked.owner:
-        owners = {account.id if owner == "self" else owner for owner in asked.owner}
-        found = [image for image in found if account_id(image["owner"]) in owners]
-    if asked.executable_by:
-        wanted = {one == "all" for one in asked.executable_by if one in ("all", "self", account.id)}
-        found = [image for image in found if (image["visibility"] == "public") in wanted]
+async def describe_images(account: Account, params: DescribeImages) -> Result:
+    """List the project's own images, the public ones, and those shared with it."""
+    images = await account.images.images()
+    if params.owner:
+        owners = {account.id if owner == "self" else owner for owner in params.owner}
+        images = [image for image in images if account_id(image.owner) in owners]
+    if params.executable_by:
+        users = {"all", "self", account.id}.intersection(params.executable_by)
+        images = [image for image in images if image.is_public in {user == "all" for user in users}]
     problems = await account.facts(Fact.PROBLEM)
-    shown = [_show(image, problems) for image in found]
-    page, token = await account.select(shown, asked.image_id, asked, IMAGES)
+    views = [_show(image, problems) for image in images]
+    page, token = await account.select(views, params.image_id, params, IMAGES)
     return {"imagesSet": page, "nextToken": token}
 
 
-class DescribeImageAttribute(Asked):
-    """Which attribute of an image to show."""
+class DescribeImageAttribute(Ec2Request):
+    """An image, and the attribute to show."""
 
     image_id: Text
     attribute: Literal["description", "launchPermission", "blockDeviceMapping"]
 
 
-async def describe_image_attribute(account: Account, asked: DescribeImageAttribute) -> Answer:
+async def describe_image_attribute(account: Account, params: DescribeImageAttribute) -> Result:
     """Show an attribute of an image."""
-    image_id = await account.find(IMAGE, asked.image_id)
-    image = await account.ec2.images.database.read(service.get, account.asker, image_id)
-    shown: dict[str, object] = {"imageId": asked.image_id}
-    match asked.attribute:
-        case "description":
-            shown["description"] = {"value": image.get("description") or ""}
-        case "launchPermission":
-            shown["launchPermission"] = (
-                [{"group": "all"}] if image["visibility"] == "public" else []
-            )
-        case _:
-            shown["blockDeviceMapping"] = []
-    return shown
+    image = await account.images.image(await account.find(IMAGE, params.image_id))
+    values = {
+        "description": {"value": image.description or ""},
+        "launchPermission": [{"group": "all"}] if image.is_public else [],
+        "blockDeviceMapping": [],
+    }
+    return {"imageId": params.image_id, params.attribute: values[params.attribute]}
 
 
-class RegisterImage(Tagged):
-    """A new image."""
+class RegisterImage(CreateRequest):
+    """The name of a new image, and the object that holds its disk or manifest."""
 
     name: Text
     image_location: Text
@@ -133,22 +115,19 @@ class RegisterImage(Tagged):
     root_device_name: Text = ROOT_DEVICE
 
 
-async def register_image(account: Account, asked: RegisterImage) -> Answer:
-    """Create an image of an object or a bundle in the project's buckets, in the background."""
-    tags = tags_for(IMAGE, asked.tag_specification)
-    bucket, _, name = asked.image_location.removeprefix("s3://").partition("/")
+async def register_image(account: Account, params: RegisterImage) -> Result:
+    """Create an image from a disk or a bundle in a bucket of the project, in the background."""
+    tags = tags_for(IMAGE, params.tag_specification)
+    bucket, _, name = params.image_location.removeprefix("s3://").partition("/")
     if not bucket or not name:
-        raise wrong_value(asked.image_location, "ImageLocation", "It must be BUCKET/OBJECT.")
-    told = {"name": asked.name}
-    if asked.description:
-        told["description"] = asked.description
-    image_id = await begin_copy(account, bucket, name, told)
+        raise invalid_value(params.image_location, "ImageLocation", "It must be BUCKET/OBJECT.")
+    image_id = await start_copy(account, bucket, name, params.name, params.description)
     await account.tag(IMAGE, [image_id], tags)
     return {"imageId": Id(IMAGE, image_id)}
 
 
-class CreateImage(Tagged):
-    """The image that an instance becomes."""
+class CreateImage(CreateRequest):
+    """An instance, and the name of the image to create from it."""
 
     instance_id: Text
     name: Text
@@ -156,35 +135,34 @@ class CreateImage(Tagged):
     no_reboot: bool = False
 
 
-async def create_image(account: Account, asked: CreateImage) -> Answer:
-    """Create an image of the disk that an instance boots from. The instance is not rebooted."""
-    tags = tags_for(IMAGE, asked.tag_specification)
-    server_id = await account.find(INSTANCE, asked.instance_id)
+async def create_image(account: Account, params: CreateImage) -> Result:
+    """Create an image from an instance's root disk. The instance is not rebooted."""
+    tags = tags_for(IMAGE, params.tag_specification)
+    server_id = await account.find(INSTANCE, params.instance_id)
     server = await account.read_compute(servers.find, server_id)
-    if not asked.no_reboot and server["vm_state"] != states.STOPPED:
+    if not params.no_reboot and server["vm_state"] != states.STOPPED:
         raise Ec2Error(
             "UnsupportedOperation",
-            "No instance is rebooted for its image here: ask with NoReboot, or stop it first.",
+            f"Rebooting is not supported: set NoReboot, or stop {params.instance_id} first.",
         )
-    told = {"description": asked.description} if asked.description else {}
-    where = account.ec2.compute, account.in_compute()
-    image_id = await start_snapshot(*where, server_id, asked.name, told)
+    properties = {"description": params.description} if params.description else {}
+    where = account.ec2.compute, account.caller
+    image_id = await start_snapshot(*where, server_id, params.name, properties)
     await account.tag(IMAGE, [image_id], tags)
     return {"imageId": Id(IMAGE, image_id)}
 
 
-class DeregisterImage(Asked):
-    """Which image to delete."""
+class DeregisterImage(Ec2Request):
+    """The image to delete."""
 
     image_id: Text
 
 
-async def deregister_image(account: Account, asked: DeregisterImage) -> Answer:
-    """Delete an image. Instances that were made of it stay."""
-    image_id, images = await account.find(IMAGE, asked.image_id), account.ec2.images
-    data = await images.database.write(service.remove, account.asker, image_id)
-    await images.data.remove(data)
-    await account.forget(asked.image_id, image_id, Fact.SOURCE, Fact.PROBLEM)
+async def deregister_image(account: Account, params: DeregisterImage) -> Result:
+    """Delete an image. Instances that were launched from it are not affected."""
+    image_id = await account.find(IMAGE, params.image_id)
+    await account.images.delete(image_id)
+    await account.forget(params.image_id, image_id, Fact.SOURCE, Fact.PROBLEM)
     return None
 
 

@@ -1,22 +1,19 @@
-"""Single attributes of instances. Only the security groups can be changed."""
+"""Single attributes of instances. Of these, only the security groups can be changed."""
 
 from __future__ import annotations
 
 from typing import Any, Literal
 
 from compute.ec2.account import Account
-from compute.ec2.forms import Asked, Form, Off, Text, Texts
+from compute.ec2.forms import Ec2Request, FalseOnly, Form, Text, Texts
 from compute.ec2.ids import GROUP, INSTANCE
 from compute.ec2.instance_view import show_instances
-from compute.ec2.operation import Answer, changes, reads
+from compute.ec2.operation import Result, changes, reads
 from compute.service import servers
-from net.service import ports
-from net.service.ports import PORTS
-from net.service.transaction import Transaction
 
 
-class DescribeInstanceAttribute(Asked):
-    """Which attribute to show."""
+class DescribeInstanceAttribute(Ec2Request):
+    """An instance, and the attribute to show."""
 
     instance_id: Text
     attribute: Literal[
@@ -36,49 +33,51 @@ class DescribeInstanceAttribute(Asked):
     ]
 
 
-async def describe_instance_attribute(account: Account, asked: DescribeInstanceAttribute) -> Answer:
+async def describe_instance_attribute(
+    account: Account, params: DescribeInstanceAttribute
+) -> Result:
     """Show an attribute of an instance."""
-    server_id = await account.find(INSTANCE, asked.instance_id)
+    server_id = await account.find(INSTANCE, params.instance_id)
     row = await account.read_compute(servers.find, server_id)
-    (shown,) = await show_instances(account, [row])
+    (view,) = await show_instances(account, [row])
     values: dict[str, Any] = {
-        "blockDeviceMapping": shown["blockDeviceMapping"],
+        "blockDeviceMapping": view["blockDeviceMapping"],
         "disableApiStop": {"value": False},
         "disableApiTermination": {"value": False},
         "ebsOptimized": {"value": False},
-        "groupSet": shown["groupSet"],
+        "groupSet": view["groupSet"],
         "instanceInitiatedShutdownBehavior": {"value": "stop"},
-        "instanceType": {"value": shown["instanceType"]},
+        "instanceType": {"value": view["instanceType"]},
         "kernel": {},
         "productCodes": [],
         "ramdisk": {},
-        "rootDeviceName": {"value": shown["rootDeviceName"]},
+        "rootDeviceName": {"value": view["rootDeviceName"]},
         "sourceDestCheck": {"value": True},
         "userData": {"value": row["user_data"]} if row["user_data"] else {},
     }
-    return {"instanceId": asked.instance_id, asked.attribute: values[asked.attribute]}
+    return {"instanceId": params.instance_id, params.attribute: values[params.attribute]}
 
 
 class Never(Form):
-    """A truth that cannot be."""
+    """A boolean attribute that must be false."""
 
-    value: Off = False
+    value: FalseOnly = False
 
 
 class Always(Form):
-    """A truth that cannot be otherwise."""
+    """A boolean attribute that must be true."""
 
     value: Literal["true", True]
 
 
 class Stop(Form):
-    """What an instance does that its user shuts down from inside."""
+    """The shutdown behavior: an instance always stops when its guest powers off."""
 
     value: Literal["stop"]
 
 
-class ModifyInstanceAttribute(Asked):
-    """What to change of an instance."""
+class ModifyInstanceAttribute(Ec2Request):
+    """An instance, and its new attributes."""
 
     instance_id: Text
     group_id: Texts = ()
@@ -89,20 +88,15 @@ class ModifyInstanceAttribute(Asked):
     instance_initiated_shutdown_behavior: Stop | None = None
 
 
-async def modify_instance_attribute(account: Account, asked: ModifyInstanceAttribute) -> Answer:
-    """Put an instance into other security groups."""
-    server_id = await account.find(INSTANCE, asked.instance_id)
+async def modify_instance_attribute(account: Account, params: ModifyInstanceAttribute) -> Result:
+    """Replace the security groups of all of an instance's network interfaces."""
+    server_id = await account.find(INSTANCE, params.instance_id)
     await account.read_compute(servers.find, server_id)
-    groups = await account.find_all(GROUP, asked.group_id)
-    port_ids = (await account.ec2.compute.interfaces(server_id)).port_ids
-
-    def run(transaction: Transaction) -> None:
-        for row in PORTS.list(transaction):
-            if row["id"] in port_ids:
-                ports.change(transaction, row, {"security_groups": groups})
-
+    groups = await account.find_all(GROUP, params.group_id)
     if groups:
-        await account.write_net(run)
+        # Tenants can write a port's `device_id`, so only compute's table links it to a server.
+        port_ids = (await account.ec2.compute.interfaces(server_id)).port_ids
+        await account.networks.set_port_groups(port_ids, groups)
     return None
 
 

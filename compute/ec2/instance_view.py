@@ -1,4 +1,4 @@
-"""Servers as EC2 shows instances."""
+"""Presents Nova's servers as EC2 instances."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ from compute.ec2.ids import (
     VPC,
     Id,
 )
-from compute.ec2.listing import Listing, Shown
+from compute.ec2.listing import ListSpec, View
 from compute.ec2.records import Fact
-from compute.ec2.topology import Topology, topology
+from compute.ec2.topology import Topology, read_topology
 from compute.metadata.documents import ec2_id
 from compute.service import servers, states
 from compute.service.servers import LEAVING, OPEN
 
 ROOT_DEVICE: Final = "/dev/vda"
 TERMINATED_S: Final = 3600
-"""So long a terminated instance is still shown."""
+"""How long a terminated instance stays in listings."""
 
 PENDING, RUNNING, SHUTTING_DOWN = (0, "pending"), (16, "running"), (32, "shutting-down")
 TERMINATED, STOPPING, STOPPED = (48, "terminated"), (64, "stopping"), (80, "stopped")
@@ -55,7 +55,7 @@ _OF_STATE: Final = {
     states.DELETED: TERMINATED,
 }
 
-INSTANCES = Listing(
+INSTANCES = ListSpec(
     id="instanceId",
     time="_created",
     kind=INSTANCE,
@@ -87,15 +87,14 @@ INSTANCES = Listing(
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Surroundings:
-    """What belongs to servers, by the server's id, and what is around them.
+class Related:
+    """The related resources that are needed to show some servers.
 
     Attributes:
-        ports: their network interfaces.
-        disks: their disks.
-        devices: names that disks were attached as, by the disk's id.
-        tokens: client tokens, by reservation.
-        topology: VPCs and subnets.
+        ports: network interfaces, by server id.
+        disks: disks, by server id.
+        devices: the device names that EC2 requests gave, by disk id.
+        tokens: client tokens, by reservation id.
     """
 
     ports: Mapping[str, Sequence[Port]] = field(default_factory=dict)
@@ -106,32 +105,32 @@ class Surroundings:
 
 
 async def find_instances(account: Account) -> list[Json]:
-    """Return the project's servers, and those that were deleted a while ago."""
+    """Return the project's servers, including those deleted in the last `TERMINATED_S`."""
     since = format_time(wall_s(account.ec2.world.clock) - TERMINATED_S)
     return await account.read_compute(servers.of_project, gone_since=since)
 
 
-async def show_instances(account: Account, rows: Sequence[Json]) -> list[Shown]:
-    """Return servers as EC2 shows them."""
+async def show_instances(account: Account, rows: Sequence[Json]) -> list[View]:
+    """Return servers in EC2's form."""
     ids = [row["id"] for row in rows]
     disks: dict[str, list[Json]] = {id_: [] for id_ in ids}
-    found = await account.read_compute(servers.disks_of, *ids)
-    for disk in found:
+    all_disks = await account.read_compute(servers.disks_of, *ids)
+    for disk in all_disks:
         disks[disk["server_id"]].append(disk)
-    around = Surroundings(
+    related = Related(
         ports=await account.ec2.compute.ports(ids),
         disks=disks,
-        devices=await account.facts_of((disk["id"] for disk in found), Fact.DEVICE),
+        devices=await account.facts_of((disk["id"] for disk in all_disks), Fact.DEVICE),
         tokens=await account.facts_of((row["reservation_id"] for row in rows), Fact.TOKEN),
-        topology=await topology(account),
+        topology=await read_topology(account),
     )
-    return [_show(account, row, around) for row in rows]
+    return [_show(account, row, related) for row in rows]
 
 
 def state_of(row: Json) -> tuple[int, str]:
-    """Return the code and name of a server's state.
+    """Return the code and name of a server's EC2 state.
 
-    One that could not be built is terminated, so that nobody waits for it any longer.
+    A server whose build failed counts as terminated, so that clients stop waiting for it.
     """
     if row["vm_state"] == states.ERROR and not row["launched_at"] and not row["task_state"]:
         return TERMINATED
@@ -139,15 +138,17 @@ def state_of(row: Json) -> tuple[int, str]:
 
 
 def show_state(state: tuple[int, str]) -> Mapping[str, object]:
-    """Return a state as EC2 shows it."""
+    """Return an instance state in EC2's form."""
     return {"code": state[0], "name": state[1]}
 
 
-def _show(account: Account, row: Json, around: Surroundings) -> Shown:
-    ports = around.ports.get(row["id"], ())
-    interfaces = [_interface(account, row, port, index, around) for index, port in enumerate(ports)]
+def _show(account: Account, row: Json, related: Related) -> View:
+    ports = related.ports.get(row["id"], ())
+    interfaces = [
+        _interface(account, row, port, index, related) for index, port in enumerate(ports)
+    ]
     first = interfaces[0] if interfaces else {}
-    shown = {
+    view = {
         "instanceId": Id(INSTANCE, row["id"]),
         "imageId": Id(IMAGE, row["image_id"]) if row["image_id"] else None,
         "instanceState": show_state(state_of(row)),
@@ -168,9 +169,9 @@ def _show(account: Account, row: Json, around: Surroundings) -> Shown:
         "architecture": "x86_64",
         "rootDeviceType": "ebs",
         "rootDeviceName": ROOT_DEVICE,
-        "blockDeviceMapping": _disks(around.disks[row["id"]], around.devices),
+        "blockDeviceMapping": _disks(related.disks[row["id"]], related.devices),
         "virtualizationType": "hvm",
-        "clientToken": around.tokens.get(row["reservation_id"], ""),
+        "clientToken": related.tokens.get(row["reservation_id"], ""),
         "tagSet": _name(row),
         "ebsOptimized": False,
         "networkInterfaceSet": interfaces,
@@ -178,15 +179,15 @@ def _show(account: Account, row: Json, around: Surroundings) -> Shown:
         "_reservation": {"reservationId": row["reservation_id"], "ownerId": account.id},
     }
     if row["vm_state"] == states.ERROR and row["fault"]:
-        shown["stateReason"] = {
+        view["stateReason"] = {
             "code": "Server.InternalError",
             "message": row["fault"]["message"],
         }
-    return shown
+    return view
 
 
 def _name(row: Json) -> Mapping[str, str]:
-    """Return a server's name as its tag, unless it was only named after its id."""
+    """Return a server's name as the tag Name, unless the name is just its EC2 id."""
     return named(row["name"]) if row["name"] != ec2_id(INSTANCE.prefix, row["id"]) else {}
 
 
@@ -196,7 +197,7 @@ def _groups(ports: Iterable[Port]) -> list[Mapping[str, Any]]:
 
 
 def _disks(disks: Iterable[Json], devices: Mapping[str, str]) -> list[Mapping[str, Any]]:
-    """Return the volumes of an instance. A root disk that is part of the server is no volume."""
+    """Return an instance's block device mapping. An ephemeral root disk is not part of it."""
     status = {OPEN: "attached", LEAVING: "detaching"}
     return [
         {
@@ -213,13 +214,13 @@ def _disks(disks: Iterable[Json], devices: Mapping[str, str]) -> list[Mapping[st
 
 
 def _interface(
-    account: Account, row: Json, port: Port, index: int, around: Surroundings
+    account: Account, row: Json, port: Port, index: int, related: Related
 ) -> dict[str, Any]:
     fixed = [one for one in port.addresses if not one.is_floating]
     floating = [one.ip for one in port.addresses if one.is_floating]
     subnet_id = fixed[0].subnet_id if fixed else ""
-    vpc_id = around.topology.vpc_of(subnet_id)
-    shown: dict[str, Any] = {
+    vpc_id = related.topology.vpc_of(subnet_id)
+    view: dict[str, Any] = {
         "networkInterfaceId": Id(INTERFACE, port.id),
         "subnetId": Id(SUBNET, subnet_id) if vpc_id else None,
         "vpcId": Id(VPC, vpc_id) if vpc_id else None,
@@ -240,5 +241,5 @@ def _interface(
         ],
     }
     if floating:
-        shown["association"] = {"publicIp": floating[0], "ipOwnerId": account.id}
-    return shown
+        view["association"] = {"publicIp": floating[0], "ipOwnerId": account.id}
+    return view

@@ -1,4 +1,4 @@
-"""Instances: shown, started, stopped, rebooted and terminated."""
+"""Actions that list, start, stop, reboot and terminate instances, and read their consoles."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from atoll.times import format_time_ms
 from compute.api.servers.consoles import read_console
 from compute.ec2.account import Account
 from compute.ec2.errors import Ec2Error
-from compute.ec2.forms import Asked, Filter, Listed, Off, Text, Texts
+from compute.ec2.forms import Ec2Request, FalseOnly, Filter, ListRequest, Text, Texts
 from compute.ec2.ids import INSTANCE, Id
 from compute.ec2.instance_view import (
     INSTANCES,
@@ -26,54 +26,54 @@ from compute.ec2.instance_view import (
     show_state,
     state_of,
 )
-from compute.ec2.listing import Shown
-from compute.ec2.operation import Answer, changes, reads
+from compute.ec2.listing import View
+from compute.ec2.operation import Result, changes, reads
 from compute.service import power, servers
 from compute.service.sagas import delete
 from compute.service.transaction import Transaction
 
 
-class DescribeInstances(Listed):
-    """Which instances to show."""
+class DescribeInstances(ListRequest):
+    """Selects instances by id."""
 
     instance_id: Texts = ()
 
 
-async def describe_instances(account: Account, asked: DescribeInstances) -> Answer:
-    """Show instances, also those that were terminated within the last hour."""
-    shown = await show_instances(account, await find_instances(account))
-    page, token = await account.select(shown, asked.instance_id, asked, INSTANCES)
+async def describe_instances(account: Account, params: DescribeInstances) -> Result:
+    """List instances, including those terminated within the last hour."""
+    views = await show_instances(account, await find_instances(account))
+    page, token = await account.select(views, params.instance_id, params, INSTANCES)
     return {"reservationSet": reservations(page), "nextToken": token}
 
 
-def reservations(instances: Sequence[Shown]) -> list[Mapping[str, Any]]:
-    """Return instances in groups of those that were created together."""
-    found: dict[str, dict[str, Any]] = {}
-    for one in instances:
-        about = one["_reservation"]
-        group = {**about, "groupSet": [], "instancesSet": []}
-        found.setdefault(about["reservationId"], group)["instancesSet"].append(one)
-    return list(found.values())
+def reservations(instances: Sequence[View]) -> list[Mapping[str, Any]]:
+    """Group instances by reservation, that is, by the request that launched them."""
+    by_id: dict[str, dict[str, Any]] = {}
+    for instance in instances:
+        reservation = instance["_reservation"]
+        group = {**reservation, "groupSet": [], "instancesSet": []}
+        by_id.setdefault(reservation["reservationId"], group)["instancesSet"].append(instance)
+    return list(by_id.values())
 
 
 class DescribeInstanceStatus(DescribeInstances):
-    """Which instances to show."""
+    """Selects instances by id, and whether to include those that are not running."""
 
     include_all_instances: bool = False
 
 
-async def describe_instance_status(account: Account, asked: DescribeInstanceStatus) -> Answer:
-    """Show whether instances run. By default only running ones are shown."""
-    shown = await show_instances(account, await find_instances(account))
-    if not asked.include_all_instances:
+async def describe_instance_status(account: Account, params: DescribeInstanceStatus) -> Result:
+    """List the status of instances; by default only of running ones."""
+    views = await show_instances(account, await find_instances(account))
+    if not params.include_all_instances:
         is_running = {"Name": "instance-state-name", "Value": [RUNNING[1]]}
-        filters = [*asked.filter, Filter.model_validate(is_running)]
-        asked = asked.model_copy(update={"filter": filters})
-    page, token = await account.select(shown, asked.instance_id, asked, INSTANCES)
+        filters = [*params.filter, Filter.model_validate(is_running)]
+        params = params.model_copy(update={"filter": filters})
+    page, token = await account.select(views, params.instance_id, params, INSTANCES)
     return {"instanceStatusSet": [_status(one) for one in page], "nextToken": token}
 
 
-def _status(instance: Shown) -> Mapping[str, Any]:
+def _status(instance: View) -> Mapping[str, Any]:
     is_running = instance["instanceState"]["name"] == RUNNING[1]
     status = {"status": "ok" if is_running else "not-applicable"}
     return {
@@ -85,78 +85,78 @@ def _status(instance: Shown) -> Mapping[str, Any]:
     }
 
 
-class _Some(Asked):
-    """Some instances."""
+class _InstancesRequest(Ec2Request):
+    """Names one or more instances."""
 
     instance_id: Texts
 
 
-class StartInstances(_Some):
-    """Which instances to start."""
+class StartInstances(_InstancesRequest):
+    """The instances to start."""
 
 
-class StopInstances(_Some):
-    """Which instances to stop."""
+class StopInstances(_InstancesRequest):
+    """The instances to stop."""
 
-    force: Off = False
-
-
-class RebootInstances(_Some):
-    """Which instances to reboot."""
+    force: FalseOnly = False
 
 
-class TerminateInstances(_Some):
-    """Which instances to terminate."""
-
-    force: Off = False
+class RebootInstances(_InstancesRequest):
+    """The instances to reboot."""
 
 
-async def start_instances(account: Account, asked: StartInstances) -> Answer:
-    """Start instances. One that runs stays as it is."""
-    return await _change(account, asked, partial(_unless, (RUNNING, PENDING), power.start))
+class TerminateInstances(_InstancesRequest):
+    """The instances to terminate."""
+
+    force: FalseOnly = False
 
 
-async def stop_instances(account: Account, asked: StopInstances) -> Answer:
-    """Stop instances. One that is stopped stays as it is."""
-    return await _change(account, asked, partial(_unless, (STOPPED, STOPPING), power.stop))
+async def start_instances(account: Account, params: StartInstances) -> Result:
+    """Start instances. Running ones are left unchanged."""
+    return await _change(account, params, partial(_unless, (RUNNING, PENDING), power.start))
 
 
-async def reboot_instances(account: Account, asked: RebootInstances) -> Answer:
+async def stop_instances(account: Account, params: StopInstances) -> Result:
+    """Stop instances. Stopped ones are left unchanged."""
+    return await _change(account, params, partial(_unless, (STOPPED, STOPPING), power.stop))
+
+
+async def reboot_instances(account: Account, params: RebootInstances) -> Result:
     """Reboot instances."""
-    await _change(account, asked, partial(power.reboot, is_hard=False))
+    await _change(account, params, partial(power.reboot, is_hard=False))
     return None
 
 
 def _unless(
-    there: Sequence[tuple[int, str]],
+    target_states: Sequence[tuple[int, str]],
     change: Callable[[Transaction, str], None],
     tx: Transaction,
     id_: str,
 ) -> None:
-    """Change a server, unless it is in one of some states already."""
-    if state_of(servers.find(tx, id_)) not in there:
+    """Apply a change to a server, unless it is already in one of the target states."""
+    if state_of(servers.find(tx, id_)) not in target_states:
         change(tx, id_)
 
 
 async def _change(
-    account: Account, asked: _Some, change: Callable[[Transaction, str], None]
-) -> Answer:
-    """Change some servers. If one of them cannot be changed, none is."""
-    ids = await account.find_all(INSTANCE, asked.instance_id)
+    account: Account, params: _InstancesRequest, change: Callable[[Transaction, str], None]
+) -> Result:
+    """Apply a change to all named servers in one tx: if it fails for one, none changes."""
+    ids = await account.find_all(INSTANCE, params.instance_id)
 
-    def run(transaction: Transaction) -> list[tuple[Json, Json]]:
-        found = []
+    def run(tx: Transaction) -> list[tuple[Json, Json]]:
+        transitions = []
         for id_ in ids:
-            before = servers.find(transaction, id_)
-            change(transaction, id_)
-            found.append((before, servers.find(transaction, id_)))
-        return found
+            before = servers.find(tx, id_)
+            change(tx, id_)
+            transitions.append((before, servers.find(tx, id_)))
+        return transitions
 
     return _changed(await account.write_compute(run))
 
 
-def _changed(found: Sequence[tuple[Json, Json]]) -> Answer:
-    """Return how servers were before and after a change."""
+def _changed(transitions: Sequence[tuple[Json, Json]]) -> Result:
+    """Return each instance's previous and current state."""
     return {
         "instancesSet": [
             {
@@ -164,64 +164,64 @@ def _changed(found: Sequence[tuple[Json, Json]]) -> Answer:
                 "previousState": show_state(state_of(before)),
                 "currentState": show_state(state_of(after)),
             }
-            for before, after in found
+            for before, after in transitions
         ]
     }
 
 
-async def terminate_instances(account: Account, asked: TerminateInstances) -> Answer:
-    """Terminate instances, and delete what is only theirs. One that is gone stays so."""
-    ids = await account.find_all(INSTANCE, asked.instance_id)
-    gone = {row["id"]: row for row in await find_instances(account) if row["deleted_at"]}
+async def terminate_instances(account: Account, params: TerminateInstances) -> Result:
+    """Terminate instances, and delete the disks and ports created for them; idempotent."""
+    ids = await account.find_all(INSTANCE, params.instance_id)
+    deleted = {row["id"]: row for row in await find_instances(account) if row["deleted_at"]}
 
-    def run(transaction: Transaction) -> list[tuple[Json, Json]]:
-        found = []
+    def run(tx: Transaction) -> list[tuple[Json, Json]]:
+        transitions = []
         for id_ in ids:
-            before = gone.get(id_) or servers.find(transaction, id_)
-            if id_ not in gone:
-                delete.delete(transaction, id_)
-            found.append((before, gone.get(id_) or servers.find(transaction, id_)))
-        return found
+            before = deleted.get(id_) or servers.find(tx, id_)
+            if id_ not in deleted:
+                delete.delete(tx, id_)
+            transitions.append((before, deleted.get(id_) or servers.find(tx, id_)))
+        return transitions
 
-    found = await account.write_compute(run)
-    return _changed(found)
+    transitions = await account.write_compute(run)
+    return _changed(transitions)
 
 
-class GetConsoleOutput(Asked):
-    """Whose console to read."""
+class GetConsoleOutput(Ec2Request):
+    """The instance whose console output to read."""
 
     instance_id: Text
     latest: bool = True
 
 
-async def get_console_output(account: Account, asked: GetConsoleOutput) -> Answer:
-    """Show the end of what an instance wrote to its console."""
-    server_id = await account.find(INSTANCE, asked.instance_id)
+async def get_console_output(account: Account, params: GetConsoleOutput) -> Result:
+    """Return the most recent console output of an instance."""
+    server_id = await account.find(INSTANCE, params.instance_id)
     server = await account.read_compute(servers.find, server_id)
     try:
         text = await read_console(account.ec2.compute, server)
     except ConflictError as error:
         raise Ec2Error("IncorrectInstanceState", str(error)) from error
     return {
-        "instanceId": asked.instance_id,
+        "instanceId": params.instance_id,
         "timestamp": format_time_ms(account.ec2.compute.now_s() * 1000),
         "output": b64encode(text.encode()).decode(),
     }
 
 
-class GetPasswordData(Asked):
-    """Whose password to read."""
+class GetPasswordData(Ec2Request):
+    """The instance whose password to read."""
 
     instance_id: Text
 
 
-async def get_password_data(account: Account, asked: GetPasswordData) -> Answer:
-    """Show the password that Windows made for its administrator. No guest here tells one."""
-    server_id = await account.find(INSTANCE, asked.instance_id)
+async def get_password_data(account: Account, params: GetPasswordData) -> Result:
+    """Return the encrypted administrator password that the guest stored, if any."""
+    server_id = await account.find(INSTANCE, params.instance_id)
     server = await account.read_compute(servers.find, server_id)
     timestamp = format_time_ms(account.ec2.compute.now_s() * 1000)
     return {
-        "instanceId": asked.instance_id,
+        "instanceId": params.instance_id,
         "timestamp": timestamp,
         "passwordData": server["password"],
     }

@@ -1,4 +1,4 @@
-"""Network interfaces, which are ports."""
+"""Elastic network interfaces, which are Neutron's ports."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from atoll.json_types import Json
-from compute.clients.networks import PortRequest as Wanted
+from compute.clients.networks import PortRequest
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
-from compute.ec2.addresses import show_addresses
 from compute.ec2.errors import Ec2Error
-from compute.ec2.forms import Asked, Listed, Off, Tagged, Text, Texts
+from compute.ec2.forms import CreateRequest, Ec2Request, FalseOnly, ListRequest, Text, Texts
 from compute.ec2.ids import (
+    ADDRESS,
+    ASSOCIATION,
     ATTACHMENT,
     GROUP,
     INSTANCE,
@@ -22,20 +22,17 @@ from compute.ec2.ids import (
     SUBNET,
     VPC,
     Id,
-    missing,
+    not_found,
 )
-from compute.ec2.listing import Listing, Shown
-from compute.ec2.operation import Answer, changes, reads
-from compute.ec2.topology import Topology, topology
+from compute.ec2.listing import ListSpec, View
+from compute.ec2.operation import Result, changes, reads
+from compute.ec2.topology import Topology, read_topology
 from compute.service import interfaces
 from compute.service.sagas.attach import plug_in, unplug
-from net.service import ports
-from net.service.groups import GROUPS
-from net.service.owners import SERVICE_OWNERS, ZONE
-from net.service.ports import PORTS
-from net.service.transaction import Transaction
+from net.facade.project import ZONE
+from net.facade.values import FloatingIp, Port
 
-INTERFACES = Listing(
+INTERFACES = ListSpec(
     id="networkInterfaceId",
     kind=INTERFACE,
     filters=(
@@ -55,99 +52,97 @@ INTERFACES = Listing(
 )
 
 
-async def _find(account: Account, here: Topology) -> list[Shown]:
-    """Return the interfaces of a project, without those that networks themselves have."""
-
-    def run(transaction: Transaction) -> tuple[list[Json], dict[str, str]]:
-        rows = [row for row in PORTS.list(transaction) if row["device_owner"] not in SERVICE_OWNERS]
-        own = [row for row in rows if row["project_id"] == account.project_id]
-        names = {str(row["id"]): str(row["name"]) for row in GROUPS.list(transaction)}
-        return ports.show(transaction, own), names
-
-    rows, names = await account.read_net(run)
-    public = {
-        one["networkInterfaceId"].resource_id: {
-            "publicIp": one["publicIp"],
-            "ipOwnerId": account.id,
-            "allocationId": one["allocationId"],
-            "associationId": one["associationId"],
-        }
-        for one in await show_addresses(account)
-        if "networkInterfaceId" in one
-    }
-    port_ids = [row["id"] for row in rows]
-    attached = await account.read_compute(interfaces.of_ports, account.project_id, port_ids)
+async def _show_all(account: Account, topology: Topology) -> list[View]:
+    """Return the project's network interfaces in EC2's form."""
+    ports = await account.networks.ports()
+    public = {ip.port_id: ip for ip in await account.networks.floating_ips()}
+    # Tenants can write a port's `device_id`, so only compute's table links it to a server.
+    attached = await account.read_compute(
+        interfaces.of_ports, account.project_id, [port.id for port in ports]
+    )
     indexes: dict[str, int] = {}
     counts: Counter[str] = Counter()
     for port_id, interface in attached.items():
         indexes[port_id] = counts[interface["server_id"]]
         counts[interface["server_id"]] += 1
-    found: list[Shown] = []
-    for row in sorted(rows, key=lambda row: (row["created_at"], row["id"])):
-        shown = _show(account, row, here, names)
-        if row["id"] in attached:
-            place = attached[row["id"]]["server_id"], indexes[row["id"]]
-            shown |= {"status": "in-use", "attachment": _attachment(account, row, *place)}
-        if row["id"] in public:
-            shown["association"] = public[row["id"]]
-        found.append(shown)
-    return found
+    views: list[View] = []
+    for port in ports:
+        view = _show(account, port, topology)
+        if port.id in attached:
+            attachment = _attachment(
+                account, port, attached[port.id]["server_id"], indexes[port.id]
+            )
+            view |= {"status": "in-use", "attachment": attachment}
+        if port.id in public:
+            view["association"] = _association(account, public[port.id])
+        views.append(view)
+    return views
 
 
-def _show(account: Account, row: Json, here: Topology, names: Mapping[str, str]) -> dict[str, Any]:
-    fixed = row["fixed_ips"]
-    subnet_id = fixed[0]["subnet_id"] if fixed else ""
-    vpc_id = here.vpc_of(subnet_id)
+def _show(account: Account, port: Port, topology: Topology) -> dict[str, Any]:
+    primary_ip, subnet_id = port.fixed_ips[0] if port.fixed_ips else (None, "")
+    vpc_id = topology.vpc_of(subnet_id)
     return {
-        "networkInterfaceId": Id(INTERFACE, row["id"]),
+        "networkInterfaceId": Id(INTERFACE, port.id),
         "subnetId": Id(SUBNET, subnet_id) if vpc_id else None,
         "vpcId": Id(VPC, vpc_id) if vpc_id else None,
         "availabilityZone": ZONE,
-        "description": row["description"],
+        "description": port.description,
         "ownerId": account.id,
         "requesterManaged": False,
-        "status": "in-use" if row["device_id"] else "available",
-        "macAddress": row["mac_address"],
-        "privateIpAddress": fixed[0]["ip_address"] if fixed else None,
+        "status": "in-use" if port.is_in_use else "available",
+        "macAddress": port.mac,
+        "privateIpAddress": primary_ip,
         "privateIpAddressesSet": [
-            {"privateIpAddress": one["ip_address"], "primary": one is fixed[0]} for one in fixed
+            {"privateIpAddress": ip, "primary": index == 0}
+            for index, (ip, _) in enumerate(port.fixed_ips)
         ],
-        "sourceDestCheck": row["port_security_enabled"],
+        "sourceDestCheck": port.has_port_security,
         "interfaceType": "interface",
         "groupSet": [
-            {"groupId": Id(GROUP, one), "groupName": names.get(one, "")}
-            for one in row["security_groups"]
+            {"groupId": Id(GROUP, id_), "groupName": name} for id_, name in port.groups.items()
         ],
-        "tagSet": named(row["name"]),
+        "tagSet": named(port.name),
     }
 
 
-def _attachment(account: Account, row: Json, server_id: str, index: int) -> Mapping[str, Any]:
+def _attachment(account: Account, port: Port, server_id: str, index: int) -> Mapping[str, Any]:
     return {
-        "attachmentId": Id(ATTACHMENT, row["id"]),
+        "attachmentId": Id(ATTACHMENT, port.id),
         "instanceId": Id(INSTANCE, server_id),
         "instanceOwnerId": account.id,
         "deviceIndex": index,
         "status": "attached",
-        "attachTime": row["updated_at"],
+        "attachTime": port.updated_at,
     }
 
 
-class DescribeNetworkInterfaces(Listed):
-    """Which network interfaces to show."""
+def _association(account: Account, ip: FloatingIp) -> Mapping[str, Any]:
+    return {
+        "publicIp": ip.address,
+        "ipOwnerId": account.id,
+        "allocationId": Id(ADDRESS, ip.id),
+        "associationId": Id(ASSOCIATION, ip.id),
+    }
+
+
+class DescribeNetworkInterfaces(ListRequest):
+    """Selects network interfaces by id."""
 
     network_interface_id: Texts = ()
 
 
-async def describe_network_interfaces(account: Account, asked: DescribeNetworkInterfaces) -> Answer:
-    """Show network interfaces."""
-    shown = await _find(account, await topology(account))
-    page, token = await account.select(shown, asked.network_interface_id, asked, INTERFACES)
+async def describe_network_interfaces(
+    account: Account, params: DescribeNetworkInterfaces
+) -> Result:
+    """List network interfaces."""
+    views = await _show_all(account, await read_topology(account))
+    page, token = await account.select(views, params.network_interface_id, params, INTERFACES)
     return {"networkInterfaceSet": page, "nextToken": token}
 
 
-class CreateNetworkInterface(Tagged):
-    """A new network interface."""
+class CreateNetworkInterface(CreateRequest):
+    """The subnet, address and security groups of a new network interface."""
 
     subnet_id: Text
     description: Text = ""
@@ -156,93 +151,72 @@ class CreateNetworkInterface(Tagged):
     client_token: Annotated[str, Field(max_length=64)] = ""
 
 
-async def create_network_interface(account: Account, asked: CreateNetworkInterface) -> Answer:
+async def create_network_interface(account: Account, params: CreateNetworkInterface) -> Result:
     """Create a network interface in a subnet."""
-    tags = tags_for(INTERFACE, asked.tag_specification)
-    here = await topology(account)
-    subnet = here.subnets.get(await account.find(SUBNET, asked.subnet_id))
+    tags = tags_for(INTERFACE, params.tag_specification)
+    topology = await read_topology(account)
+    subnet = topology.subnets.get(await account.find(SUBNET, params.subnet_id))
     if subnet is None:
-        raise missing(SUBNET, asked.subnet_id)
-    place = {"subnet_id": subnet.id}
-    if asked.private_ip_address:
-        place["ip_address"] = asked.private_ip_address
-    new: Json = {
-        "network_id": subnet.network_id,
-        "project_id": account.project_id,
-        "name": tags.get(NAME, ""),
-        "description": asked.description,
-        "fixed_ips": [place],
-    }
-    if asked.security_group_id:
-        new["security_groups"] = await account.find_all(GROUP, asked.security_group_id)
-    if asked.client_token:
-        new["id"] = account.uuid_for(asked.client_token)
-
-    def run(transaction: Transaction) -> Json:
-        there = [row for row in PORTS.list(transaction) if row["id"] == new.get("id")]
-        return dict(there[0] if there else ports.create(transaction, new))
-
-    port_id = str((await account.write_net(run))["id"])
+        raise not_found(SUBNET, params.subnet_id)
+    port_id = await account.networks.create_port(
+        subnet.id,
+        port_id=account.uuid_for(params.client_token),
+        name=tags.get(NAME, ""),
+        description=params.description,
+        address=params.private_ip_address,
+        group_ids=await account.find_all(GROUP, params.security_group_id),
+    )
     await account.tag(INTERFACE, [port_id], tags)
-    (shown,) = [
-        one
-        for one in await _find(account, here)
-        if one["networkInterfaceId"].resource_id == port_id
-    ]
-    return {"networkInterface": {**shown, "tagSet": tag_set(tags)}}
+    views = await _show_all(account, topology)
+    (view,) = [one for one in views if one["networkInterfaceId"].resource_id == port_id]
+    return {"networkInterface": {**view, "tagSet": tag_set(tags)}}
 
 
-class DeleteNetworkInterface(Asked):
-    """Which network interface to delete."""
+class DeleteNetworkInterface(Ec2Request):
+    """The network interface to delete."""
 
     network_interface_id: Text
 
 
-async def delete_network_interface(account: Account, asked: DeleteNetworkInterface) -> Answer:
-    """Delete a network interface that no instance has."""
-    port_id = await account.find(INTERFACE, asked.network_interface_id)
-
-    def run(transaction: Transaction) -> None:
-        row = PORTS.get_owned(transaction, port_id)
-        if row["device_id"]:
-            told = f"Network interface '{asked.network_interface_id}' is currently in use."
-            raise Ec2Error("InvalidNetworkInterface.InUse", told)
-        ports.remove(transaction, row)
-
-    await account.write_net(run)
-    await account.forget(asked.network_interface_id)
+async def delete_network_interface(account: Account, params: DeleteNetworkInterface) -> Result:
+    """Delete a network interface that is not attached."""
+    port_id = await account.find(INTERFACE, params.network_interface_id)
+    if not await account.networks.delete_unused_port(port_id):
+        message = f"Network interface '{params.network_interface_id}' is currently in use."
+        raise Ec2Error("InvalidNetworkInterface.InUse", message)
+    await account.forget(params.network_interface_id)
     return None
 
 
-class AttachNetworkInterface(Asked):
-    """A network interface for an instance."""
+class AttachNetworkInterface(Ec2Request):
+    """A network interface, and the instance to attach it to."""
 
     network_interface_id: Text
     instance_id: Text
     device_index: Annotated[int, Field(ge=1)]
 
 
-async def attach_network_interface(account: Account, asked: AttachNetworkInterface) -> Answer:
-    """Give an instance a network interface."""
-    server_id = await account.find(INSTANCE, asked.instance_id)
-    wanted = Wanted(port_id=await account.find(INTERFACE, asked.network_interface_id))
-    port_id = await plug_in(account.ec2.compute, account.in_compute(), server_id, wanted)
+async def attach_network_interface(account: Account, params: AttachNetworkInterface) -> Result:
+    """Attach a network interface to an instance."""
+    server_id = await account.find(INSTANCE, params.instance_id)
+    request = PortRequest(port_id=await account.find(INTERFACE, params.network_interface_id))
+    port_id = await plug_in(account.ec2.compute, account.caller, server_id, request)
     return {"attachmentId": Id(ATTACHMENT, port_id)}
 
 
-class DetachNetworkInterface(Asked):
-    """Which network interface to detach."""
+class DetachNetworkInterface(Ec2Request):
+    """The attachment to remove."""
 
     attachment_id: Text
-    force: Off = False
+    force: FalseOnly = False
 
 
-async def detach_network_interface(account: Account, asked: DetachNetworkInterface) -> Answer:
-    """Take a network interface from its instance."""
-    port_id = await account.find(ATTACHMENT, asked.attachment_id)
+async def detach_network_interface(account: Account, params: DetachNetworkInterface) -> Result:
+    """Detach a network interface from its instance."""
+    port_id = await account.find(ATTACHMENT, params.attachment_id)
     attached = await account.read_compute(interfaces.of_ports, account.project_id, [port_id])
     if not attached:
-        raise missing(ATTACHMENT, asked.attachment_id)
+        raise not_found(ATTACHMENT, params.attachment_id)
     await account.write_compute(unplug, attached[port_id]["server_id"], port_id)
     return None
 

@@ -1,4 +1,4 @@
-"""Key pairs, which belong to users: those that `openstack keypair list` shows."""
+"""Key pairs. They are Nova's, so they belong to a user and not to the project."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from typing import Literal
 from atoll.failures import ConflictError, NotFoundError
 from atoll.listing import ALL
 from compute.ec2.account import Account, tag_set, tags_for
-from compute.ec2.errors import Ec2Error, wrong_value
-from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
-from compute.ec2.ids import KEY_PAIR, Id, missing
-from compute.ec2.listing import Listing, Shown
-from compute.ec2.operation import Answer, changes, reads
+from compute.ec2.errors import Ec2Error, invalid_value
+from compute.ec2.forms import CreateRequest, Ec2Request, ListRequest, Text, Texts
+from compute.ec2.ids import KEY_PAIR, Id, not_found
+from compute.ec2.listing import ListSpec, View
+from compute.ec2.operation import Result, changes, reads
 from compute.model import KeyPairRow
 from compute.service import key_pairs
 from compute.service.public_keys import read_public_keys
 
-KEY_PAIRS = Listing(
+KEY_PAIRS = ListSpec(
     id="keyPairId",
     kind=KEY_PAIR,
     filters=("key-name", "key-pair-id"),
@@ -26,18 +26,14 @@ KEY_PAIRS = Listing(
 
 
 async def find_key_pair(account: Account, name: str) -> KeyPairRow:
-    """Return a key pair of the caller.
-
-    Raises:
-        Refusal: there is none of that name.
-    """
+    """Return the caller's key pair with a name; raises Ec2Error if there is none."""
     try:
         return await account.read_compute(key_pairs.get, account.user_id, name)
     except NotFoundError as error:
-        raise missing(KEY_PAIR, name) from error
+        raise not_found(KEY_PAIR, name) from error
 
 
-def _show(row: KeyPairRow) -> Shown:
+def _show(row: KeyPairRow) -> View:
     return {
         "keyPairId": Id(KEY_PAIR, row["id"]),
         "keyName": row["name"],
@@ -45,102 +41,102 @@ def _show(row: KeyPairRow) -> Shown:
     }
 
 
-class DescribeKeyPairs(Listed):
-    """Which key pairs to show."""
+class DescribeKeyPairs(ListRequest):
+    """Selects key pairs by name or id."""
 
     key_name: Texts = ()
     key_pair_id: Texts = ()
     include_public_key: bool = False
 
 
-async def describe_key_pairs(account: Account, asked: DescribeKeyPairs) -> Answer:
-    """Show the caller's key pairs."""
+async def describe_key_pairs(account: Account, params: DescribeKeyPairs) -> Result:
+    """List the caller's key pairs."""
     rows = await account.read_compute(key_pairs.list_keys, account.user_id, ALL)
-    if asked.key_name:
-        rows = [await find_key_pair(account, name) for name in asked.key_name]
-    shown = [
+    if params.key_name:
+        rows = [await find_key_pair(account, name) for name in params.key_name]
+    views = [
         {
             **_show(row),
             "keyType": "ed25519" if row["public_key"].startswith("ssh-ed25519") else "rsa",
             "createTime": row["created_at"],
-            **({"publicKey": row["public_key"]} if asked.include_public_key else {}),
+            **({"publicKey": row["public_key"]} if params.include_public_key else {}),
         }
         for row in rows
     ]
-    page, _ = await account.select(shown, asked.key_pair_id, asked, KEY_PAIRS)
+    page, _ = await account.select(views, params.key_pair_id, params, KEY_PAIRS)
     return {"keySet": page}
 
 
-class CreateKeyPair(Tagged):
-    """A new key pair."""
+class CreateKeyPair(CreateRequest):
+    """The name and type of a new key pair."""
 
     key_name: Text
     key_type: Literal["rsa", "ed25519"] = "rsa"
     key_format: Literal["pem"] = "pem"
 
 
-async def create_key_pair(account: Account, asked: CreateKeyPair) -> Answer:
-    """Create a key pair. Only this answer has the private key."""
+async def create_key_pair(account: Account, params: CreateKeyPair) -> Result:
+    """Generate a key pair. The private key is returned once and is not stored."""
     threads = account.ec2.world.threads
-    private, public = await threads.run(key_pairs.generate, asked.key_type)
-    shown = await _keep(account, asked, asked.key_name, public)
-    return {**shown, "keyMaterial": private}
+    private, public = await threads.run(key_pairs.generate, params.key_type)
+    view = await _store(account, params, params.key_name, public)
+    return {**view, "keyMaterial": private}
 
 
-class ImportKeyPair(Tagged):
-    """A public key of the caller's own."""
+class ImportKeyPair(CreateRequest):
+    """A name, and a public key in base64."""
 
     key_name: Text
     public_key_material: str
 
 
-async def import_key_pair(account: Account, asked: ImportKeyPair) -> Answer:
-    """Keep a public key of the caller's own."""
+async def import_key_pair(account: Account, params: ImportKeyPair) -> Result:
+    """Import an existing public key."""
     try:
-        data = b64decode(asked.public_key_material, validate=True)
+        data = b64decode(params.public_key_material, validate=True)
     except ValueError as error:
         raise Ec2Error("InvalidKey.Format", "The public key must be sent in base64.") from error
-    return await _keep(account, asked, asked.key_name, read_public_key(data))
+    return await _store(account, params, params.key_name, read_public_key(data))
 
 
 def read_public_key(data: bytes) -> str:
-    """Return the only key of a file, as OpenSSH writes it; raises Refusal."""
+    """Return the single public key in a file, in OpenSSH's format; raises Ec2Error."""
     try:
         key, *others = read_public_keys(data)
         if others:
-            raise ValueError("there must be one key")
+            raise ValueError("the file must contain exactly one key")
     except ValueError as error:
         raise Ec2Error("InvalidKey.Format", f"Key is not in valid format: {error}.") from error
     return key
 
 
-async def _keep(account: Account, asked: Tagged, name: str, public: str) -> Shown:
-    tags = tags_for(KEY_PAIR, asked.tag_specification)
+async def _store(account: Account, params: CreateRequest, name: str, public: str) -> View:
+    tags = tags_for(KEY_PAIR, params.tag_specification)
     if not name.strip() or not name.isprintable():
-        raise wrong_value(name, "KeyName", "It must be printable.")
+        raise invalid_value(name, "KeyName", "It must be printable.")
     try:
         row = await account.write_compute(key_pairs.create, account.user_id, name, public)
     except ConflictError as error:
-        told = f"The keypair '{name}' already exists."
-        raise Ec2Error("InvalidKeyPair.Duplicate", told) from error
+        message = f"The keypair '{name}' already exists."
+        raise Ec2Error("InvalidKeyPair.Duplicate", message) from error
     await account.tag(KEY_PAIR, [row["id"]], tags)
     return {**_show(row), "tagSet": tag_set(tags)}
 
 
-class DeleteKeyPair(Asked):
-    """Which key pair to delete."""
+class DeleteKeyPair(Ec2Request):
+    """The key pair to delete, by name or id."""
 
     key_name: Text = ""
     key_pair_id: Text = ""
 
 
-async def delete_key_pair(account: Account, asked: DeleteKeyPair) -> Answer:
-    """Delete a key pair, if there is one. Instances that have it keep it."""
-    if bool(asked.key_name) == bool(asked.key_pair_id):
+async def delete_key_pair(account: Account, params: DeleteKeyPair) -> Result:
+    """Delete a key pair; idempotent. Instances that were launched with it keep the key."""
+    if bool(params.key_name) == bool(params.key_pair_id):
         raise Ec2Error("MissingParameter", "The request must contain either KeyName or KeyPairId.")
-    wanted = asked.key_pair_id and await account.find(KEY_PAIR, asked.key_pair_id)
+    key_id = params.key_pair_id and await account.find(KEY_PAIR, params.key_pair_id)
     for row in await account.read_compute(key_pairs.list_keys, account.user_id, ALL):
-        if wanted == row["id"] or asked.key_name == row["name"]:
+        if key_id == row["id"] or params.key_name == row["name"]:
             await account.write_compute(key_pairs.remove, account.user_id, row["name"])
             return {"return": True, "keyPairId": Id(KEY_PAIR, row["id"])}
     return {"return": True}

@@ -1,7 +1,7 @@
-"""Filters and pages of EC2's listings, as pure functions on what is shown.
+"""Filtering and paging of EC2's listings, as pure functions on the resources' views.
 
-Most filters have the name of an attribute: `private-ip-address` is `privateIpAddress`. For the
-others, the listing says which attribute is meant.
+Most filters are named after an attribute: `private-ip-address` is `privateIpAddress`. For the
+others, the `ListSpec` gives the attribute's path.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from typing import Any, Final, TypeAlias
 
 from atoll.failures import InvalidError
 from atoll.patterns import Pattern
-from compute.ec2.errors import wrong_value
-from compute.ec2.forms import Filter, Listed
-from compute.ec2.ids import Kind, check_form, missing
+from compute.ec2.errors import invalid_value
+from compute.ec2.forms import Filter, ListRequest
+from compute.ec2.ids import ResourceType, check_form, not_found
 
-Shown: TypeAlias = Mapping[str, Any]
-"""A resource as EC2 shows it."""
+View: TypeAlias = Mapping[str, Any]
+"""A resource in the form of EC2's responses. Keys that start with `_` are not sent."""
 
 WILDCARD_FILTERS_MAX: Final = 10
 _SEPARATOR: Final = "\n"
@@ -28,116 +28,112 @@ _WILDCARDS: Final = {"*": ".*", "?": "."}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Listing:
-    """What can be asked of the resources of a kind.
+class ListSpec:
+    """How the resources of one type are identified, sorted and filtered.
 
     Attributes:
-        id: the attribute that names a resource.
-        time: the attribute by which they are sorted, besides the id. It must never change.
-        kind: of the ids; None if the names are no ids.
-        filters: filters that are called like their attribute.
-        others: other filters → path of their attribute, such as `groupSet.groupId`.
-        has_tags: whether the resources have tags.
+        id: the attribute that identifies a resource.
+        time: the attribute to sort by, before the id. Its value must never change.
+        kind: the type of the short ids; None if resources are identified by name.
+        filters: filters that are named after their attribute.
+        others: the attribute path for each other filter, such as `groupSet.groupId`.
     """
 
     id: str
     time: str = ""
-    kind: Kind | None = None
+    kind: ResourceType | None = None
     filters: tuple[str, ...] = ()
     others: Mapping[str, str] = field(default_factory=dict)
     has_tags: bool = True
 
     def path(self, name: str) -> str:
-        """Return the path of the attribute that a filter is about.
-
-        Raises:
-            Refusal: there is no such filter.
-        """
+        """Return the attribute path for a filter; raises Ec2Error if the filter is unknown."""
         if name in self.filters:
             first, *rest = name.split("-")
             return first + "".join(part.capitalize() for part in rest)
         if name not in self.others:
             known = ", ".join((*self.filters, *self.others))
-            raise wrong_value(name, "Filter.Name", f"There are: {known}.")
+            raise invalid_value(name, "Filter.Name", f"Valid filters: {known}.")
         return self.others[name]
 
 
-def pick(shown: Sequence[Shown], names: Sequence[str], listing: Listing) -> list[Shown]:
-    """Return the resources with some names; without names, all of them.
-
-    Raises:
-        Refusal: one of them does not exist.
-    """
+def pick(views: Sequence[View], names: Sequence[str], listing: ListSpec) -> list[View]:
+    """Return the named resources, or all if none is named; raises Ec2Error for an unknown name."""
     if not names:
-        return list(shown)
-    by_name = {str(one[listing.id]): one for one in shown}
+        return list(views)
+    by_name = {str(one[listing.id]): one for one in views}
     for name in names:
         if listing.kind:
             check_form(listing.kind, name)
             if name not in by_name:
-                raise missing(listing.kind, name)
+                raise not_found(listing.kind, name)
         elif name not in by_name:
-            raise wrong_value(name, listing.id[:1].upper() + listing.id[1:], "There is none.")
+            raise invalid_value(name, listing.id[:1].upper() + listing.id[1:], "It does not exist.")
     return [by_name[name] for name in dict.fromkeys(names)]
 
 
-def narrow(shown: Iterable[Shown], filters: Sequence[Filter], listing: Listing) -> list[Shown]:
-    """Return the resources that fulfil all filters.
+def apply_filters(
+    views: Iterable[View], filters: Sequence[Filter], listing: ListSpec
+) -> list[View]:
+    """Return the resources that match all filters.
 
     Raises:
-        Refusal: there is no such filter, or there are too many wildcards.
+        Ec2Error: a filter is unknown, or too many filters have wildcards.
     """
-    found, patterns = list(shown), 0
+    matching, patterns = list(views), 0
     texts: dict[str, dict[int, set[str]]] = {}
-    for one in filters:
-        exact, pattern = _split(one.value)
+    for filter_ in filters:
+        exact, pattern = _split(filter_.value)
         patterns += pattern is not None
         if patterns > WILDCARD_FILTERS_MAX:
             reason = f"At most {WILDCARD_FILTERS_MAX} filters can have wildcards."
-            raise wrong_value(one.name, "Filter.Name", reason)
-        if one.name not in texts:
-            texts[one.name] = _values(found, one.name, listing)
-        own = texts[one.name]
-        found = [
-            each
-            for each in found
-            if not exact.isdisjoint(own[id(each)])
-            or (pattern and any(map(pattern.fullmatch, own[id(each)])))
+            raise invalid_value(filter_.name, "Filter.Name", reason)
+        if filter_.name not in texts:
+            texts[filter_.name] = _values(matching, filter_.name, listing)
+        values = texts[filter_.name]
+        matching = [
+            view
+            for view in matching
+            if not exact.isdisjoint(values[id(view)])
+            or (pattern and any(map(pattern.fullmatch, values[id(view)])))
         ]
-    return found
+    return matching
 
 
-def _values(shown: Sequence[Shown], name: str, listing: Listing) -> dict[int, set[str]]:
-    """Return the texts that a filter is compared with, by the `id()` of their resource."""
+def _values(views: Sequence[View], name: str, listing: ListSpec) -> dict[int, set[str]]:
+    """Return the strings that a filter is compared with, by the `id()` of each resource."""
     if listing.has_tags and name.startswith("tag:"):
-        return {id(each): set(_tag(each, name.removeprefix("tag:"))) for each in shown}
+        return {id(view): set(_tag(view, name.removeprefix("tag:"))) for view in views}
     path = "tagSet.key" if listing.has_tags and name == "tag-key" else listing.path(name)
-    return {id(each): set(_texts(each, path.split("."))) for each in shown}
+    return {id(view): set(_texts(view, path.split("."))) for view in views}
 
 
-def page(shown: Iterable[Shown], asked: Listed, listing: Listing) -> tuple[list[Shown], str | None]:
-    """Return a page of resources, and the token of the next one, if any.
+def page(
+    views: Iterable[View], params: ListRequest, listing: ListSpec
+) -> tuple[list[View], str | None]:
+    """Return one page of resources, and the token of the next page, if any.
 
-    Resources may come and go between two pages. None is then repeated or left out.
+    The token is a sort key, so no resource is repeated or skipped if others are created or deleted
+    between two requests.
 
     Raises:
-        Refusal: the token is none.
+        Ec2Error: the request's token is invalid.
     """
 
-    def place(one: Shown) -> tuple[str, str]:
-        return str(one.get(listing.time) or ""), str(one[listing.id])
+    def sort_key(view: View) -> tuple[str, str]:
+        return str(view.get(listing.time) or ""), str(view[listing.id])
 
-    found = sorted(shown, key=place)
-    if asked.next_token:
-        after = _read_token(asked.next_token)
-        found = [one for one in found if place(one) > after]
-    here = found[: asked.max_results]
-    is_last = len(found) <= asked.max_results
-    return here, None if is_last else _write_token(place(here[-1]))
+    remaining = sorted(views, key=sort_key)
+    if params.next_token:
+        after = _read_token(params.next_token)
+        remaining = [view for view in remaining if sort_key(view) > after]
+    entries = remaining[: params.max_results]
+    is_last = len(remaining) <= params.max_results
+    return entries, None if is_last else _write_token(sort_key(entries[-1]))
 
 
-def _write_token(place: tuple[str, str]) -> str:
-    return urlsafe_b64encode(_SEPARATOR.join(place).encode()).decode()
+def _write_token(sort_key: tuple[str, str]) -> str:
+    return urlsafe_b64encode(_SEPARATOR.join(sort_key).encode()).decode()
 
 
 def _read_token(token: str) -> tuple[str, str]:
@@ -146,19 +142,19 @@ def _read_token(token: str) -> tuple[str, str]:
     except ValueError:
         separator = ""
     if not separator:
-        raise wrong_value(token, "NextToken")
+        raise invalid_value(token, "NextToken")
     return time, name
 
 
-def _tag(shown: Shown, key: str) -> list[str]:
-    return [tag["value"] for tag in shown.get("tagSet") or () if tag["key"] == key]
+def _tag(view: View, key: str) -> list[str]:
+    return [tag["value"] for tag in view.get("tagSet") or () if tag["key"] == key]
 
 
 def _texts(value: Any, path: Sequence[str]) -> Iterator[str]:
-    """Yield the values at a path as text. A list stands for each of its members."""
+    """Yield the values at a path as strings, descending into every member of a list."""
     if isinstance(value, list | tuple):
-        for one in value:
-            yield from _texts(one, path)
+        for item in value:
+            yield from _texts(item, path)
     elif path:
         if isinstance(value, Mapping) and value.get(path[0]) is not None:
             yield from _texts(value[path[0]], path[1:])
@@ -170,7 +166,7 @@ def _split(values: Sequence[str]) -> tuple[set[str], Pattern | None]:
     """Return a filter's plain values, and one pattern for those with an unescaped `*` or `?`.
 
     Raises:
-        Refusal: the pattern exceeds a limit.
+        Ec2Error: the pattern exceeds a limit.
     """
     exact, wild = set(), []
     for value in values:
@@ -182,4 +178,4 @@ def _split(values: Sequence[str]) -> tuple[set[str], Pattern | None]:
     try:
         return exact, Pattern("(?s)" + "|".join(wild)) if wild else None
     except InvalidError as error:
-        raise wrong_value(values[0], "Filter.Value", str(error)) from error
+        raise invalid_value(values[0], "Filter.Value", str(error)) from error

@@ -1,6 +1,6 @@
 """Reads the manifest of a bundle, as euca-bundle-image and ec2-bundle-image write it (2007-10-10).
 
-No message may tell anything about what the cloud's key has decrypted, but that it was no key.
+Error messages must reveal nothing about what the cloud's key decrypted, except that it was invalid.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from atoll.object_store import PARTS_MAX
 from atoll.text_files import decode_text
 from compute.ec2.errors import Ec2Error, unsupported
-from image.jobs.bundle import Bundle
+from image.facade.project import Bundle
 from storage.s3.xml import Element, XmlError, parse
 
 SIZE_BYTES_MAX: Final = 4 * 2**20
@@ -25,29 +25,28 @@ _FILE_NAME: Final = r"[^/]{1,255}"
 
 
 def is_manifest(name: str) -> bool:
-    """Tell by its name whether an object is a manifest, and not a disk."""
+    """Return whether an object's name marks it as a manifest rather than a disk."""
     return name.lower().endswith(".xml")
 
 
 def read_manifest(data: bytes, name: str, key: RSAPrivateKey) -> Bundle:
-    """Return the bundle that a manifest describes. It blocks.
+    """Parse a manifest and decrypt its keys. This blocks, so run it in a thread.
 
     Args:
-        data: the manifest.
-        name: of its object; the parts lie beside it.
-        key: the cloud's.
+        name: the manifest's object name. The parts are in the same folder.
+        key: the private key of the cloud's certificate.
 
     Raises:
-        Refusal: it is damaged, is for another cloud, or describes what cannot boot here.
+        Ec2Error: it is damaged, is encrypted for another cloud, or its image cannot boot here.
     """
     if len(data) > SIZE_BYTES_MAX:
-        raise _wrong(f"has more than {SIZE_BYTES_MAX} bytes")
+        raise _invalid(f"has more than {SIZE_BYTES_MAX} bytes")
     try:
-        # An editor that saves another encoding leaves the declaration as it was.
+        # An editor that saves in another encoding does not update the declaration.
         text = _DECLARATION.sub("", decode_text(data))
         root = parse(text.encode(errors="replace"), "manifest")
     except (XmlError, ValueError) as error:
-        raise _wrong(f"is cut off, or is no manifest in XML: {str(error)[:100]}") from error
+        raise _invalid(f"is cut off, or is not valid XML: {str(error)[:100]}") from error
     image = _child(root, "image")
     _check_boots(image, root.find("machine_configuration") or Element("", {}))
     return Bundle(
@@ -72,14 +71,14 @@ def _check_boots(image: Element, machine: Element) -> None:
 
 
 def _parts(listed: Element, folder: str) -> list[tuple[str, str]]:
-    found = listed.all("part")
-    if not 0 < len(found) <= PARTS_MAX:
-        raise _wrong(f"must have 1 to {PARTS_MAX} parts")
-    by_index = {one.attributes.get("index", "").strip(): one for one in found}
-    indexes = [str(index) for index in range(len(found))]
+    parts = listed.all("part")
+    if not 0 < len(parts) <= PARTS_MAX:
+        raise _invalid(f"must have 1 to {PARTS_MAX} parts")
+    by_index = {one.attributes.get("index", "").strip(): one for one in parts}
+    indexes = [str(index) for index in range(len(parts))]
     count = listed.attributes.get("count", "").strip()
-    if count != str(len(found)) or by_index.keys() != set(indexes):
-        raise _wrong("does not list each of the parts that it counts once")
+    if count != str(len(parts)) or by_index.keys() != set(indexes):
+        raise _invalid("does not list each of the parts that it counts once")
     ordered = [by_index[index] for index in indexes]
     return [(folder + _value(one, "filename", _FILE_NAME), _digest(one)) for one in ordered]
 
@@ -90,35 +89,35 @@ def _digest(parent: Element) -> str:
 
 
 def _secret(image: Element, name: str, key: RSAPrivateKey) -> str:
-    """Return a key or an IV, which is encrypted as 32 hexadecimal digits.
+    """Decrypt the AES key or IV, whose plain text is 32 hexadecimal digits.
 
-    Wrong padding and wrong digits look the same, or the cloud would be Bleichenbacher's oracle.
+    Bad padding and bad digits give the same error, to avoid a Bleichenbacher oracle.
     """
     _check_algorithm(_child(image, name), "AES-128-CBC")
     encrypted, plain = bytes.fromhex(_value(image, name, _BYTES)), b""
     with suppress(ValueError):
         plain = key.decrypt(encrypted, PKCS1v15())
     if not re.fullmatch(rb"[0-9a-fA-F]{32}", plain):
-        raise _wrong("has keys that are not for this cloud's certificate; bundle with --ec2cert")
+        raise _invalid("has keys that are not for this cloud's certificate; bundle with --ec2cert")
     return plain.decode()
 
 
 def _check_algorithm(element: Element, known: str) -> None:
-    if (said := element.attributes.get("algorithm", known).strip()).upper() != known:
-        raise _wrong(f"has the algorithm {said[:20]} in <{element.name}>, not {known}")
+    if (algorithm := element.attributes.get("algorithm", known).strip()).upper() != known:
+        raise _invalid(f"has the algorithm {algorithm[:20]} in <{element.name}>, not {known}")
 
 
 def _child(parent: Element, name: str) -> Element:
-    if len(found := parent.all(name)) != 1:
-        raise _wrong(f"must have one <{name}> in <{parent.name}>")
-    return found[0]
+    if len(children := parent.all(name)) != 1:
+        raise _invalid(f"must have one <{name}> in <{parent.name}>")
+    return children[0]
 
 
 def _value(parent: Element, name: str, pattern: str) -> str:
     if not re.fullmatch(pattern, text := _child(parent, name).text.strip()):
-        raise _wrong(f"has an invalid <{name}> in <{parent.name}>: {text[:60]!r}")
+        raise _invalid(f"has an invalid <{name}> in <{parent.name}>: {text[:60]!r}")
     return text
 
 
-def _wrong(what: str) -> Ec2Error:
+def _invalid(what: str) -> Ec2Error:
     return Ec2Error("InvalidManifest", f"The manifest {what}.")

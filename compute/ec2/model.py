@@ -1,13 +1,11 @@
-"""The tables of EC2's API: short ids, tags, and facts that no other service has room for."""
+"""EC2's own tables: short ids, tags, and facts that the native services cannot store."""
 
 from __future__ import annotations
 
 from sqlalchemy import Column, String, Table, UniqueConstraint
 
 from atoll.sql import Schema
-from atoll.sql.columns import (
-    new_metadata,
-)
+from atoll.sql.columns import new_metadata
 
 SHORT_ID_LENGTH = 32
 RESOURCE_ID_LENGTH = 64
@@ -22,8 +20,7 @@ short_ids = Table(
     Column("resource_id", String(RESOURCE_ID_LENGTH), nullable=False),
     UniqueConstraint("kind", "resource_id"),
 )
-"""Ids such as `i-0123456789abcdef0`. A resource may have several: a router is a VPC, and has a
-route table."""
+"""Ids such as `i-0123456789abcdef0`. A router has two: as a VPC, and as a route table."""
 
 tags = Table(
     "tag",
@@ -33,7 +30,7 @@ tags = Table(
     Column("key", String(TAG_KEY_LENGTH), primary_key=True),
     Column("value", String(TAG_VALUE_LENGTH), nullable=False),
 )
-"""Tags by short id. Each project sees only its own, on shared images, too."""
+"""Tags by short id. Each project sees only its own tags, even on a shared image."""
 
 facts = Table(
     "fact",
@@ -43,6 +40,6 @@ facts = Table(
     Column("project_id", String(64), nullable=False, index=True),
     Column("value", String(255), nullable=False),
 )
-"""What else EC2 tells of resources; see `compute.ec2.records.Fact`."""
+"""Further attributes of resources; see `compute.ec2.records.Fact`."""
 
 SCHEMA = Schema("ec2", METADATA, "compute.ec2.migrations")

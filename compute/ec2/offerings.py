@@ -1,4 +1,4 @@
-"""What there is to choose from: instance types, zones and the region; and an account's limits."""
+"""Instance types, availability zones, the region, and an account's limits."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ from typing import Any, Final
 from atoll.json_types import Json
 from atoll.listing import ALL
 from compute.ec2.account import Account
-from compute.ec2.errors import wrong_value
-from compute.ec2.forms import Asked, Listed, Text, Texts
+from compute.ec2.errors import invalid_value
+from compute.ec2.forms import Ec2Request, ListRequest, Text, Texts
 from compute.ec2.ids import VPC, Id
-from compute.ec2.listing import Listing, Shown
-from compute.ec2.operation import Answer, reads
-from compute.ec2.topology import topology
+from compute.ec2.listing import ListSpec, View
+from compute.ec2.operation import Result, reads
+from compute.ec2.topology import read_topology
 from compute.service import flavors
 from compute.service.hosts import hosts
 from compute.service.hosts.hosts import zones_of
 
-INSTANCE_TYPES = Listing(
+INSTANCE_TYPES = ListSpec(
     id="instanceType",
     has_tags=False,
     filters=("instance-type", "bare-metal", "current-generation", "free-tier-eligible"),
@@ -29,14 +29,14 @@ INSTANCE_TYPES = Listing(
         "vcpu-info.default-vcpus": "vCpuInfo.defaultVCpus",
     },
 )
-OFFERINGS = Listing(id="_place", has_tags=False, filters=("instance-type", "location"))
-ZONES = Listing(
+OFFERINGS = ListSpec(id="_key", has_tags=False, filters=("instance-type", "location"))
+ZONES = ListSpec(
     id="zoneName",
     has_tags=False,
     filters=("region-name", "zone-name", "zone-id", "zone-type", "opt-in-status"),
     others={"state": "zoneState"},
 )
-REGIONS = Listing(
+REGIONS = ListSpec(
     id="regionName",
     has_tags=False,
     filters=("region-name", "opt-in-status"),
@@ -45,7 +45,7 @@ REGIONS = Listing(
 _NO_OPT_IN: Final = "opt-in-not-required"
 
 
-def _show_type(flavor: Json) -> Shown:
+def _show_type(flavor: Json) -> View:
     return {
         "instanceType": flavor["name"],
         "currentGeneration": True,
@@ -69,63 +69,65 @@ def _show_type(flavor: Json) -> Shown:
     }
 
 
-class DescribeInstanceTypes(Listed):
-    """Which instance types to show."""
+class DescribeInstanceTypes(ListRequest):
+    """Selects instance types by name."""
 
     instance_type: Texts = ()
 
 
-async def describe_instance_types(account: Account, asked: DescribeInstanceTypes) -> Answer:
-    """Show instance types, which are flavors."""
+async def describe_instance_types(account: Account, params: DescribeInstanceTypes) -> Result:
+    """List instance types, which are Nova's flavors."""
     rows = await account.read_compute(flavors.list_flavors, ALL)
-    shown = [_show_type(row) for row in rows]
-    page, token = await account.select(shown, asked.instance_type, asked, INSTANCE_TYPES)
+    views = [_show_type(row) for row in rows]
+    page, token = await account.select(views, params.instance_type, params, INSTANCE_TYPES)
     return {"instanceTypeSet": page, "nextToken": token}
 
 
-class DescribeInstanceTypeOfferings(Listed):
-    """Where to look for instance types."""
+class DescribeInstanceTypeOfferings(ListRequest):
+    """Whether to list offerings by region or by availability zone."""
 
     location_type: Text = "region"
 
 
 async def describe_instance_type_offerings(
-    account: Account, asked: DescribeInstanceTypeOfferings
-) -> Answer:
-    """Show where there are instance types: all of them are everywhere."""
-    if asked.location_type == "region":
-        places = [account.ec2.region]
-    elif asked.location_type == "availability-zone":
-        places = zones_of(await account.read_compute(hosts.list_hosts))
+    account: Account, params: DescribeInstanceTypeOfferings
+) -> Result:
+    """List the locations of instance types. Every type is offered in every location."""
+    if params.location_type == "region":
+        locations = [account.ec2.region]
+    elif params.location_type == "availability-zone":
+        locations = zones_of(await account.read_compute(hosts.list_hosts))
     else:
-        raise wrong_value(asked.location_type, "LocationType")
-    shown: list[Shown] = [
+        raise invalid_value(params.location_type, "LocationType")
+    views: list[View] = [
         {
             "instanceType": row["name"],
-            "locationType": asked.location_type,
-            "location": place,
-            "_place": f"{row['name']} {place}",
+            "locationType": params.location_type,
+            "location": location,
+            "_key": f"{row['name']} {location}",
         }
         for row in await account.read_compute(flavors.list_flavors, ALL)
-        for place in places
+        for location in locations
     ]
-    page, token = await account.select(shown, (), asked, OFFERINGS)
+    page, token = await account.select(views, (), params, OFFERINGS)
     return {"instanceTypeOfferingSet": page, "nextToken": token}
 
 
-class DescribeAvailabilityZones(Listed):
-    """Which availability zones to show."""
+class DescribeAvailabilityZones(ListRequest):
+    """Selects availability zones by name."""
 
     zone_name: Texts = ()
     zone_id: Texts = ()
     all_availability_zones: bool = False
 
 
-async def describe_availability_zones(account: Account, asked: DescribeAvailabilityZones) -> Answer:
-    """Show availability zones."""
+async def describe_availability_zones(
+    account: Account, params: DescribeAvailabilityZones
+) -> Result:
+    """List availability zones."""
     rows = await account.read_compute(hosts.list_hosts)
     usable = {row["zone"] for row in rows if row["is_up"] and row["is_enabled"]}
-    shown: list[Shown] = [
+    views: list[View] = [
         {
             "zoneName": name,
             "zoneId": name,
@@ -139,40 +141,42 @@ async def describe_availability_zones(account: Account, asked: DescribeAvailabil
         }
         for name in zones_of(rows)
     ]
-    names = (*asked.zone_name, *asked.zone_id)
-    page, _ = await account.select(shown, names, asked, ZONES)
+    names = (*params.zone_name, *params.zone_id)
+    page, _ = await account.select(views, names, params, ZONES)
     return {"availabilityZoneInfo": page}
 
 
-class DescribeRegions(Listed):
-    """Which regions to show."""
+class DescribeRegions(ListRequest):
+    """Selects regions by name."""
 
     region_name: Texts = ()
     all_regions: bool = False
 
 
-async def describe_regions(account: Account, asked: DescribeRegions) -> Answer:
-    """Show the cloud as the one region that it is."""
+async def describe_regions(account: Account, params: DescribeRegions) -> Result:
+    """List the cloud's only region."""
     region = {
         "regionName": account.ec2.region,
         "regionEndpoint": account.ec2.url,
         "optInStatus": _NO_OPT_IN,
     }
-    page, _ = await account.select([region], asked.region_name, asked, REGIONS)
+    page, _ = await account.select([region], params.region_name, params, REGIONS)
     return {"regionInfo": page}
 
 
-class DescribeAccountAttributes(Asked):
-    """Which attributes to show."""
+class DescribeAccountAttributes(Ec2Request):
+    """Selects account attributes by name."""
 
     attribute_name: Texts = ()
 
 
-async def describe_account_attributes(account: Account, asked: DescribeAccountAttributes) -> Answer:
-    """Show how much the project may have."""
+async def describe_account_attributes(
+    account: Account, params: DescribeAccountAttributes
+) -> Result:
+    """List the project's quotas and its default VPC."""
     servers = await account.ec2.compute.quotas(account.project_id)
-    networks = await account.ec2.net.identity.quotas("network", account.project_id)
-    default = (await topology(account)).default_vpc
+    networks = await account.ec2.net.quotas(account.project_id)
+    default = (await read_topology(account)).default_vpc
     values: dict[str, Any] = {
         "supported-platforms": "VPC",
         "default-vpc": Id(VPC, default) if default else "none",
@@ -181,10 +185,10 @@ async def describe_account_attributes(account: Account, asked: DescribeAccountAt
         "vpc-max-elastic-ips": networks.get("floatingip", -1),
         "vpc-max-security-groups-per-interface": networks.get("security_group", -1),
     }
-    for name in asked.attribute_name:
+    for name in params.attribute_name:
         if name not in values:
-            raise wrong_value(name, "AttributeName", f"There are: {', '.join(values)}.")
-    shown = [
+            raise invalid_value(name, "AttributeName", f"Valid names: {', '.join(values)}.")
+    views = [
         {
             "attributeName": name,
             "attributeValueSet": [
@@ -192,9 +196,9 @@ async def describe_account_attributes(account: Account, asked: DescribeAccountAt
             ],
         }
         for name, value in values.items()
-        if name in asked.attribute_name or not asked.attribute_name
+        if name in params.attribute_name or not params.attribute_name
     ]
-    return {"accountAttributeSet": shown}
+    return {"accountAttributeSet": views}
 
 
 ROUTES = (

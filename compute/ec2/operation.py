@@ -1,11 +1,11 @@
-"""Makes a route of a function that carries out an action of EC2's.
+"""Turns the handler of an EC2 action into a route.
 
-    async def describe_volumes(account: Account, asked: DescribeVolumes) -> Answer:
-        '''Show volumes.'''
+    async def describe_volumes(account: Account, params: DescribeVolumes) -> Result:
+        '''List volumes.'''
 
     ROUTES = (reads(describe_volumes, DescribeVolumes), changes(create_volume, CreateVolume))
 
-The model has the action's name, and the function that of the permission: `ec2:describe_volumes`.
+The model's name is the action, and the handler's name is the permission: `ec2:describe_volumes`.
 Each action also needs a line in `compute.ec2.permissions`.
 """
 
@@ -18,46 +18,47 @@ from atoll.failures import Failure
 from atoll.web import Call, ResponseBody, Route
 from compute.ec2.account import Account, Ec2
 from compute.ec2.errors import DryRunError, code_of
-from compute.ec2.forms import Asked
+from compute.ec2.forms import Ec2Request
 from compute.ec2.permissions import NATIVE
 
-A = TypeVar("A", bound=Asked)
-Answer: TypeAlias = Mapping[str, Any] | None
-"""What an action answers. None is `true`."""
-Work: TypeAlias = Callable[[Account, A], Awaitable[Answer]]
+A = TypeVar("A", bound=Ec2Request)
+Result: TypeAlias = Mapping[str, Any] | None
+"""The body of an action's response. None stands for `<return>true</return>`."""
+Handler: TypeAlias = Callable[[Account, A], Awaitable[Result]]
 
 
-def reads(work: Work[A], model: type[A]) -> Route[Ec2, A]:
-    """Return the route of an action that changes nothing."""
-    return _route(work, model, is_change=False)
+def reads(function: Handler[A], model: type[A]) -> Route[Ec2, A]:
+    """Return the route of a read-only action."""
+    return _route(function, model, is_change=False)
 
 
-def changes(work: Work[A], model: type[A]) -> Route[Ec2, A]:
-    """Return the route of an action that changes something."""
-    return _route(work, model, is_change=True)
+def changes(function: Handler[A], model: type[A]) -> Route[Ec2, A]:
+    """Return the route of an action that changes resources, and is audited."""
+    return _route(function, model, is_change=True)
 
 
-def _route(work: Work[A], model: type[A], *, is_change: bool) -> Route[Ec2, A]:
+def _route(function: Handler[A], model: type[A], *, is_change: bool) -> Route[Ec2, A]:
     async def handler(ec2: Ec2, call: Call[Any]) -> ResponseBody:
         account = Account(
             ec2=ec2,
             project_id=call.own_project(),
             user_id=call.caller.user_id,
+            roles=call.caller.roles,
             request_id=call.request_id,
             require=call.require,
         )
         if call.body.dry_run:
             raise DryRunError
         try:
-            answer = await ec2.ids.settle(await work(account, call.body) or {"return": True})
-        except Failure as failure:  # of any service: it gets EC2's code, and short ids
+            result = await ec2.ids.resolve(await function(account, call.body) or {"return": True})
+        except Failure as failure:  # Give any service's error EC2's code and short ids.
             failure.code = code_of(failure)
             failure.args = (await ec2.ids.shorten(str(failure)),)
             raise
-        return {"requestId": call.request_id, **answer}
+        return {"requestId": call.request_id, **result}
 
-    handler.__name__, handler.__doc__ = work.__name__, work.__doc__
-    permission = f"ec2:{work.__name__}"
+    handler.__name__, handler.__doc__ = function.__name__, function.__doc__
+    permission = f"ec2:{function.__name__}"
     return Route(
         "POST",
         "/",

@@ -1,6 +1,6 @@
-"""The native permissions that each EC2 action requires besides its own.
+"""The native permissions that each EC2 action requires in addition to its own.
 
-So a rule of the operator's holds whichever API a request comes through.
+This way the operator's policy applies whichever API a request comes through.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 NATIVE: Final[Mapping[str, tuple[str, ...]]] = {
-    # RunInstances also requires what its disks and ports need: see `planning.plan`.
+    # RunInstances also requires the permissions for its disks and ports: see Nova's `plan`.
     "RunInstances": ("compute:create_server",),
     "DescribeInstances": ("compute:list_servers",),
     "DescribeInstanceStatus": ("compute:list_servers",),

@@ -1,7 +1,7 @@
-"""Rules of security groups as EC2 shows them.
+"""Presents security group rules in EC2's two forms.
 
-It has two forms: rules with ids, one by one, and permissions, each of which may have many ranges
-and groups. A range without limits is `0.0.0.0/0` here, and nothing at all in Neutron.
+One form is a single rule with an id. The other is a permission, which combines all ranges and
+groups that have the same protocol and ports. Neutron's absent prefix is `0.0.0.0/0` in EC2.
 """
 
 from __future__ import annotations
@@ -9,79 +9,84 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from atoll.json_types import Json
 from compute.ec2.account import Account
 from compute.ec2.ids import GROUP, RULE, Id
-from compute.ec2.listing import Shown
+from compute.ec2.listing import View
+from net.facade.values import Rule, RuleSpec
 
 ANY: Final = -1
 EVERYWHERE: Final = {"IPv4": "0.0.0.0/0", "IPv6": "::/0"}
 NAMED: Final = {"1": "icmp", "6": "tcp", "17": "udp", "58": "icmpv6"}
-"""Protocols that EC2 shows by name."""
+"""The protocols that EC2 shows by name, by their numbers."""
+ICMP: Final = ("icmp", "icmpv6")
 
 
-def permissions(account: Account, rules: Iterable[Json], direction: str) -> list[Mapping[str, Any]]:
+def permissions(account: Account, rules: Iterable[Rule], direction: str) -> list[Mapping[str, Any]]:
     """Return the rules of one direction as permissions."""
-    found: dict[tuple[object, ...], dict[str, Any]] = {}
+    by_traffic: dict[tuple[object, ...], dict[str, Any]] = {}
     for rule in rules:
-        if rule["direction"] == direction:
-            about = _traffic(rule)
-            new = {**about, "groups": [], "ipRanges": [], "ipv6Ranges": []}
-            permission = found.setdefault(tuple(about.values()), new)
-            name, place = _place(account, rule)
-            if place not in permission[name]:  # Neutron has a group once for each version of IP
-                permission[name].append(place)
-    return list(found.values())
+        if rule.spec.direction == direction:
+            traffic = _traffic(rule.spec)
+            empty = {**traffic, "groups": [], "ipRanges": [], "ipv6Ranges": []}
+            permission = by_traffic.setdefault(tuple(traffic.values()), empty)
+            name, remote = _remote(account, rule.spec)
+            if remote not in permission[name]:  # Neutron lists a group once for each IP version
+                permission[name].append(remote)
+    return list(by_traffic.values())
 
 
-def _traffic(rule: Json) -> dict[str, Any]:
-    """Return protocol and ports."""
-    if rule["protocol"] is None:
+def _traffic(spec: RuleSpec) -> dict[str, Any]:
+    """Return a rule's protocol and port range in EC2's form."""
+    if spec.protocol is None:
         return {"ipProtocol": str(ANY)}
-    name = NAMED.get(str(rule["protocol"]), str(rule["protocol"]))
-    first, last = rule["port_range_min"], rule["port_range_max"]
-    if name in ("icmp", "icmpv6"):
+    name = NAMED.get(spec.protocol, spec.protocol)
+    first, last = spec.port_range_min, spec.port_range_max
+    if name in ICMP:
         first, last = (ANY if port is None else port for port in (first, last))
     elif first is None and name in ("tcp", "udp"):
         first, last = 0, 65_535
     return {"ipProtocol": name, "fromPort": first, "toPort": last}
 
 
-def _place(account: Account, rule: Json) -> tuple[str, Mapping[str, Any]]:
-    """Return the list of a permission that a rule belongs to, and its member there."""
-    about = {"description": rule["description"]} if rule["description"] else {}
-    if rule["remote_group_id"]:
-        group_id = Id(GROUP, rule["remote_group_id"])
-        return "groups", {"userId": account.id, "groupId": group_id, **about}
-    cidr = rule["remote_ip_prefix"] or EVERYWHERE[rule["ethertype"]]
-    if rule["ethertype"] == "IPv6":
-        return "ipv6Ranges", {"cidrIpv6": cidr, **about}
-    return "ipRanges", {"cidrIp": cidr, **about}
+def _remote(account: Account, spec: RuleSpec) -> tuple[str, Mapping[str, Any]]:
+    """Return the name of the permission's list that a rule belongs in, and its entry there."""
+    description = {"description": spec.description} if spec.description else {}
+    if spec.remote_group_id:
+        group_id = Id(GROUP, spec.remote_group_id)
+        return "groups", {"userId": account.id, "groupId": group_id, **description}
+    if spec.ethertype == "IPv6":
+        return "ipv6Ranges", {"cidrIpv6": cidr_of(spec), **description}
+    return "ipRanges", {"cidrIp": cidr_of(spec), **description}
 
 
-def show_rule(account: Account, rule: Json) -> Shown:
-    """Return a rule by itself."""
-    shown = {
-        "securityGroupRuleId": Id(RULE, rule["id"]),
-        "groupId": Id(GROUP, rule["security_group_id"]),
+def cidr_of(spec: RuleSpec) -> str:
+    """Return a rule's remote range. An absent prefix matches all addresses."""
+    return spec.remote_ip_prefix or EVERYWHERE[spec.ethertype]
+
+
+def show_rule(account: Account, rule: Rule) -> View:
+    """Return a single rule in EC2's form."""
+    spec = rule.spec
+    view = {
+        "securityGroupRuleId": Id(RULE, rule.id),
+        "groupId": Id(GROUP, rule.group_id),
         "groupOwnerId": account.id,
-        "isEgress": rule["direction"] == "egress",
+        "isEgress": spec.direction == "egress",
         "fromPort": ANY,
         "toPort": ANY,
-        **_traffic(rule),
-        "description": rule["description"] or None,
+        **_traffic(spec),
+        "description": spec.description or None,
         "tagSet": {},
     }
-    if rule["remote_group_id"]:
-        remote = {"groupId": Id(GROUP, rule["remote_group_id"]), "userId": account.id}
-        return {**shown, "referencedGroupInfo": remote}
-    name = "cidrIpv6" if rule["ethertype"] == "IPv6" else "cidrIpv4"
-    return {**shown, name: rule["remote_ip_prefix"] or EVERYWHERE[rule["ethertype"]]}
+    if spec.remote_group_id:
+        remote = {"groupId": Id(GROUP, spec.remote_group_id), "userId": account.id}
+        return {**view, "referencedGroupInfo": remote}
+    return {**view, "cidrIpv6" if spec.ethertype == "IPv6" else "cidrIpv4": cidr_of(spec)}
 
 
-def show_old_rule(account: Account, rule: Json) -> Shown:
-    """Return a rule that is gone."""
-    shown = dict(show_rule(account, rule))
-    remote = shown.pop("referencedGroupInfo", None)
-    kept = {name: shown[name] for name in shown if name not in ("groupOwnerId", "tagSet")}
-    return {**kept, "referencedGroupId": remote["groupId"]} if remote else kept
+def show_revoked_rule(account: Account, rule: Rule) -> View:
+    """Return a rule in the shorter form of the Revoke actions' responses."""
+    view = dict(show_rule(account, rule))
+    remote = view.pop("referencedGroupInfo", None)
+    del view["groupOwnerId"], view["tagSet"]
+    return {**view, "referencedGroupId": remote["groupId"]} if remote else view

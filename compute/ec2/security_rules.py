@@ -1,32 +1,34 @@
-"""Rules of security groups: added, removed, and shown one by one."""
+"""Actions that add, remove and list the rules of security groups."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Annotated, Final
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Annotated
 
 from pydantic import Field
 
-from atoll.json_types import Json
 from compute.ec2.account import Account, tag_set, tags_for
-from compute.ec2.errors import Ec2Error, unsupported, wrong_value
-from compute.ec2.forms import Asked, Form, Listed, Tagged, Text, Texts
+from compute.ec2.errors import Ec2Error, invalid_value, unsupported
+from compute.ec2.forms import CreateRequest, Ec2Request, Form, ListRequest, Text, Texts
 from compute.ec2.ids import RULE
-from compute.ec2.listing import Listing
-from compute.ec2.operation import Answer, changes, reads
-from compute.ec2.rule_view import ANY, EVERYWHERE, NAMED, show_old_rule, show_rule
+from compute.ec2.listing import ListSpec
+from compute.ec2.operation import Result, changes, reads
+from compute.ec2.rule_view import (
+    ANY,
+    EVERYWHERE,
+    ICMP,
+    NAMED,
+    cidr_of,
+    show_revoked_rule,
+    show_rule,
+)
 from compute.ec2.security_groups import find_group
 from net.errors import RuleExists
-from net.service import groups
-from net.service.groups import GROUPS, ICMP, PROTOCOLS, RULES
-from net.service.transaction import Transaction
+from net.facade.project import protocol_number
+from net.facade.values import Rule, RuleSpec
 
-_DISTINCT: Final = (
-    *("direction", "ethertype", "protocol", "port_range_min", "port_range_max"),
-    *("remote_ip_prefix", "remote_group_id"),
-)
-
-SECURITY_GROUP_RULES = Listing(
+SECURITY_GROUP_RULES = ListSpec(
     id="securityGroupRuleId",
     kind=RULE,
     filters=("group-id", "is-egress", "ip-protocol"),
@@ -49,7 +51,7 @@ class Ipv6Range(Form):
 
 
 class GroupPair(Form):
-    """A security group whose members a rule is about."""
+    """A security group whose members are the source or destination of a rule."""
 
     group_id: Text = ""
     group_name: Text = ""
@@ -58,7 +60,7 @@ class GroupPair(Form):
 
 
 class IpPermission(Form):
-    """What may pass, and from or to where."""
+    """A protocol and port range, and the remote ranges and groups that may use them."""
 
     ip_protocol: Text
     from_port: Annotated[int, Field(ge=ANY, le=65_535)] | None = None
@@ -68,8 +70,8 @@ class IpPermission(Form):
     groups: Annotated[tuple[GroupPair, ...], Field(max_length=100)] = ()
 
 
-class _Rules(Asked):
-    """Rules of a security group, as permissions or as a single one in short."""
+class _Rules(Ec2Request):
+    """A security group and rules for it: as permissions, or one rule in top-level parameters."""
 
     group_id: Text = ""
     group_name: Text = ""
@@ -81,7 +83,7 @@ class _Rules(Asked):
     source_security_group_name: Text = ""
 
     def all_permissions(self) -> Iterator[IpPermission]:
-        """Yield the permissions, whichever way they were written."""
+        """Yield the permissions of both notations."""
         yield from self.ip_permissions
         if self.ip_protocol is not None or self.cidr_ip is not None:
             ranges = [] if self.cidr_ip is None else [{"CidrIp": self.cidr_ip}]
@@ -99,189 +101,160 @@ class _Rules(Asked):
             raise unsupported("A source security group without a protocol")
 
 
-class _NewRules(_Rules, Tagged):
-    """Rules that come."""
+class _NewRules(_Rules, CreateRequest):
+    """Rules to add."""
 
 
 class AuthorizeSecurityGroupIngress(_NewRules):
-    """What to let in."""
+    """The inbound rules to add."""
 
 
 class AuthorizeSecurityGroupEgress(_NewRules):
-    """What to let out."""
+    """The outbound rules to add."""
 
 
 class _OldRules(_Rules):
-    """Rules that go, which may be named by their ids."""
+    """Rules to remove, which may also be named by their ids."""
 
     security_group_rule_id: Texts = ()
 
 
 class RevokeSecurityGroupIngress(_OldRules):
-    """What to let in no longer."""
+    """The inbound rules to remove."""
 
 
 class RevokeSecurityGroupEgress(_OldRules):
-    """What to let out no longer."""
+    """The outbound rules to remove."""
 
 
 async def authorize_security_group_ingress(
-    account: Account, asked: AuthorizeSecurityGroupIngress
-) -> Answer:
-    """Add rules about what comes in to a security group."""
-    return await _authorize(account, asked, "ingress")
+    account: Account, params: AuthorizeSecurityGroupIngress
+) -> Result:
+    """Add inbound rules to a security group."""
+    return await _authorize(account, params, "ingress")
 
 
 async def authorize_security_group_egress(
-    account: Account, asked: AuthorizeSecurityGroupEgress
-) -> Answer:
-    """Add rules about what goes out to a security group."""
-    return await _authorize(account, asked, "egress")
+    account: Account, params: AuthorizeSecurityGroupEgress
+) -> Result:
+    """Add outbound rules to a security group."""
+    return await _authorize(account, params, "egress")
 
 
-async def _authorize(account: Account, asked: _NewRules, direction: str) -> Answer:
-    tags = tags_for(RULE, asked.tag_specification)
-    group_id, wanted = await _read(account, asked, direction)
-
-    def run(transaction: Transaction) -> list[Json]:
-        GROUPS.get_owned(transaction, group_id)
-        about = {"security_group_id": group_id, "project_id": account.project_id}
-        rows = [groups.create_rule(transaction, {**about, **rule}) for rule in wanted]
-        return groups.show_rules(transaction, rows)
-
+async def _authorize(account: Account, params: _NewRules, direction: str) -> Result:
+    tags = tags_for(RULE, params.tag_specification)
+    group_id, specs = await _parse(account, params, direction)
     try:
-        rows = await account.write_net(run)
+        rules = await account.networks.create_rules(group_id, specs)
     except RuleExists as error:
-        told = "the specified rule already exists"
-        raise Ec2Error("InvalidPermission.Duplicate", told) from error
-    await account.tag(RULE, [row["id"] for row in rows], tags)
-    shown = [{**show_rule(account, row), "tagSet": tag_set(tags)} for row in rows]
-    return {"return": True, "securityGroupRuleSet": shown}
+        message = "the specified rule already exists"
+        raise Ec2Error("InvalidPermission.Duplicate", message) from error
+    await account.tag(RULE, [rule.id for rule in rules], tags)
+    views = [{**show_rule(account, rule), "tagSet": tag_set(tags)} for rule in rules]
+    return {"return": True, "securityGroupRuleSet": views}
 
 
 async def revoke_security_group_ingress(
-    account: Account, asked: RevokeSecurityGroupIngress
-) -> Answer:
-    """Take rules about what comes in from a security group."""
-    return await _revoke(account, asked, "ingress")
+    account: Account, params: RevokeSecurityGroupIngress
+) -> Result:
+    """Remove inbound rules from a security group."""
+    return await _revoke(account, params, "ingress")
 
 
 async def revoke_security_group_egress(
-    account: Account, asked: RevokeSecurityGroupEgress
-) -> Answer:
-    """Take rules about what goes out from a security group."""
-    return await _revoke(account, asked, "egress")
+    account: Account, params: RevokeSecurityGroupEgress
+) -> Result:
+    """Remove outbound rules from a security group."""
+    return await _revoke(account, params, "egress")
 
 
-async def _revoke(account: Account, asked: _OldRules, direction: str) -> Answer:
-    ids = await account.find_all(RULE, asked.security_group_rule_id)
-    group_id, wanted = await _read(account, asked, direction, is_any=bool(ids))
+async def _revoke(account: Account, params: _OldRules, direction: str) -> Result:
+    ids = await account.find_all(RULE, params.security_group_rule_id)
+    group_id, specs = await _parse(account, params, direction, may_be_empty=bool(ids))
 
-    def run(transaction: Transaction) -> list[Json]:
-        group = groups.show(transaction, [GROUPS.get_owned(transaction, group_id)])[0]
-        there = [rule for rule in group["security_group_rules"] if rule["direction"] == direction]
-        found = [rule for rule in there if rule["id"] in ids]
-        for one in wanted:
-            same = [rule for rule in there if _is_same(rule, one)]
-            if not same:
-                told = "The specified rule does not exist in this security group."
-                raise Ec2Error("InvalidPermission.NotFound", told)
-            found += same
-        if len({rule["id"] for rule in found} & {*ids}) < len(ids):
-            told = "A specified rule does not exist in this security group."
-            raise Ec2Error("InvalidSecurityGroupRuleId.NotFound", told)
-        for rule in {one["id"]: one for one in found}.values():
-            groups.remove_rule(transaction, rule)
-        return found
+    def choose(rules: Sequence[Rule]) -> list[Rule]:
+        candidates = [rule for rule in rules if rule.spec.direction == direction]
+        chosen = [rule for rule in candidates if rule.id in ids]
+        for spec in map(_normalized, specs):
+            matching = [rule for rule in candidates if _normalized(rule.spec) == spec]
+            if not matching:
+                message = "The specified rule does not exist in this security group."
+                raise Ec2Error("InvalidPermission.NotFound", message)
+            chosen += matching
+        if not {rule.id for rule in chosen}.issuperset(ids):
+            message = "A specified rule does not exist in this security group."
+            raise Ec2Error("InvalidSecurityGroupRuleId.NotFound", message)
+        return chosen
 
-    rows = await account.write_net(run)
-    shown = [show_old_rule(account, row) for row in rows]
-    return {"return": True, "revokedSecurityGroupRuleSet": shown}
+    revoked = await account.networks.delete_rules(group_id, choose)
+    views = [show_revoked_rule(account, rule) for rule in revoked]
+    return {"return": True, "revokedSecurityGroupRuleSet": views}
 
 
-async def _read(
-    account: Account, asked: _Rules, direction: str, *, is_any: bool = False
-) -> tuple[str, list[Json]]:
-    """Return the UUID of the group, and the rules that a request describes, as Neutron has them.
-
-    Args:
-        account: who asks.
-        asked: the request.
-        direction: "ingress" or "egress".
-        is_any: whether the request may describe none.
-    """
-    group_id = await find_group(account, asked.group_id, asked.group_name)
-    wanted = []
-    for permission in asked.all_permissions():
-        about = {"direction": direction, **_traffic(permission)}
+async def _parse(
+    account: Account, params: _Rules, direction: str, *, may_be_empty: bool = False
+) -> tuple[str, list[RuleSpec]]:
+    """Return the group's UUID, and one Neutron rule for each range and group in the request."""
+    group_id = await find_group(account, params.group_id, params.group_name)
+    specs = []
+    for permission in params.all_permissions():
+        traffic = _traffic(permission, direction)
         ranges = [(one.cidr_ip, "IPv4", one.description) for one in permission.ip_ranges]
         ranges += [(one.cidr_ipv6, "IPv6", one.description) for one in permission.ipv6_ranges]
-        wanted += [
-            {**about, **_range(cidr, ethertype), "description": description}
-            for cidr, ethertype, description in ranges
-        ]
+        for cidr, ethertype, description in ranges:
+            prefix = None if cidr == EVERYWHERE[ethertype] else cidr
+            specs.append(
+                replace(
+                    traffic, ethertype=ethertype, remote_ip_prefix=prefix, description=description
+                )
+            )
         for pair in permission.groups:
             if pair.user_id not in ("", account.id):
                 raise unsupported("A security group of another account")
-            remote = await find_group(account, pair.group_id, pair.group_name)
-            place = {"ethertype": "IPv4", "remote_ip_prefix": None, "remote_group_id": remote}
-            wanted.append({**about, **place, "description": pair.description})
-    if not wanted and not is_any:
-        told = "The request must contain the parameter IpPermissions, with a range or a group."
-        raise Ec2Error("MissingParameter", told)
-    return group_id, wanted
+            remote_id = await find_group(account, pair.group_id, pair.group_name)
+            specs.append(replace(traffic, remote_group_id=remote_id, description=pair.description))
+    if not specs and not may_be_empty:
+        message = "The request must contain the parameter IpPermissions, with a range or a group."
+        raise Ec2Error("MissingParameter", message)
+    return group_id, specs
 
 
-def _traffic(permission: IpPermission) -> Json:
-    """Return protocol and ports as Neutron has them: nothing stands for any."""
+def _traffic(permission: IpPermission, direction: str) -> RuleSpec:
+    """Return a rule with a permission's protocol and ports, and no remote yet."""
     protocol = permission.ip_protocol.lower()
     if protocol in (str(ANY), "all"):
-        return {"protocol": None, "port_range_min": None, "port_range_max": None}
-    number = PROTOCOLS.get(protocol) or (int(protocol) if protocol.isdecimal() else None)
+        return RuleSpec(direction=direction)
+    number = protocol_number(protocol) or (int(protocol) if protocol.isdecimal() else None)
     if number is None:
-        raise wrong_value(protocol, "IpProtocol", "It must be -1, a name or a number.")
-    ports = [None if port == ANY else port for port in (permission.from_port, permission.to_port)]
-    if number not in ICMP and ports == [0, 65_535]:
-        ports = [None, None]
+        raise invalid_value(protocol, "IpProtocol", "It must be -1, a name or a number.")
     name = NAMED.get(str(number), protocol)
-    return {"protocol": name, "port_range_min": ports[0], "port_range_max": ports[1]}
+    first, last = (
+        None if port == ANY else port for port in (permission.from_port, permission.to_port)
+    )
+    if name not in ICMP and (first, last) == (0, 65_535):
+        first = last = None
+    return RuleSpec(direction=direction, protocol=name, port_range_min=first, port_range_max=last)
 
 
-def _range(cidr: str, ethertype: str) -> Json:
-    prefix = None if cidr == EVERYWHERE[ethertype] else cidr
-    return {"ethertype": ethertype, "remote_ip_prefix": prefix, "remote_group_id": None}
+def _normalized(spec: RuleSpec) -> RuleSpec:
+    """Return a rule in a form in which rules for the same traffic are equal."""
+    protocol = spec.protocol and NAMED.get(spec.protocol, spec.protocol)
+    return replace(spec, protocol=protocol, remote_ip_prefix=cidr_of(spec), description="")
 
 
-def _is_same(rule: Json, wanted: Json) -> bool:
-    """Tell whether a rule of Neutron's is the one that a request describes."""
-
-    def plain(one: Json) -> list[object]:
-        told = dict(one)
-        told["protocol"] = NAMED.get(str(told["protocol"]), told["protocol"])
-        if told["remote_ip_prefix"] == EVERYWHERE[told["ethertype"]]:
-            told["remote_ip_prefix"] = None
-        return [told[name] for name in _DISTINCT]
-
-    return plain(rule) == plain(wanted)
-
-
-class DescribeSecurityGroupRules(Listed):
-    """Which rules to show."""
+class DescribeSecurityGroupRules(ListRequest):
+    """Selects security group rules by id."""
 
     security_group_rule_id: Texts = ()
 
 
 async def describe_security_group_rules(
-    account: Account, asked: DescribeSecurityGroupRules
-) -> Answer:
-    """Show rules of security groups, one by one."""
-
-    def run(transaction: Transaction) -> list[Json]:
-        return groups.show_rules(transaction, RULES.list(transaction))
-
-    shown = [show_rule(account, row) for row in await account.read_net(run)]
-    names = asked.security_group_rule_id
-    page, token = await account.select(shown, names, asked, SECURITY_GROUP_RULES)
+    account: Account, params: DescribeSecurityGroupRules
+) -> Result:
+    """List the rules of all security groups."""
+    views = [show_rule(account, rule) for rule in await account.networks.rules()]
+    names = params.security_group_rule_id
+    page, token = await account.select(views, names, params, SECURITY_GROUP_RULES)
     return {"securityGroupRuleSet": page, "nextToken": token}
 
 

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from atoll.json_types import Json
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
-from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
+from compute.ec2.forms import CreateRequest, Ec2Request, ListRequest, Text, Texts
 from compute.ec2.ids import SNAPSHOT, VOLUME, Id
-from compute.ec2.listing import Listing, Shown
-from compute.ec2.operation import Answer, changes, reads
-from compute.ec2.volumes import moment
-from volume.service import snapshots
+from compute.ec2.listing import ListSpec, View
+from compute.ec2.operation import Result, changes, reads
+from compute.ec2.volumes import utc_time
+from volume.facade.project import Snapshot
 
 _STATES: Final = {"available": "completed", "creating": "pending", "error": "error"}
-SNAPSHOTS = Listing(
+SNAPSHOTS = ListSpec(
     id="snapshotId",
     time="startTime",
     kind=SNAPSHOT,
@@ -25,72 +24,68 @@ SNAPSHOTS = Listing(
 )
 
 
-def _show(account: Account, row: Json) -> Shown:
+def _show(account: Account, snapshot: Snapshot) -> View:
     return {
-        "snapshotId": Id(SNAPSHOT, row["id"]),
-        "volumeId": Id(VOLUME, row["volume_id"]),
-        "status": _STATES.get(row["status"], "pending"),
-        "startTime": moment(row["created_at"]),
-        "progress": "100%" if row["status"] == "available" else "0%",
+        "snapshotId": Id(SNAPSHOT, snapshot.id),
+        "volumeId": Id(VOLUME, snapshot.volume_id),
+        "status": _STATES.get(snapshot.status, "pending"),
+        "startTime": utc_time(snapshot.created_at),
+        "progress": "100%" if snapshot.status == "available" else "0%",
         "ownerId": account.id,
-        "volumeSize": row["size_gib"],
-        "description": row["description"] or "",
+        "volumeSize": snapshot.size_gib,
+        "description": snapshot.description or "",
         "encrypted": False,
         "storageTier": "standard",
-        "tagSet": named(row["name"]),
+        "tagSet": named(snapshot.name),
     }
 
 
-class DescribeSnapshots(Listed):
-    """Which snapshots to show."""
+class DescribeSnapshots(ListRequest):
+    """Selects snapshots by id or owner."""
 
     snapshot_id: Texts = ()
     owner: Texts = ()
     restorable_by: Texts = ()
 
 
-async def describe_snapshots(account: Account, asked: DescribeSnapshots) -> Answer:
-    """Show snapshots: the project's own, as there are no others."""
-    shown = [_show(account, row) for row in await account.read_volumes(snapshots.of_project)]
-    for owners in (asked.owner, asked.restorable_by):
+async def describe_snapshots(account: Account, params: DescribeSnapshots) -> Result:
+    """List the project's snapshots. Snapshots cannot be shared between projects."""
+    views = [_show(account, snapshot) for snapshot in await account.volumes.snapshots()]
+    for owners in (params.owner, params.restorable_by):
         if owners and not {"self", account.id} & {*owners}:
-            shown = []
-    page, token = await account.select(shown, asked.snapshot_id, asked, SNAPSHOTS)
+            views = []
+    page, token = await account.select(views, params.snapshot_id, params, SNAPSHOTS)
     return {"snapshotSet": page, "nextToken": token}
 
 
-class CreateSnapshot(Tagged):
-    """A new snapshot."""
+class CreateSnapshot(CreateRequest):
+    """The volume and description of a new snapshot."""
 
     volume_id: Text
     description: Text = ""
 
 
-async def create_snapshot(account: Account, asked: CreateSnapshot) -> Answer:
-    """Create a snapshot of a volume, which may be in use."""
-    tags = tags_for(SNAPSHOT, asked.tag_specification)
-    row = await account.write_volumes(
-        snapshots.create,
-        await account.find(VOLUME, asked.volume_id),
-        tags.get(NAME),
-        asked.description or None,
-        is_forced=True,
+async def create_snapshot(account: Account, params: CreateSnapshot) -> Result:
+    """Create a snapshot of a volume, which may be attached."""
+    tags = tags_for(SNAPSHOT, params.tag_specification)
+    snapshot = await account.volumes.create_snapshot(
+        await account.find(VOLUME, params.volume_id), tags.get(NAME), params.description or None
     )
-    await account.tag(SNAPSHOT, [row["id"]], tags)
-    return {**_show(account, row), "tagSet": tag_set(tags)}
+    await account.tag(SNAPSHOT, [snapshot.id], tags)
+    return {**_show(account, snapshot), "tagSet": tag_set(tags)}
 
 
-class DeleteSnapshot(Asked):
-    """Which snapshot to delete."""
+class DeleteSnapshot(Ec2Request):
+    """The snapshot to delete."""
 
     snapshot_id: Text
 
 
-async def delete_snapshot(account: Account, asked: DeleteSnapshot) -> Answer:
-    """Delete a snapshot. Volumes that were made of it stay."""
-    snapshot_id = await account.find(SNAPSHOT, asked.snapshot_id)
-    await account.write_volumes(snapshots.delete, snapshot_id)
-    await account.forget(asked.snapshot_id)
+async def delete_snapshot(account: Account, params: DeleteSnapshot) -> Result:
+    """Delete a snapshot. Volumes that were created from it are not affected."""
+    snapshot_id = await account.find(SNAPSHOT, params.snapshot_id)
+    await account.volumes.delete_snapshot(snapshot_id)
+    await account.forget(params.snapshot_id)
     return None
 
 

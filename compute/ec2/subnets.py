@@ -1,4 +1,4 @@
-"""Subnets. A new one is a network of its own, with a leg of the VPC's router in it."""
+"""Subnets. Each new one gets its own Neutron network, and an interface on the VPC's router."""
 
 from __future__ import annotations
 
@@ -6,21 +6,15 @@ from ipaddress import IPv4Network
 
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
 from compute.ec2.errors import Ec2Error
-from compute.ec2.forms import Asked, Listed, Tagged, Text, Texts
-from compute.ec2.ids import SUBNET, VPC, Id, missing
-from compute.ec2.listing import Listing, Shown
-from compute.ec2.operation import Answer, changes, reads
-from compute.ec2.topology import Subnet, topology
-from compute.ec2.vpcs import find_router, read_range
-from net.service import addresses, networks, routers, subnets
-from net.service.networks import NETWORKS
-from net.service.owners import ZONE
-from net.service.ports import subnets_of
-from net.service.routers import ROUTERS
-from net.service.subnets import SUBNETS
-from net.service.transaction import Transaction
+from compute.ec2.forms import CreateRequest, Ec2Request, ListRequest, Text, Texts
+from compute.ec2.ids import SUBNET, VPC, Id, not_found
+from compute.ec2.listing import ListSpec, View
+from compute.ec2.operation import Result, changes, reads
+from compute.ec2.topology import Subnet, read_topology
+from compute.ec2.vpcs import find_router, parse_cidr
+from net.facade.project import ZONE
 
-LISTING = Listing(
+LISTING = ListSpec(
     id="subnetId",
     kind=SUBNET,
     filters=("subnet-id", "vpc-id", "state", "availability-zone", "owner-id"),
@@ -36,12 +30,7 @@ LISTING = Listing(
 )
 
 
-def _free(tx: Transaction) -> dict[str, int]:
-    """Return how many addresses instances can still get, by subnet."""
-    return {row["id"]: addresses.free(tx, row) for row in SUBNETS.list(tx)}
-
-
-def _show(account: Account, subnet: Subnet, free: int, *, is_default: bool) -> Shown:
+def _show(account: Account, subnet: Subnet, free: int, *, is_default: bool) -> View:
     return {
         "subnetId": Id(SUBNET, subnet.id),
         "vpcId": Id(VPC, subnet.vpc_id),
@@ -57,89 +46,73 @@ def _show(account: Account, subnet: Subnet, free: int, *, is_default: bool) -> S
     }
 
 
-class DescribeSubnets(Listed):
-    """Which subnets to show."""
+class DescribeSubnets(ListRequest):
+    """Selects subnets by id."""
 
     subnet_id: Texts = ()
 
 
-async def describe_subnets(account: Account, asked: DescribeSubnets) -> Answer:
-    """Show subnets."""
-    here = await topology(account)
-    usual = next((one.id for one in here.subnets.values() if one.vpc_id == here.default_vpc), "")
-    free = await account.read_net(_free)
-    shown = [
-        _show(account, one, free[one.id], is_default=one.id == usual)
-        for one in here.subnets.values()
+async def describe_subnets(account: Account, params: DescribeSubnets) -> Result:
+    """List subnets."""
+    topology = await read_topology(account)
+    default_id = next(
+        (one.id for one in topology.subnets.values() if one.vpc_id == topology.default_vpc), ""
+    )
+    free = await account.networks.free_addresses()
+    views = [
+        _show(account, one, free[one.id], is_default=one.id == default_id)
+        for one in topology.subnets.values()
     ]
-    page, token = await account.select(shown, asked.subnet_id, asked, LISTING)
+    page, token = await account.select(views, params.subnet_id, params, LISTING)
     return {"subnetSet": page, "nextToken": token}
 
 
-class CreateSubnet(Tagged):
-    """A new subnet."""
+class CreateSubnet(CreateRequest):
+    """The VPC and CIDR block of a new subnet."""
 
     vpc_id: Text
     cidr_block: Text
     availability_zone: Text = ""
 
 
-async def create_subnet(account: Account, asked: CreateSubnet) -> Answer:
+async def create_subnet(account: Account, params: CreateSubnet) -> Result:
     """Create a subnet in a VPC."""
-    tags = tags_for(SUBNET, asked.tag_specification)
-    cidr = read_range(asked.cidr_block)
-    if asked.availability_zone not in ("", ZONE):
-        told = f"Invalid availability zone: [{asked.availability_zone}]"
-        raise Ec2Error("InvalidParameterValue", told)
-    here, vpc = await find_router(account, asked.vpc_id)
-    if vpc.is_fixed and not cidr.subnet_of(IPv4Network(vpc.cidr)):
-        told = f"The CIDR '{cidr}' is not within that of the VPC, {vpc.cidr}."
-        raise Ec2Error("InvalidSubnet.Range", told)
-    for one in here.subnets.values():
-        if one.vpc_id == vpc.id and cidr.overlaps(IPv4Network(one.cidr)):
-            told = f"The CIDR '{cidr}' conflicts with another subnet"
-            raise Ec2Error("InvalidSubnet.Conflict", told)
-
-    def run(transaction: Transaction) -> str:
-        about = {"name": tags.get(NAME, ""), "project_id": account.project_id}
-        network = networks.create(transaction, dict(about))
-        inner = {**about, "network_id": network["id"], "cidr": str(cidr)}
-        subnet = subnets.create(transaction, inner)
-        router = ROUTERS.get_owned(transaction, vpc.id)
-        routers.add_interface(transaction, router, {"subnet_id": subnet["id"]})
-        return str(subnet["id"])
-
-    subnet_id = await account.write_net(run)
+    tags = tags_for(SUBNET, params.tag_specification)
+    cidr = parse_cidr(params.cidr_block)
+    if params.availability_zone not in ("", ZONE):
+        message = f"Invalid availability zone: [{params.availability_zone}]"
+        raise Ec2Error("InvalidParameterValue", message)
+    topology, vpc = await find_router(account, params.vpc_id)
+    if vpc.has_explicit_cidr and not cidr.subnet_of(IPv4Network(vpc.cidr)):
+        message = f"The CIDR '{cidr}' is not within that of the VPC, {vpc.cidr}."
+        raise Ec2Error("InvalidSubnet.Range", message)
+    for other in topology.subnets.values():
+        if other.vpc_id == vpc.id and cidr.overlaps(IPv4Network(other.cidr)):
+            message = f"The CIDR '{cidr}' conflicts with another subnet"
+            raise Ec2Error("InvalidSubnet.Conflict", message)
+    subnet_id = await account.networks.create_routed_subnet(vpc.id, tags.get(NAME, ""), str(cidr))
     await account.tag(SUBNET, [subnet_id], tags)
-    made, free = (await topology(account)).subnets[subnet_id], await account.read_net(_free)
-    shown = _show(account, made, free[subnet_id], is_default=False)
-    return {"subnet": {**shown, "tagSet": tag_set(tags)}}
+    subnet = (await read_topology(account)).subnets[subnet_id]
+    free = await account.networks.free_addresses()
+    view = _show(account, subnet, free[subnet_id], is_default=False)
+    return {"subnet": {**view, "tagSet": tag_set(tags)}}
 
 
-class DeleteSubnet(Asked):
-    """Which subnet to delete."""
+class DeleteSubnet(Ec2Request):
+    """The subnet to delete."""
 
     subnet_id: Text
 
 
-async def delete_subnet(account: Account, asked: DeleteSubnet) -> Answer:
-    """Delete a subnet that nothing is in, with its network if that has no other."""
-    here = await topology(account)
-    subnet = here.subnets.get(await account.find(SUBNET, asked.subnet_id))
+async def delete_subnet(account: Account, params: DeleteSubnet) -> Result:
+    """Delete an unused subnet, and its network unless that has other subnets."""
+    topology = await read_topology(account)
+    subnet = topology.subnets.get(await account.find(SUBNET, params.subnet_id))
     if subnet is None:
-        raise missing(SUBNET, asked.subnet_id)
-
-    def run(transaction: Transaction) -> None:
-        row = SUBNETS.get_owned(transaction, subnet.id)
-        if here.vpcs[subnet.vpc_id].is_router:
-            router = ROUTERS.get_owned(transaction, subnet.vpc_id)
-            routers.remove_interface(transaction, router, {"subnet_id": subnet.id})
-        subnets.remove(transaction, row)
-        if not subnets_of(transaction, subnet.network_id):
-            networks.remove(transaction, NETWORKS.get_owned(transaction, subnet.network_id))
-
-    await account.write_net(run)
-    await account.forget(asked.subnet_id)
+        raise not_found(SUBNET, params.subnet_id)
+    router_id = subnet.vpc_id if topology.vpcs[subnet.vpc_id].is_router else None
+    await account.networks.delete_routed_subnet(subnet.id, router_id)
+    await account.forget(params.subnet_id)
     return None
 
 

@@ -1,43 +1,43 @@
-"""Lists of what this cloud never has. Tools ask for them before they do something else."""
+"""Empty listings for features that this cloud lacks. Tools call them before other actions."""
 
 from __future__ import annotations
 
 from compute.ec2.account import Account
-from compute.ec2.forms import Listed, Texts
-from compute.ec2.operation import Answer, reads
+from compute.ec2.forms import ListRequest, Texts
+from compute.ec2.operation import Result, reads
 
 
-class DescribeNetworkAcls(Listed):
-    """Which network ACLs to show."""
+class DescribeNetworkAcls(ListRequest):
+    """Selects network ACLs by id."""
 
     network_acl_id: Texts = ()
 
 
-async def describe_network_acls(_account: Account, _asked: DescribeNetworkAcls) -> Answer:
-    """Show network ACLs, of which there are none: security groups do their work."""
+async def describe_network_acls(_account: Account, _params: DescribeNetworkAcls) -> Result:
+    """List network ACLs. There are none; use security groups instead."""
     return {"networkAclSet": []}
 
 
-class DescribeLaunchTemplates(Listed):
-    """Which launch templates to show."""
+class DescribeLaunchTemplates(ListRequest):
+    """Selects launch templates by id or name."""
 
     launch_template_id: Texts = ()
     launch_template_name: Texts = ()
 
 
-async def describe_launch_templates(_account: Account, _asked: DescribeLaunchTemplates) -> Answer:
-    """Show launch templates, of which there are none."""
+async def describe_launch_templates(_account: Account, _params: DescribeLaunchTemplates) -> Result:
+    """List launch templates. There are none."""
     return {"launchTemplates": []}
 
 
-class DescribeVpcClassicLink(Listed):
-    """Which VPCs to show."""
+class DescribeVpcClassicLink(ListRequest):
+    """Selects VPCs by id."""
 
     vpc_id: Texts = ()
 
 
-async def describe_vpc_classic_link(_account: Account, _asked: DescribeVpcClassicLink) -> Answer:
-    """Show links to networks from before VPCs, of which there are none."""
+async def describe_vpc_classic_link(_account: Account, _params: DescribeVpcClassicLink) -> Result:
+    """List the VPCs that have ClassicLink enabled. There are none."""
     return {"vpcSet": []}
 
 

@@ -1,4 +1,4 @@
-"""Tells whether a caller sees a resource, whatever its kind."""
+"""Checks that the caller can see a resource of any type, before it is tagged."""
 
 from __future__ import annotations
 
@@ -23,33 +23,32 @@ from compute.ec2.ids import (
     SUBNET,
     VOLUME,
     VPC,
-    Kind,
-    kind_of,
-    missing,
+    ResourceType,
+    not_found,
+    type_of,
 )
-from compute.ec2.topology import topology
+from compute.ec2.topology import read_topology
 from compute.service import key_pairs, servers
-from image import service
-from net.service.floating_ips import FLOATING_IPS
-from net.service.groups import GROUPS, RULES
-from net.service.ports import PORTS
-from net.service.subnets import SUBNETS
-from volume.service import snapshots, volumes
+from net.facade.project import ResourceName
 
-Look = Callable[[Account, str], Awaitable[object]]
-"""Raises a NotFoundError, or returns nothing, if the caller sees no resource of this UUID."""
+Lookup = Callable[[Account, str], Awaitable[object]]
+"""Raises NotFoundError, or returns a false value, if the caller cannot see the UUID's resource."""
 
 
-async def _image(account: Account, image_id: str) -> object:
-    return await account.ec2.images.database.read(service.get, account.asker, image_id)
+def _in_network(resource: ResourceName) -> Lookup:
+    async def lookup(account: Account, id_: str) -> bool:
+        await account.networks.check_visible(resource, id_)
+        return True
+
+    return lookup
 
 
 async def _vpc(account: Account, vpc_id: str) -> object:
-    return (await topology(account)).vpcs.get(vpc_id)
+    return (await read_topology(account)).vpcs.get(vpc_id)
 
 
 async def _gateway(account: Account, gateway_id: str) -> object:
-    return gateway_id in await gateways_of(account, await topology(account))
+    return gateway_id in await gateways_of(account, await read_topology(account))
 
 
 async def _key_pair(account: Account, key_id: str) -> object:
@@ -57,18 +56,18 @@ async def _key_pair(account: Account, key_id: str) -> object:
     return any(row["id"] == key_id for row in rows)
 
 
-_LOOKS: Final[Mapping[Kind, Look]] = MappingProxyType(
+_LOOKUPS: Final[Mapping[ResourceType, Lookup]] = MappingProxyType(
     {
         INSTANCE: lambda account, id_: account.read_compute(servers.find, id_),
-        IMAGE: _image,
-        VOLUME: lambda account, id_: account.read_volumes(volumes.get, id_),
-        SNAPSHOT: lambda account, id_: account.read_volumes(snapshots.get, id_),
+        IMAGE: lambda account, id_: account.images.image(id_),
+        VOLUME: lambda account, id_: account.volumes.volume(id_),
+        SNAPSHOT: lambda account, id_: account.volumes.snapshot(id_),
         KEY_PAIR: _key_pair,
-        GROUP: lambda account, id_: account.read_net(GROUPS.get_visible, id_),
-        RULE: lambda account, id_: account.read_net(RULES.get_visible, id_),
-        ADDRESS: lambda account, id_: account.read_net(FLOATING_IPS.get_visible, id_),
-        SUBNET: lambda account, id_: account.read_net(SUBNETS.get_visible, id_),
-        INTERFACE: lambda account, id_: account.read_net(PORTS.get_visible, id_),
+        GROUP: _in_network("security_group"),
+        RULE: _in_network("security_group_rule"),
+        ADDRESS: _in_network("floating_ip"),
+        SUBNET: _in_network("subnet"),
+        INTERFACE: _in_network("port"),
         VPC: _vpc,
         ROUTE_TABLE: _vpc,
         GATEWAY: _gateway,
@@ -76,13 +75,9 @@ _LOOKS: Final[Mapping[Kind, Look]] = MappingProxyType(
 )
 
 
-async def check_seen(account: Account, short_id: str) -> None:
-    """Check that the caller sees a resource.
-
-    Raises:
-        Failure: they do not.
-    """
-    kind = kind_of(short_id)
-    look = _LOOKS.get(kind)
-    if look is None or not await look(account, await account.find(kind, short_id)):
-        raise missing(kind, short_id)
+async def check_visible(account: Account, short_id: str) -> None:
+    """Raise a NotFound error unless the caller can see the resource with a short id."""
+    kind = type_of(short_id)
+    lookup = _LOOKUPS.get(kind)
+    if lookup is None or not await lookup(account, await account.find(kind, short_id)):
+        raise not_found(kind, short_id)

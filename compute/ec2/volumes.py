@@ -1,33 +1,30 @@
-"""Volumes, and which instances have them."""
+"""EBS volumes, which are Cinder's, and their attachments to instances."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, Final
 
 from pydantic import Field
 
-from atoll.json_types import Json
 from atoll.times import format_time_ms
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
 from compute.ec2.errors import Ec2Error
-from compute.ec2.forms import Asked, Listed, Off, Tagged, Text, Texts
+from compute.ec2.forms import CreateRequest, Ec2Request, FalseOnly, ListRequest, Text, Texts
 from compute.ec2.ids import INSTANCE, SNAPSHOT, VOLUME, Id
-from compute.ec2.listing import Listing, Shown
-from compute.ec2.operation import Answer, changes, reads
+from compute.ec2.listing import ListSpec, View
+from compute.ec2.operation import Result, changes, reads
 from compute.ec2.records import Fact
 from compute.service import servers
 from compute.service.sagas.attach import attach, detach
-from volume.service import attachments, types, volumes
-from volume.service.transaction import Transaction
-from volume.service.volumes import NewVolume
+from volume.facade.project import Attachment, ProjectVolume
 
 STANDARD: Final = "standard"
-"""What the usual type of volumes is called here."""
+"""EC2's name for the default volume type."""
 _STATES: Final = {"creating": "creating", "available": "available", "error": "error"}
 _IN_USE: Final = "in-use"
 
-VOLUMES = Listing(
+VOLUMES = ListSpec(
     id="volumeId",
     time="createTime",
     kind=VOLUME,
@@ -45,246 +42,220 @@ VOLUMES = Listing(
 )
 
 
-async def show_volumes(account: Account) -> list[Shown]:
-    """Return the project's volumes as EC2 shows them."""
-
-    def run(transaction: Transaction) -> tuple[list[Json], list[Json], dict[str, str]]:
-        rows = volumes.of_project(transaction)
-        held = attachments.of_volumes(transaction, *(row["id"] for row in rows))
-        names = {one["id"]: one["name"] for one in types.list_types(transaction)}
-        return rows, held, names
-
-    rows, held, names = await account.read_volumes(run)
-    shown = await _attachments(account, held)
+async def show_volumes(account: Account) -> list[View]:
+    """Return the project's volumes in EC2's form."""
+    volumes = await account.volumes.volumes()
+    attached = [attachment for volume in volumes for attachment in volume.attachments]
+    views = await _show_attachments(account, attached)
     return [
-        {
-            **_show(row, names.get(row["type_id"], "")),
-            "attachmentSet": [one for one in shown if one["volumeId"].resource_id == row["id"]],
-        }
-        for row in rows
+        {**_show(volume), "attachmentSet": [views[one.id] for one in volume.attachments]}
+        for volume in volumes
     ]
 
 
-def _show(row: Json, type_name: str) -> Shown:
+def _show(volume: ProjectVolume) -> View:
     return {
-        "volumeId": Id(VOLUME, row["id"]),
-        "size": row["size_gib"],
-        "snapshotId": Id(SNAPSHOT, row["snapshot_id"]) if row["snapshot_id"] else "",
-        "availabilityZone": row["zone"],
-        "status": _STATES.get(row["status"], _IN_USE),
-        "createTime": moment(row["created_at"]),
+        "volumeId": Id(VOLUME, volume.id),
+        "size": volume.size_gib,
+        "snapshotId": Id(SNAPSHOT, volume.snapshot_id) if volume.snapshot_id else "",
+        "availabilityZone": volume.zone,
+        "status": _STATES.get(volume.status, _IN_USE),
+        "createTime": utc_time(volume.created_at),
         "attachmentSet": [],
-        "volumeType": STANDARD if type_name == types.DEFAULT else type_name,
+        "volumeType": STANDARD if volume.type_name is None else volume.type_name,
         "encrypted": False,
         "multiAttachEnabled": False,
-        "tagSet": named(row["name"]),
+        "tagSet": named(volume.name),
     }
 
 
-def moment(time: str) -> str:
-    """Return a time of the volume service with its zone."""
+def utc_time(time: str) -> str:
+    """Convert one of Cinder's times, which have no zone, to milliseconds with a trailing Z."""
     return f"{time[:23]}Z"
 
 
-async def _attachments(account: Account, held: Iterable[Json]) -> list[dict[str, Any]]:
-    """Return attachments as EC2 shows them.
-
-    Only those that the compute service made have an instance: a client may name any server.
-    """
-    rows = list(held)
-    disks = {
-        disk["attachment_id"]: disk
-        for disk in await account.read_compute(
-            servers.disks_of, *{row["server_id"] for row in rows if row["is_guarded"]}
-        )
-    }
-    named = await account.facts_of((disk["id"] for disk in disks.values()), Fact.DEVICE)
-    devices = {id_: named.get(disk["id"]) for id_, disk in disks.items()}
-    return [
-        {
-            "volumeId": Id(VOLUME, row["volume_id"]),
-            "instanceId": Id(INSTANCE, row["server_id"]) if row["is_guarded"] else None,
-            "device": devices.get(row["id"]) or row["device"],
-            "status": "attached" if row["status"] == "attached" else "attaching",
-            "attachTime": moment(row["attached_at"]) if row["attached_at"] else None,
-            "deleteOnTermination": disks.get(row["id"], {}).get("dies_with_server", False),
+async def _show_attachments(account: Account, attachments: Sequence[Attachment]) -> dict[str, View]:
+    """Return attachments in EC2's form, by id."""
+    server_ids = {attachment.server_id for attachment in attachments} - {""}
+    disks = await account.read_compute(servers.disks_of, *server_ids)
+    names = await account.facts_of((disk["id"] for disk in disks), Fact.DEVICE)
+    devices = {disk["attachment_id"]: names.get(disk["id"]) for disk in disks}
+    temporary = {disk["attachment_id"] for disk in disks if disk["dies_with_server"]}
+    return {
+        attachment.id: {
+            "volumeId": Id(VOLUME, attachment.volume_id),
+            "instanceId": Id(INSTANCE, attachment.server_id) if attachment.server_id else None,
+            "device": devices.get(attachment.id) or attachment.device,
+            "status": "attached" if attachment.status == "attached" else "attaching",
+            "attachTime": utc_time(attachment.attached_at) if attachment.attached_at else None,
+            "deleteOnTermination": attachment.id in temporary,
         }
-        for row in rows
-    ]
+        for attachment in attachments
+    }
 
 
-class DescribeVolumes(Listed):
-    """Which volumes to show."""
+class DescribeVolumes(ListRequest):
+    """Selects volumes by id."""
 
     volume_id: Texts = ()
 
 
-async def describe_volumes(account: Account, asked: DescribeVolumes) -> Answer:
-    """Show volumes."""
-    shown = await show_volumes(account)
-    page, token = await account.select(shown, asked.volume_id, asked, VOLUMES)
+async def describe_volumes(account: Account, params: DescribeVolumes) -> Result:
+    """List volumes."""
+    views = await show_volumes(account)
+    page, token = await account.select(views, params.volume_id, params, VOLUMES)
     return {"volumeSet": page, "nextToken": token}
 
 
 class DescribeVolumeStatus(DescribeVolumes):
-    """Which volumes to show."""
+    """Selects volumes by id."""
 
 
-async def describe_volume_status(account: Account, asked: DescribeVolumeStatus) -> Answer:
-    """Show whether volumes are in order."""
-    shown = await show_volumes(account)
-    page, token = await account.select(shown, asked.volume_id, asked, VOLUMES)
-    told = [
+async def describe_volume_status(account: Account, params: DescribeVolumeStatus) -> Result:
+    """List whether each volume is ok or impaired."""
+    views = await show_volumes(account)
+    page, token = await account.select(views, params.volume_id, params, VOLUMES)
+    statuses = [
         {
-            "volumeId": one["volumeId"],
-            "availabilityZone": one["availabilityZone"],
-            "volumeStatus": {"status": "impaired" if one["status"] == "error" else "ok"},
+            "volumeId": view["volumeId"],
+            "availabilityZone": view["availabilityZone"],
+            "volumeStatus": {"status": "impaired" if view["status"] == "error" else "ok"},
         }
-        for one in page
+        for view in page
     ]
-    return {"volumeStatusSet": told, "nextToken": token}
+    return {"volumeStatusSet": statuses, "nextToken": token}
 
 
-class CreateVolume(Tagged):
-    """A new volume."""
+class CreateVolume(CreateRequest):
+    """The size or snapshot, type and zone of a new volume."""
 
     availability_zone: Text = ""
     size: Annotated[int, Field(ge=1)] | None = None
     snapshot_id: Text = ""
     volume_type: Text = STANDARD
-    encrypted: Off = False
-    multi_attach_enabled: Off = False
+    encrypted: FalseOnly = False
+    multi_attach_enabled: FalseOnly = False
     client_token: Annotated[str, Field(max_length=64)] = ""
 
 
-async def create_volume(account: Account, asked: CreateVolume) -> Answer:
+async def create_volume(account: Account, params: CreateVolume) -> Result:
     """Create a volume."""
-    if asked.size is None and not asked.snapshot_id:
+    if params.size is None and not params.snapshot_id:
         raise Ec2Error("MissingParameter", "The request must contain the parameter size/snapshotId")
-    tags = tags_for(VOLUME, asked.tag_specification)
-    new = NewVolume(
-        id=account.uuid_for(asked.client_token),
-        size_gib=asked.size,
+    tags = tags_for(VOLUME, params.tag_specification)
+    snapshot_id = await account.find(SNAPSHOT, params.snapshot_id) if params.snapshot_id else ""
+    volume, is_new = await account.volumes.create_volume(
+        volume_id=account.uuid_for(params.client_token),
+        size_gib=params.size,
         name=tags.get(NAME),
-        type=None if asked.volume_type == STANDARD else asked.volume_type,
-        zone=asked.availability_zone,
-        snapshot_id=await account.find(SNAPSHOT, asked.snapshot_id) if asked.snapshot_id else "",
+        type_name=None if params.volume_type == STANDARD else params.volume_type,
+        zone=params.availability_zone,
+        snapshot_id=snapshot_id,
     )
-
-    def run(transaction: Transaction) -> Json:
-        for there in volumes.of_project(transaction):
-            if there["id"] == new.id:
-                _check_same(asked, new, there)
-                return there
-        return volumes.create(transaction, new)
-
-    row = await account.write_volumes(run)
-    await account.tag(VOLUME, [row["id"]], tags)
-    return {**_show(row, asked.volume_type), "tagSet": tag_set(tags)}
-
-
-def _check_same(asked: CreateVolume, new: NewVolume, there: Json) -> None:
-    """Check that a volume is what a repeated request asks for.
-
-    Raises:
-        Refusal: the client token was used for another volume.
-    """
-    told = (new.size_gib or there["size_gib"], new.snapshot_id)
-    if told != (there["size_gib"], there["snapshot_id"]):
+    is_same = params.size in (None, volume.size_gib) and snapshot_id == volume.snapshot_id
+    if not is_new and not is_same:
         raise Ec2Error(
             "IdempotentParameterMismatch",
-            f"The client token {asked.client_token} was used for a request with other parameters.",
+            f"The client token {params.client_token} was used for a request with other parameters.",
         )
+    await account.tag(VOLUME, [volume.id], tags)
+    return {**_show(volume), "volumeType": params.volume_type, "tagSet": tag_set(tags)}
 
 
-class DeleteVolume(Asked):
-    """Which volume to delete."""
+class DeleteVolume(Ec2Request):
+    """The volume to delete."""
 
     volume_id: Text
 
 
-async def delete_volume(account: Account, asked: DeleteVolume) -> Answer:
-    """Delete a volume that no instance has."""
-    volume_id = await account.find(VOLUME, asked.volume_id)
-    row = await account.read_volumes(volumes.get, volume_id)
-    if _STATES.get(row["status"]) is None:
-        raise Ec2Error("VolumeInUse", f"Volume {asked.volume_id} is currently {row['status']}.")
-    await account.write_volumes(volumes.delete, volume_id)
-    await account.forget(asked.volume_id)
+async def delete_volume(account: Account, params: DeleteVolume) -> Result:
+    """Delete a volume that is not attached."""
+    volume_id = await account.find(VOLUME, params.volume_id)
+    status = (await account.volumes.volume(volume_id)).status
+    if status not in _STATES:
+        raise Ec2Error("VolumeInUse", f"Volume {params.volume_id} is currently {status}.")
+    await account.volumes.delete_volume(volume_id)
+    await account.forget(params.volume_id)
     return None
 
 
-class ModifyVolume(Asked):
-    """How to change a volume."""
+class ModifyVolume(Ec2Request):
+    """A volume, and its new size in GiB."""
 
     volume_id: Text
     size: Annotated[int, Field(ge=1)]
 
 
-async def modify_volume(account: Account, asked: ModifyVolume) -> Answer:
-    """Let a volume grow that no instance has."""
-    volume_id = await account.find(VOLUME, asked.volume_id)
-    before = await account.read_volumes(volumes.get, volume_id)
-    await account.write_volumes(volumes.extend, volume_id, asked.size)
+async def modify_volume(account: Account, params: ModifyVolume) -> Result:
+    """Extend a volume."""
+    volume_id = await account.find(VOLUME, params.volume_id)
+    before = await account.volumes.volume(volume_id)
+    await account.volumes.extend_volume(volume_id, params.size)
     now = format_time_ms(account.ec2.compute.now_s() * 1000)
-    told = {
-        "volumeId": asked.volume_id,
+    modification = {
+        "volumeId": params.volume_id,
         "modificationState": "completed",
-        "targetSize": asked.size,
-        "originalSize": before["size_gib"],
+        "targetSize": params.size,
+        "originalSize": before.size_gib,
         "progress": 100,
         "startTime": now,
         "endTime": now,
     }
-    return {"volumeModification": told}
+    return {"volumeModification": modification}
 
 
-class AttachVolume(Asked):
-    """A volume for an instance."""
+class AttachVolume(Ec2Request):
+    """A volume, the instance to attach it to, and the device name."""
 
     volume_id: Text
     instance_id: Text
     device: Annotated[str, Field(max_length=32)]
 
 
-async def attach_volume(account: Account, asked: AttachVolume) -> Answer:
+async def attach_volume(account: Account, params: AttachVolume) -> Result:
     """Attach a volume to an instance."""
-    server_id = await account.find(INSTANCE, asked.instance_id)
-    volume_id = await account.find(VOLUME, asked.volume_id)
-    disk = await attach(account.ec2.compute, account.in_compute(), server_id, volume_id)
-    await account.note(Fact.DEVICE, {disk["id"]: asked.device})
-    return _change(account, asked.volume_id, asked.instance_id, asked.device, "attaching")
+    server_id = await account.find(INSTANCE, params.instance_id)
+    volume_id = await account.find(VOLUME, params.volume_id)
+    disk = await attach(account.ec2.compute, account.caller, server_id, volume_id)
+    await account.set_facts(Fact.DEVICE, {disk["id"]: params.device})
+    return _change(account, params.volume_id, params.instance_id, params.device, "attaching")
 
 
-class DetachVolume(Asked):
-    """Which volume to detach."""
+class DetachVolume(Ec2Request):
+    """The volume to detach. The instance and device, if given, must match."""
 
     volume_id: Text
     instance_id: Text = ""
     device: Text = ""
-    force: Off = False
+    force: FalseOnly = False
 
 
-async def detach_volume(account: Account, asked: DetachVolume) -> Answer:
+async def detach_volume(account: Account, params: DetachVolume) -> Result:
     """Detach a volume from its instance."""
-    shown = await account.ec2.ids.settle(await show_volumes(account))
-    found = [
+    views = await account.ec2.ids.resolve(await show_volumes(account))
+    attachments = [
         one
-        for volume in shown
+        for volume in views
         for one in volume["attachmentSet"]
-        if one["volumeId"] == asked.volume_id and one["instanceId"]
+        if one["volumeId"] == params.volume_id and one["instanceId"]
     ]
-    volume_id = await account.find(VOLUME, asked.volume_id)
-    if not found:
-        raise Ec2Error("IncorrectState", f"Volume '{asked.volume_id}' is in the 'available' state.")
-    (held,) = found
-    for name, wanted in (("instanceId", asked.instance_id), ("device", asked.device)):
-        if wanted not in ("", held[name]):
-            told = f"The volume is attached to {held['instanceId']} as {held['device']}."
-            raise Ec2Error("InvalidAttachment.NotFound", told)
-    server_id = await account.find(INSTANCE, held["instanceId"])
+    volume_id = await account.find(VOLUME, params.volume_id)
+    if not attachments:
+        raise Ec2Error(
+            "IncorrectState", f"Volume '{params.volume_id}' is in the 'available' state."
+        )
+    (attachment,) = attachments
+    for name, expected in (("instanceId", params.instance_id), ("device", params.device)):
+        if expected not in ("", attachment[name]):
+            message = (
+                f"The volume is attached to {attachment['instanceId']} as {attachment['device']}."
+            )
+            raise Ec2Error("InvalidAttachment.NotFound", message)
+    server_id = await account.find(INSTANCE, attachment["instanceId"])
     await account.write_compute(detach, server_id, volume_id)
-    return _change(account, asked.volume_id, held["instanceId"], held["device"], "detaching")
+    return _change(
+        account, params.volume_id, attachment["instanceId"], attachment["device"], "detaching"
+    )
 
 
 def _change(

@@ -1,27 +1,31 @@
-"""VPCs, which are routers (`topology`), and their route tables, which follow from the routers."""
+"""VPCs, which are routers (see `topology`), and their route tables, which are read-only."""
 
 from __future__ import annotations
 
 from ipaddress import IPv4Network
 from typing import Any, Literal
 
-from atoll.json_types import Json
 from compute.ec2.account import NAME, Account, named, tag_set, tags_for
-from compute.ec2.errors import Ec2Error, wrong_value
-from compute.ec2.forms import Asked, Default, Listed, Off, Tagged, Text, Texts
+from compute.ec2.errors import Ec2Error, invalid_value
+from compute.ec2.forms import (
+    CreateRequest,
+    Default,
+    Ec2Request,
+    FalseOnly,
+    ListRequest,
+    Text,
+    Texts,
+)
 from compute.ec2.gateways import gateways_of
-from compute.ec2.ids import GATEWAY, ROUTE_TABLE, VPC, Id, missing
-from compute.ec2.listing import Listing, Shown
-from compute.ec2.operation import Answer, changes, reads
+from compute.ec2.ids import GATEWAY, ROUTE_TABLE, VPC, Id, not_found
+from compute.ec2.listing import ListSpec, View
+from compute.ec2.operation import Result, changes, reads
 from compute.ec2.records import Fact
-from compute.ec2.topology import Topology, Vpc, topology
-from net.service import routers
-from net.service.routers import ROUTERS
-from net.service.transaction import Transaction
+from compute.ec2.topology import Topology, Vpc, read_topology
 
 PREFIX_MIN, PREFIX_MAX = 16, 28
-"""How large and how small the range of a VPC may be."""
-VPCS = Listing(
+"""The range of prefix lengths that a VPC's CIDR block may have."""
+VPCS = ListSpec(
     id="vpcId",
     kind=VPC,
     filters=("vpc-id", "state", "owner-id", "is-default"),
@@ -32,7 +36,7 @@ VPCS = Listing(
         "isDefault": "isDefault",
     },
 )
-ROUTE_TABLES = Listing(
+ROUTE_TABLES = ListSpec(
     id="routeTableId",
     kind=ROUTE_TABLE,
     filters=("route-table-id", "vpc-id", "owner-id"),
@@ -45,7 +49,7 @@ ROUTE_TABLES = Listing(
 )
 
 
-def _show(account: Account, vpc: Vpc, *, is_default: bool) -> Shown:
+def _show(account: Account, vpc: Vpc, *, is_default: bool) -> View:
     return {
         "vpcId": Id(VPC, vpc.id),
         "ownerId": account.id,
@@ -61,126 +65,118 @@ def _show(account: Account, vpc: Vpc, *, is_default: bool) -> Shown:
     }
 
 
-class DescribeVpcs(Listed):
-    """Which VPCs to show."""
+class DescribeVpcs(ListRequest):
+    """Selects VPCs by id."""
 
     vpc_id: Texts = ()
 
 
-async def describe_vpcs(account: Account, asked: DescribeVpcs) -> Answer:
-    """Show VPCs: routers, and networks without one."""
-    here = await topology(account)
-    shown = [
-        _show(account, vpc, is_default=vpc.id == here.default_vpc) for vpc in here.vpcs.values()
+async def describe_vpcs(account: Account, params: DescribeVpcs) -> Result:
+    """List VPCs: the project's routers, and networks without a router."""
+    topology = await read_topology(account)
+    views = [
+        _show(account, vpc, is_default=vpc.id == topology.default_vpc)
+        for vpc in topology.vpcs.values()
     ]
-    page, token = await account.select(shown, asked.vpc_id, asked, VPCS)
+    page, token = await account.select(views, params.vpc_id, params, VPCS)
     return {"vpcSet": page, "nextToken": token}
 
 
-class CreateVpc(Tagged):
-    """A new VPC."""
+class CreateVpc(CreateRequest):
+    """The CIDR block of a new VPC."""
 
     cidr_block: Text
     instance_tenancy: Default = "default"
-    amazon_provided_ipv6_cidr_block: Off = False
+    amazon_provided_ipv6_cidr_block: FalseOnly = False
 
 
-async def create_vpc(account: Account, asked: CreateVpc) -> Answer:
-    """Create a VPC: a router that leads nowhere yet."""
-    tags = tags_for(VPC, asked.tag_specification)
-    cidr = read_range(asked.cidr_block)
+async def create_vpc(account: Account, params: CreateVpc) -> Result:
+    """Create a VPC, as a router without interfaces or a gateway."""
+    tags = tags_for(VPC, params.tag_specification)
+    cidr = parse_cidr(params.cidr_block)
     if not PREFIX_MIN <= cidr.prefixlen <= PREFIX_MAX:
-        told = f"The CIDR '{cidr}' is invalid: it must be from /{PREFIX_MIN} to /{PREFIX_MAX}."
-        raise Ec2Error("InvalidVpc.Range", told)
-    about = {"name": tags.get(NAME, ""), "project_id": account.project_id}
-    router_id = str((await account.write_net(routers.create, about))["id"])
-    await account.note(Fact.CIDR, {router_id: str(cidr)})
+        message = f"The CIDR '{cidr}' is invalid: it must be from /{PREFIX_MIN} to /{PREFIX_MAX}."
+        raise Ec2Error("InvalidVpc.Range", message)
+    router_id = await account.networks.create_router(tags.get(NAME, ""))
+    await account.set_facts(Fact.CIDR, {router_id: str(cidr)})
     await account.tag(VPC, [router_id], tags)
     vpc = Vpc(id=router_id, name="", cidr=str(cidr), is_router=True)
     return {"vpc": {**_show(account, vpc, is_default=False), "tagSet": tag_set(tags)}}
 
 
-def read_range(text: str) -> IPv4Network:
-    """Return a range of addresses.
-
-    Raises:
-        Refusal: it is none.
-    """
+def parse_cidr(text: str) -> IPv4Network:
+    """Parse the parameter CidrBlock; raises Ec2Error."""
     try:
         return IPv4Network(text)
     except ValueError as error:
-        raise wrong_value(text, "CidrBlock", "This is not a valid CIDR block.") from error
+        raise invalid_value(text, "CidrBlock", "This is not a valid CIDR block.") from error
 
 
 async def find_router(account: Account, vpc_id: str) -> tuple[Topology, Vpc]:
-    """Return the topology, and a VPC that is a router.
+    """Return the topology, and the VPC with a short id.
 
     Raises:
-        Refusal: there is no such VPC, or it is a network without a router.
+        Ec2Error: the VPC does not exist, or is a network without a router.
     """
-    here = await topology(account)
-    vpc = here.vpcs.get(await account.find(VPC, vpc_id))
+    topology = await read_topology(account)
+    vpc = topology.vpcs.get(await account.find(VPC, vpc_id))
     if vpc is None:
-        raise missing(VPC, vpc_id)
+        raise not_found(VPC, vpc_id)
     if not vpc.is_router:
-        told = f"{vpc_id} is a network without a router, which only OpenStack's API changes."
-        raise Ec2Error("UnsupportedOperation", told)
-    return here, vpc
+        message = f"{vpc_id} is a network without a router, so change it through Neutron's API."
+        raise Ec2Error("UnsupportedOperation", message)
+    return topology, vpc
 
 
-class DeleteVpc(Asked):
-    """Which VPC to delete."""
+class DeleteVpc(Ec2Request):
+    """The VPC to delete."""
 
     vpc_id: Text
 
 
-async def delete_vpc(account: Account, asked: DeleteVpc) -> Answer:
-    """Delete a VPC without subnets."""
-    _, vpc = await find_router(account, asked.vpc_id)
-    if vpc.outside:
-        told = f"The vpc '{asked.vpc_id}' has an internet gateway and cannot be deleted."
-        raise Ec2Error("DependencyViolation", told)
-
-    def run(transaction: Transaction) -> None:
-        routers.remove(transaction, ROUTERS.get_owned(transaction, vpc.id))
-
-    await account.write_net(run)
-    await account.forget(asked.vpc_id, vpc.id, Fact.CIDR)
+async def delete_vpc(account: Account, params: DeleteVpc) -> Result:
+    """Delete a VPC that has no subnets and no internet gateway."""
+    _, vpc = await find_router(account, params.vpc_id)
+    if vpc.has_gateway:
+        message = f"The vpc '{params.vpc_id}' has an internet gateway and cannot be deleted."
+        raise Ec2Error("DependencyViolation", message)
+    await account.networks.delete_router(vpc.id)
+    await account.forget(params.vpc_id, vpc.id, Fact.CIDR)
     return None
 
 
-class DescribeVpcAttribute(Asked):
-    """Which attribute of a VPC to show."""
+class DescribeVpcAttribute(Ec2Request):
+    """A VPC, and the attribute to show."""
 
     vpc_id: Text
     attribute: Literal["enableDnsSupport", "enableDnsHostnames", "enableNetworkAddressUsageMetrics"]
 
 
-async def describe_vpc_attribute(account: Account, asked: DescribeVpcAttribute) -> Answer:
-    """Show an attribute of a VPC. Names are resolved everywhere, and guests' own names nowhere."""
-    if await account.find(VPC, asked.vpc_id) not in (await topology(account)).vpcs:
-        raise missing(VPC, asked.vpc_id)
-    value = {"value": asked.attribute == "enableDnsSupport"}
-    return {"vpcId": asked.vpc_id, asked.attribute: value}
+async def describe_vpc_attribute(account: Account, params: DescribeVpcAttribute) -> Result:
+    """Show an attribute of a VPC. DNS support is always on, and DNS host names are always off."""
+    if await account.find(VPC, params.vpc_id) not in (await read_topology(account)).vpcs:
+        raise not_found(VPC, params.vpc_id)
+    value = {"value": params.attribute == "enableDnsSupport"}
+    return {"vpcId": params.vpc_id, params.attribute: value}
 
 
-class DescribeRouteTables(Listed):
-    """Which route tables to show."""
+class DescribeRouteTables(ListRequest):
+    """Selects route tables by id."""
 
     route_table_id: Texts = ()
 
 
-async def describe_route_tables(account: Account, asked: DescribeRouteTables) -> Answer:
-    """Show the route table of each VPC."""
-    here = await topology(account)
-    gateways = await gateways_of(account, here)
-    leading = {vpc_id: gateway_id for gateway_id, vpc_id in gateways.items() if vpc_id}
-    shown = [
+async def describe_route_tables(account: Account, params: DescribeRouteTables) -> Result:
+    """List the route table of each VPC."""
+    topology = await read_topology(account)
+    gateways = await gateways_of(account, topology)
+    gateway_ids = {vpc_id: gateway_id for gateway_id, vpc_id in gateways.items() if vpc_id}
+    views = [
         {
             "routeTableId": Id(ROUTE_TABLE, vpc.id),
             "vpcId": Id(VPC, vpc.id),
             "ownerId": account.id,
-            "routeSet": _routes(vpc, leading.get(vpc.id)),
+            "routeSet": _routes(vpc, gateway_ids.get(vpc.id)),
             "associationSet": [
                 {
                     "main": True,
@@ -190,35 +186,25 @@ async def describe_route_tables(account: Account, asked: DescribeRouteTables) ->
             ],
             "tagSet": {},
         }
-        for vpc in here.vpcs.values()
+        for vpc in topology.vpcs.values()
     ]
-    page, token = await account.select(shown, asked.route_table_id, asked, ROUTE_TABLES)
+    page, token = await account.select(views, params.route_table_id, params, ROUTE_TABLES)
     return {"routeTableSet": page, "nextToken": token}
 
 
 def _routes(vpc: Vpc, gateway_id: str | None) -> list[dict[str, Any]]:
-    state = {"state": "active"}
-    found: list[dict[str, Any]] = [
-        {
-            "destinationCidrBlock": vpc.cidr,
-            "gatewayId": "local",
-            "origin": "CreateRouteTable",
-            **state,
-        }
+    """Return the local route, the default route if there is a gateway, and static routes."""
+    routes: list[dict[str, Any]] = [
+        {"destinationCidrBlock": vpc.cidr, "gatewayId": "local", "origin": "CreateRouteTable"}
     ]
     if gateway_id:
-        outside = {"destinationCidrBlock": "0.0.0.0/0", "gatewayId": Id(GATEWAY, gateway_id)}
-        found.append({**outside, "origin": "CreateRoute", **state})
-    return found + [_static(route) | state for route in vpc.routes]
-
-
-def _static(route: Json) -> dict[str, Any]:
-    """Return a route that only a router of OpenStack's can have: by an address."""
-    return {
-        "destinationCidrBlock": route["destination"],
-        "ipAddress": route["nexthop"],
-        "origin": "CreateRoute",
-    }
+        default = {"destinationCidrBlock": "0.0.0.0/0", "gatewayId": Id(GATEWAY, gateway_id)}
+        routes.append({**default, "origin": "CreateRoute"})
+    routes += [
+        {"destinationCidrBlock": destination, "ipAddress": next_hop, "origin": "CreateRoute"}
+        for destination, next_hop in vpc.routes
+    ]
+    return [{**route, "state": "active"} for route in routes]
 
 
 ROUTES = (

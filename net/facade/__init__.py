@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import trio
 from sqlalchemy import Connection
 
@@ -78,6 +80,10 @@ class Net(TransactionRunner[Transaction]):
     async def metering_label_usage(self) -> list[Usage]:
         """Return the traffic that each metering label has counted on each router."""
         return await self.read(SYSTEM, metering.list_usage)
+
+    async def quotas(self, project_id: str) -> Mapping[str, int]:
+        """Return a project's network quotas, by resource."""
+        return await self.identity.quotas("network", project_id)
 
     async def wait_for_hosts(self, id_: str) -> None:
         """Wait until hosts have a router or network as it is now, but not for one that is late."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -16,7 +16,7 @@ from atoll.errors import OperatorError
 from atoll.failures import UnavailableError
 from atoll.jobs.wire import FOLDER
 from atoll.log import get_logger
-from atoll.object_store import Account
+from atoll.object_store import Account, Reader
 from atoll.world import World
 from storage.auth.authenticator import ACCOUNT_PREFIX
 from storage.model.index import IndexFailedError
@@ -90,6 +90,12 @@ class Accounts:
     def project(self, project_id: str) -> Account:
         """Return the account of a project."""
         return self._account(ACCOUNT_PREFIX + project_id)
+
+    async def check_policy(self, reader: Reader, bucket: str, names: Sequence[str]) -> None:
+        """Raise ForbiddenError if a bucket's policy denies a user reading any of the objects."""
+        from storage.services.policy import check_policy  # S3's modules are large
+
+        await check_policy(await self._engine(), reader, bucket, names)
 
     def _account(self, name: str) -> Account:
         from storage.services.account import StoredAccount  # the engine is large

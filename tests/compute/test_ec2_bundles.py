@@ -187,14 +187,14 @@ async def test_a_bad_bundle_fails_with_its_cause(user: User) -> None:
 async def test_an_interrupted_registration_ends(
     user: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    note = records.note
+    set_facts = records.set_facts
 
     def crash(connection: Any, project_id: str, name: Fact, values: Any) -> None:
         if name == Fact.SOURCE:
             raise UnavailableError("The process dies.")
-        note(connection, project_id, name, values)
+        set_facts(connection, project_id, name, values)
 
-    monkeypatch.setattr(records, "note", crash)
+    monkeypatch.setattr(records, "set_facts", crash)
     await user.refused(user.bundle()[MANIFEST], "Unavailable")
     named = [{"Name": "name", "Values": ["bad"]}]
     (image,) = (await user.cloud.demo.do("describe_images", Filters=named))["Images"]

@@ -17,15 +17,15 @@ from atoll.world import real_world
 from compute.ec2.declaration import ROUTES
 from compute.ec2.dialect import Ec2Dialect, tree
 from compute.ec2.errors import Ec2Error, code_of
-from compute.ec2.forms import Filter, Listed
-from compute.ec2.ids import IMAGE, VOLUME, Id, ShortIds, check_form, kind_of
+from compute.ec2.forms import Filter, ListRequest
+from compute.ec2.ids import IMAGE, VOLUME, Id, ShortIds, check_form, type_of
 from compute.ec2.instances import StartInstances
 from compute.ec2.key_pairs import read_public_key
-from compute.ec2.listing import Listing, narrow, page
+from compute.ec2.listing import ListSpec, apply_filters, page
 from compute.ec2.model import SCHEMA
 from net.errors import GroupNotFound
 
-THINGS = Listing(
+THINGS = ListSpec(
     id="id", time="at", filters=("cidr-block", "is-default"), others={"inner": "list.inner"}
 )
 
@@ -81,20 +81,20 @@ def test_filters(name: str, values: list[str], found: str) -> None:
         thing("d", tagSet=[{"key": "k", "value": "*"}]),
     ]
     asked = Filter.model_validate({"Name": name, "Value": values})
-    assert "".join(one["id"] for one in narrow(things, [asked], THINGS)) == found
+    assert "".join(one["id"] for one in apply_filters(things, [asked], THINGS)) == found
 
 
 def test_a_page_goes_on_after_the_last_one_whatever_was_deleted() -> None:
     things = [thing("b"), thing("a"), thing("c", at="2025"), thing("d")]
-    here, token = page(things, Listed(MaxResults=2), THINGS)
+    here, token = page(things, ListRequest(MaxResults=2), THINGS)
     assert [one["id"] for one in here] == ["c", "a"]
     rest = [one for one in things if one["id"] != "a"]
-    here, token = page(rest, Listed(MaxResults=2, NextToken=token), THINGS)
+    here, token = page(rest, ListRequest(MaxResults=2, NextToken=token), THINGS)
     assert ([one["id"] for one in here], token) == (["b", "d"], None)
 
 
 def test_ids() -> None:
-    assert kind_of("vol-0123456789abcdef0") is VOLUME
+    assert type_of("vol-0123456789abcdef0") is VOLUME
     for wrong in ("vol-1", "vol-0123456789ABCDEF0", "i-0123456789abcdef0", "", "vol-"):
         with pytest.raises(Ec2Error, match="Invalid id"):
             check_form(VOLUME, wrong)
@@ -105,11 +105,11 @@ async def test_ids_stay_and_are_nobody_elses(tmp_path: Path) -> None:
     async with open_database(SCHEMA, DatabaseSettings(), tmp_path, real_world()) as database:
         ids = ShortIds(database)
         shown = {"volume": Id(VOLUME, first), "all": [Id(VOLUME, second), Id(IMAGE, first)]}
-        settled = await ids.settle(shown)
+        settled = await ids.resolve(shown)
         assert settled["volume"] == "vol-0123456789ab4def8"
         assert settled["all"][1] == "ami-0123456789ab4def8"
         assert settled["all"][0] not in (settled["volume"], None)
-        assert await ids.settle(shown) == settled
+        assert await ids.resolve(shown) == settled
         assert await ids.find(VOLUME, settled["volume"]) == first
         assert await ids.find(VOLUME, settled["all"][0]) == second
         assert (

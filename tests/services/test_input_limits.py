@@ -20,8 +20,8 @@ from compute.api.servers import listing as nova_listing
 from compute.ec2 import manifests
 from compute.ec2.dialect import Ec2Dialect
 from compute.ec2.errors import Ec2Error
-from compute.ec2.forms import Filter, Listed
-from compute.ec2.listing import Listing, narrow
+from compute.ec2.forms import Filter, ListRequest
+from compute.ec2.listing import ListSpec, apply_filters
 from compute.service.public_keys import read_public_keys
 from dashboard.routing import read_form
 from identity.api.bodies import NewApplicationCredential
@@ -37,7 +37,7 @@ from volume.api.listing import dictionary
 pytestmark = pytest.mark.slow
 
 KEY = ec.derive_private_key(7, ec.SECP256R1())
-NAMED = Listing(id="name", filters=("name",))
+NAMED = ListSpec(id="name", filters=("name",))
 
 
 def request_with(body=b"", query=b""):
@@ -49,7 +49,7 @@ def request_with(body=b"", query=b""):
 
 def names_matching(names, *filters):
     shown = [{"name": name} for name in names]
-    found = narrow(shown, [Filter(Name="name", Value=values) for values in filters], NAMED)
+    found = apply_filters(shown, [Filter(Name="name", Value=values) for values in filters], NAMED)
     return [one["name"] for one in found]
 
 
@@ -125,8 +125,8 @@ async def test_a_bundle_cannot_keep_the_process_busy(monkeypatch):
 
 
 def _ec2_query(text):
-    form = Ec2Dialect().read(Listed, request_with(), text)
-    narrow([{"name": "a" * 255}], form.filter, NAMED)
+    form = Ec2Dialect().read(ListRequest, request_with(), text)
+    apply_filters([{"name": "a" * 255}], form.filter, NAMED)
 
 
 def _json_body(text):

@@ -1,0 +1,98 @@
+"""The images that a project can see, and their creation from its buckets, for the EC2 API.
+
+The user of this module checks the permissions of the matching Glance operations, and that the user
+may read the objects that are copied.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from atoll.json_types import Json
+from atoll.listing import ALL
+from atoll.sql.transaction import Caller
+from image.content import HEAD_SIZE_BYTES, look_into
+from image.facade import Images
+from image.jobs.bundle import Bundle
+from image.service import images
+
+__all__ = ["HEAD_SIZE_BYTES", "Bundle", "ProjectImage", "ProjectImages", "disk_format_of"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProjectImage:
+    """An image. `status` has Glance's values, such as "queued" and "active"."""
+
+    id: str
+    name: str
+    description: str | None
+    architecture: str | None
+    owner: str
+    status: str
+    is_public: bool
+    created_at: str
+
+
+def disk_format_of(head: bytes) -> str:
+    """Detect a disk's format from its first `HEAD_SIZE_BYTES`.
+
+    Raises:
+        InvalidError: the disk is unsafe, for example because it names a backing file.
+    """
+    return look_into(head).disk_format or "raw"
+
+
+class ProjectImages:
+    """The image service as a member of a project uses it. On cancel: a change may be committed."""
+
+    def __init__(self, service: Images, project_id: str) -> None:
+        self._service = service
+        self._caller = Caller(project_id=project_id)
+
+    async def images(self) -> list[ProjectImage]:
+        """Return the project's own images, the public ones, and those shared with it."""
+        rows = await self._service.database.read(images.find, self._caller, ALL, images.Query())
+        return [_image(row) for row in rows]
+
+    async def image(self, image_id: str) -> ProjectImage:
+        """Return an image; raises NotFoundError."""
+        return _image(await self._service.database.read(images.get, self._caller, image_id))
+
+    async def create(
+        self, image_id: str, name: str, description: str, disk_format: str | None
+    ) -> None:
+        """Create an image in status "queued", within the project's quota."""
+        attributes = {
+            "id": image_id,
+            "name": name,
+            "disk_format": disk_format,
+            "container_format": "bare",
+            **({"description": description} if description else {}),
+        }
+        await self._service.create(self._caller.project_id, attributes)
+
+    async def copy_object(self, image_id: str, bucket: str, name: str) -> None:
+        """Fill a queued image from an object in one of the project's buckets."""
+        await self._service.data.copy_object(self._caller, image_id, bucket, name)
+
+    async def copy_bundle(self, image_id: str, bucket: str, bundle: Bundle) -> None:
+        """Fill a queued image from an encrypted bundle in one of the project's buckets."""
+        await self._service.data.copy_bundle(self._caller, image_id, bucket, bundle)
+
+    async def delete(self, image_id: str) -> None:
+        """Delete an image and its data; raises NotFoundError or ForbiddenError."""
+        await self._service.database.write(images.remove, self._caller, image_id)
+        await self._service.data.remove(image_id)
+
+
+def _image(row: Json) -> ProjectImage:
+    return ProjectImage(
+        id=row["id"],
+        name=row["name"] or "",
+        description=row.get("description"),
+        architecture=row.get("architecture"),
+        owner=row["owner"],
+        status=row["status"],
+        is_public=row["visibility"] == "public",
+        created_at=row["created_at"],
+    )
