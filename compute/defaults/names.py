@@ -11,7 +11,7 @@ FIRST_KEY_PAIR = "atoll"
 
 def first_image() -> Path:
     """Return where the first image lies once `make` has built it."""
-    return Path(__file__).parents[1] / "build" / "tiny.qcow2"
+    return Path(__file__).parents[2] / "build" / "tiny.qcow2"
 
 
 def ssh_config(data: Path) -> Path:
