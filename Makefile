@@ -67,6 +67,7 @@ lint: .venv/installed-test
 	$(BIN)/mypy
 
 docs: .venv/installed-test .venv-clients/installed
+	$(BIN)/python -m atoll.cli_reference > docs/reference/cli.md
 	$(BIN)/python -m atoll.config > docs/reference/config.md
 	$(BIN)/python -m atoll.metrics > docs/reference/metrics.md
 	$(BIN)/python -m atoll.web docs/reference/api
