@@ -1,15 +1,16 @@
-"""How rates change with connections, objects, names and nodes: signed S3 requests, all cores.
+"""How request rates scale with connections, objects and nodes: signed S3 requests, on all cores.
 
-Each row is compared with the first of its curve. Objects have 4 KiB, and those on the device are
-read in random order. Why the curves bend:
+Each row is compared with the first row of its series. Objects have 4 KiB, and are read in random
+order.
 
-- **Connections.** One connection keeps one core busy at most, and pays a sync for each PUT; more
-  share cores and syncs. GETs fall with hundreds. The likely reasons, which no profile has told
-  apart: a turn of one second includes connecting, and their state outgrows the CPU's caches.
-- **Objects.** The index gets deeper, so a PUT copies more pages. GETs stay level.
-- **Names.** A listing costs what it shows, which is 1,000 names at most.
-- **Nodes** share this machine's cores, so the curve shows what they cost and not what they add: a
-  PUT is stored up to three times, and a GET asks a second node, or two if its own has no copy.
+- **Connections.** One connection uses at most one core, and pays one sync per PUT; several share
+  cores and syncs. The GET rate drops with hundreds of connections. Two likely causes, not yet
+  profiled: a one-second round includes connecting, and their state outgrows the CPU's caches.
+- **Objects.** A deeper index makes a PUT copy more pages. GETs are not affected.
+- **Listings** cost in proportion to the names that they return, at most 1,000.
+- **Nodes** share this machine's cores, so the series shows their overhead, not the capacity that
+  they add. A PUT is stored up to three times. A GET queries one other node, or two if its own node
+  has no replica.
 """
 
 from __future__ import annotations

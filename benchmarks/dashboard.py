@@ -1,7 +1,7 @@
-"""The dashboard in Chromium: long lists, and uploads beside rclone.
+"""The dashboard in Chromium: long lists, and uploads against rclone.
 
-Lists come a page at a time while the user scrolls; what is measured is the first one. Servers are
-those of a simulated host, in the cloud of the dashboard's tests.
+Lists load page by page while the user scrolls; the first page is measured. The servers run on a
+simulated host.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Real guests under TCG: how fast they start, move and come back, and their cost beside QEMU.
+"""Real guests under emulation (TCG): time to boot, migrate and recover, and memory overhead.
 
-A death counts from `kill -9` until the guest has written to its disk by ssh and obeyed the API.
-RabbitMQ and PostgreSQL are started again at once; the host stays off. `placement` has scheduling.
-It uses the tests' two hosts, in a network, processes and /run of its own, which needs root.
+Recovery is timed from `kill -9` until the guest has written to its disk over SSH and has obeyed an
+API request. RabbitMQ and PostgreSQL are restarted at once; the host stays off. The suite runs two
+hosts in a sandbox, which needs root.
 """
 
 from __future__ import annotations
@@ -134,7 +134,7 @@ def _recovery(user: User, server_id: str, victim: str, kill: Callable[[], None])
     for action, status in (("pause", "PAUSED"), ("unpause", "ACTIVE")):
         user.act(server_id, action)
         user.becomes(server_id, status)
-    return value_row(f"death of {victim}, s", time.monotonic() - began_s, at_most=60)
+    return value_row(f"recovery from loss of {victim}, s", time.monotonic() - began_s, at_most=60)
 
 
 def _servers(user: User, query: str = "") -> list[dict[str, str]]:

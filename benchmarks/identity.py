@@ -1,7 +1,7 @@
-"""Identity against Keystone 30, both on SQLite, on the same cores, in turns.
+"""Identity against Keystone 30, both on SQLite and on the same cores.
 
-Passwords cost the same: scrypt with 16 MiB and five rounds. Keystone has a process per core, ours
-is one. What storage workers pay for a token is measured here, in this process.
+Both hash passwords with scrypt, at 16 MiB and five rounds. Keystone has one process per core, and
+Atoll one in total. The storage workers' token check is measured in the benchmark's own process.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def run(quick: bool) -> list[Row]:
             for call in CALLS:
                 measures = (partial(_per_s, site, call, duration_s) for site in (ours, theirs))
                 found = compare(rounds, *measures)
-                rows.append(ratio_row(f"{call.name}, a second", found, at_least=call.at_least))
+                rows.append(ratio_row(f"{call.name}, per s", found, at_least=call.at_least))
             peak = MemoryPeak()
             peak.look(ours.server)
             memory_mib = peak.resident_bytes / 2**20
@@ -105,6 +105,6 @@ async def _offline(data: Path, token: str) -> list[Row]:
 
     new_us, seen_us = await identify_all(), await identify_all()
     return [
-        value_row("a storage worker judges a new token, CPU us", new_us, at_most=40),
-        value_row("one that it has seen, CPU us", seen_us, at_most=2),
+        value_row("storage worker checks a new token, CPU us", new_us, at_most=40),
+        value_row("the same with a cached token, CPU us", seen_us, at_most=2),
     ]

@@ -1,4 +1,4 @@
-"""Images against the same bytes through Swift's door, tokens beside uploads, and first clones."""
+"""Image transfers against the Swift API, token latency during uploads, and time to clone."""
 
 from __future__ import annotations
 

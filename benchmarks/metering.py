@@ -1,6 +1,6 @@
-"""Metering: what a hundred thousand measures cost, which a large cloud has in an hour.
+"""The CPU cost of 100,000 measures, which a large cloud produces in an hour.
 
-Half of it is what the cloud counts itself, with its signatures; the other half users post.
+One row is for the signed measures that the cloud collects, the other for those that users post.
 """
 
 from __future__ import annotations

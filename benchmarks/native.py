@@ -1,8 +1,7 @@
-"""The native kernels against Intel's ISA-L in the same run.
+"""The native kernels against Intel's ISA-L.
 
-Ours are timed through the public Python functions,
-all checks included; ISA-L's through a bare call with everything prepared. The two take turns, and
-medians are compared.
+Atoll's kernels are timed through the public Python functions, including all checks. ISA-L's are
+timed through a bare call with prepared arguments. The two alternate, and medians are compared.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Networks on a host: the way to the first lease, replacing rules, throughput, an idle agent.
+"""Networks on a host: throughput, rule updates, time to the first DHCP lease, and an idle agent.
 
-All of it runs in a network, processes and /run of its own, which needs root.
+The suite runs in a sandbox, which needs root.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Neutron's tables with 100,000 ports: a change is to cost what it touches, not what there is.
+"""The networking service with 100,000 ports: a change should cost the same as with 100.
 
-Each project has a network of 100 ports on 4 hosts, a router and a security group. A change counts
-until all hosts have their documents and have reported them as done. No kernel takes part.
+Each project has a router, a security group, and a network of 100 ports on 4 hosts. A change is
+timed until all hosts have received and confirmed it. The hosts are simulated.
 """
 
 from __future__ import annotations
@@ -61,9 +61,9 @@ class Simulation:
     def __init__(self, folder: Path, ports_of_project: int = PORTS_OF_PROJECT) -> None:
         self.steps, self._world = 0, real_world()
         self.changes: Mapping[str, Callable[[], None]] = {
-            "port made and deleted": self._port,
-            "rule made and deleted": self._rule,
-            "routed network made and deleted": self._network,
+            "port created and deleted": self._port,
+            "rule created and deleted": self._rule,
+            "routed network created and deleted": self._network,
             "listings and reachability": self._reading,
         }
         self._engines = open_engines(model.SCHEMA, DatabaseSettings(), folder, self._world)

@@ -1,4 +1,4 @@
-"""The page that says how fast Atoll is: docs/reference/benchmarks.md, as one run measured it."""
+"""Generates docs/reference/benchmarks.md from the results of a run."""
 
 from __future__ import annotations
 
@@ -11,31 +11,62 @@ from benchmarks.report import HEADINGS, Row, cells
 INTRODUCTION = """\
 # Benchmarks
 
-`make bench` measures and prints these figures;
-`make bench ARGS="--page docs/reference/benchmarks.md"`
-writes it. A number alone says more about the machine than about Atoll, so each stands beside a
-reference that took turns with it in the same run, and the *ratio* (the median over all turns, not
-the ratio of the medians) is what to look at. One worker process and one device serve, unless a row
-says otherwise. Rates are requests per second; loads come from `wrk` for small objects and from
-threads for large ones, on the same cores as everything else. nginx writes an access log, as Atoll
-does. A row with a target is judged; the targets are those that the feature was asked for with, or
-budgets of our own (CPU).
+Ten results from the tables below. A ratio is Atoll's value divided by the reference's, so for a
+rate, more than 1 means that Atoll is faster.
 """
+METHOD = """\
+## Method
+
+`make bench` runs all suites, and `make bench ARGS="--only NAME"` runs one. To regenerate this page,
+run `make bench ARGS="--page docs/reference/benchmarks.md"`.
+
+- Absolute numbers depend on the machine, so Atoll and a reference are measured in alternating
+  rounds of the same run. The ratio is the median of the rounds' ratios; it can differ from the
+  ratio of the two medians shown.
+- Atoll runs with one worker and one device, unless the suite says otherwise. nginx and Atoll both
+  write an access log.
+- Load generators (`wrk` for small objects, threads for large ones) share the cores with the
+  servers. "32 at once" means 32 concurrent requests.
+- Targets are the project's own goals and CPU budgets. Missed targets are marked.
+"""
+HEADLINES = (
+    ("peers", "GET 4 KiB, 32 at once, "),
+    ("peers", "GET 64 MiB, 32 at once, "),
+    ("peers", "PUT 4 KiB, 1 at once, "),
+    ("peers", "PUT 4 KiB, 32 at once, "),
+    ("peers", "PUT 64 MiB, 32 at once, "),
+    ("peers", "GET 64 MiB for the first time, 32 at once, "),
+    ("cluster", "PUT 4 KiB, "),
+    ("volume", "4 KiB writes/s, 32 at once"),
+    ("identity", "validate a token, "),
+    ("guests", "one server, POST to ssh, "),
+)
+"""The rows of the opening table: their suite, and the start of their name."""
+REFERENCES = {"volume": "qemu-nbd", "identity": "Keystone"}
+"""For the opening table: the references of suites whose rows do not name them."""
 
 
 def page(date: str, machine: Sequence[str], results: Mapping[str, Sequence[Row]]) -> str:
-    """Return the page.
-
-    Args:
-        machine: lines that describe it, and the run.
-        results: rows by suite.
-    """
-    parts = [INTRODUCTION, f"Measured {date}:\n", "```text", *machine, "```"]
+    """Return the page, given the run's date, its description, and the rows of each suite."""
+    parts = [INTRODUCTION, *_headlines(results), "", METHOD]
+    parts += [f"Measured on {date}:\n", "```text", *machine, "```"]
     for suite, rows in results.items():
         parts += [f"\n## {suite}\n", f"{getdoc(import_module(f'benchmarks.{suite}'))}\n"]
         parts += [_line(HEADINGS), "| --- |" + " ---: |" * 3 + " --- | --- |"]
         parts += [_line(cells(row)) for row in rows]
     return "\n".join(parts) + "\n"
+
+
+def _headlines(results: Mapping[str, Sequence[Row]]) -> list[str]:
+    """Return the opening table; rows that the run did not measure are left out."""
+    table = [_line(("suite", *HEADINGS[:4])), "| --- | --- |" + " ---: |" * 3]
+    for suite, start in HEADLINES:
+        for row in results.get(suite, ()):
+            if row["name"].startswith(start):
+                name, *numbers = cells(row)[:4]
+                against = f", against {REFERENCES[suite]}" if suite in REFERENCES else ""
+                table.append(_line((f"[{suite}](#{suite})", name + against, *numbers)))
+    return table
 
 
 def _line(fields: Sequence[str]) -> str:

@@ -1,4 +1,4 @@
-"""Placement among 10,000 simulated hosts: the whole transaction that notes and places servers."""
+"""Scheduling among 10,000 simulated hosts: the whole transaction that places servers."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Rings against Swift's own builder and lookup, in one run: time, balance, dispersion.
+"""The ring builder and lookup against Swift's: time, balance and dispersion.
 
-Both builders get the same devices. Balance and dispersion of both results are computed by the
-same function, from the tables alone. Each builder runs once, from adding the first device to the
-end of the first rebalance.
+Both builders get the same devices, and one function computes balance and dispersion from both
+results. Each builder runs once, from adding the first device to the end of the first rebalance.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The Swift front door's operations on many objects: bulk, and static large objects."""
+"""The Swift API's operations on many objects: bulk requests and static large objects."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""A volume in one copy against `qemu-nbd` on a raw file, in turns.
+"""A volume with one replica against `qemu-nbd` on a raw file.
 
-Each turn begins when the one before has left no work behind. A turn is shorter than the log of a
-volume, so it pays for closing segments only in part; `volume_scale` has the rate that lasts.
+Each round starts when the previous one has left no background work. A round writes less than a
+volume's log holds, so it pays only part of the cost of closing segments; `volume_scale` has the
+sustained rate.
 """
 
 from __future__ import annotations

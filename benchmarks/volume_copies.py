@@ -1,4 +1,7 @@
-"""A volume in three copies, on three nodes of this machine: its loads, and the loss of a copy."""
+"""A volume with three replicas, on three nodes of one machine, against `qemu-nbd` on a raw file.
+
+The last two rows give the write latency when a replica fails.
+"""
 
 from __future__ import annotations
 

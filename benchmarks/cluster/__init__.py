@@ -1,7 +1,4 @@
-"""Several nodes: what they cost beside one, and what it costs to keep replicas equal.
-
-Run as `python -m benchmarks --only cluster [--quick]`.
-"""
+"""Several nodes on one machine: their overhead over one node, and the cost of replication."""
 
 from __future__ import annotations
 

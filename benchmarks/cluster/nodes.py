@@ -147,7 +147,7 @@ def _refill(folder: Path, objects: int) -> list[Row]:
         _read_all(cluster.data)
         refill_s = _refill_s(cluster.data / "node-3", objects)
     rsync_s = _rsync_s(folder, objects)
-    name = f"device with {objects:,} objects of {OBJECT_BYTES // KIB} KiB brought back"
+    name = f"device with {objects:,} objects of {OBJECT_BYTES // KIB} KiB refilled"
     ratio = refill_s / rsync_s
     ok = ratio <= REFILL_RATIO_MAX
     target = f"ratio <= {REFILL_RATIO_MAX:g}"

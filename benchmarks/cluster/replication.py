@@ -249,7 +249,7 @@ async def _measure(folder: Path, indexes: list[Index], count: int, now_ms: int) 
         value_row("  on the wire, MiB", size_bytes / MIB),
         value_row("  ranges whose names are compared", report.ranges_differing, at_most=10),
         value_row("  records sent", report.records_pulled, at_most=DIFFERENCES),
-        value_row(f"{name}: the ledger tells what is short, s", ledger_s),
+        value_row(f"{name}: durability report, s", ledger_s),
     ]
 
 

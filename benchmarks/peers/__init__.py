@@ -1,23 +1,23 @@
-"""Atoll beside MinIO, SeaweedFS and Swift: the same signed S3 requests, to each in turn.
+"""Atoll against MinIO, SeaweedFS and Swift, with the same signed S3 requests sent to each in turn.
 
-Each runs on one node with one copy and uses all cores; `benchmarks/peers/stores.py` has the flags.
-Reads are judged against the fastest peer, writes against the fastest that syncs before it answers,
-as Atoll does. MinIO syncs a PUT but no DELETE, SeaweedFS neither, Swift both. Atoll writes
-many large objects at once past the page cache, so first GETs have rows of their own.
+Each runs as one node with one replica, on all cores; `benchmarks/peers/stores.py` has the flags.
+Reads are compared with the fastest peer, and writes with the fastest peer that syncs before it
+responds, as Atoll does. MinIO syncs PUTs but not DELETEs, SeaweedFS neither, and Swift both.
+Concurrent large uploads bypass Atoll's page cache, so first reads have their own rows.
 
-Below each missed target stands a profile of the same load (`perf` on all cores; what is not named
-is idle or the kernel's own threads), and one of these reasons:
+Each missed target is followed by a profile of the same load (`perf` on all cores; the remainder is
+idle time and kernel threads), and by one of these reasons:
 
-- **The interpreter.** Most of a small read is Python's runtime, compiled or not. The profile is
-  flat, and a request's code does not fit the processor's caches. Many requests take their steps
-  together for that reason; more would need a second read path in C.
-- **Two processes.** A small write passes through Python in a worker and again in the disk process,
-  which logs it and updates the listing before the answer. The payload is written twice, to the
-  journal and to the index, whose checkpoints a single client waits for.
+- **The interpreter.** A small read spends most of its time in Python's runtime, compiled or not.
+  The profile is flat, and a request's code does not fit in the CPU's caches. Concurrent requests
+  are batched for that reason; doing better would need a second read path in C.
+- **Two processes.** A small write runs Python in a worker and again in the disk process, which
+  logs it and updates the listing before responding. The payload is written twice, to the journal
+  and to the index, and a single client waits for the index's checkpoints.
 - **Verified copies.** Each block is copied from the page cache, checked, and copied to the socket.
-- **Hashes and syncs.** A large write gets MD5, SHA-256, BLAKE3 and block checksums. Then the end of
-  its file, the file's name and its record become durable, one after the other.
-- **The client.** awscli hashes each part too, on the same cores.
+- **Hashes and syncs.** A large write computes MD5, SHA-256, BLAKE3 and block checksums. Then the
+  end of its file, the directory entry and the record are synced one after another.
+- **The client.** awscli also hashes each part, on the same cores.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The S3 front door: every request signed (Signature V4), one worker and one device.
+"""The S3 API with one worker and one device; every request is signed with Signature Version 4.
 
-GETs are compared with nginx, PUTs with the same PUTs through Swift's door, and signed streaming
-with an unsigned payload. What other requests cost stands beside them.
+GETs are compared with nginx, PUTs with the same PUTs through the Swift API, and signed streaming
+with an unsigned payload. The other rows give the CPU cost of further operations.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ class _Measurement:
         rates = comparison(turns, lambda load: load.requests_per_s)
         cpu = comparison(turns, lambda load: load.cpu_us)
         return [
-            ratio_row(f"{name}, requests/s against Swift's door", rates, at_least=PUT_RATIO_MIN),
+            ratio_row(f"{name}, requests/s against Swift API", rates, at_least=PUT_RATIO_MIN),
             ratio_row("    CPU us of each", cpu),
         ]
 

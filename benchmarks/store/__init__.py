@@ -1,7 +1,6 @@
-"""The store, whole: `atoll up` with one worker and one device, asked over HTTP.
+"""The whole store over HTTP: `atoll up` with one worker and one device.
 
-Run as `python -m benchmarks store [--quick]`. The data folder and the references' files lie below
-`build/`, on the file system of the project.
+The data folder and the references' files are in `build/`, on the checkout's file system.
 """
 
 from __future__ import annotations
