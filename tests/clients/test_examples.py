@@ -1,7 +1,6 @@
-"""Each example of the start screen and of the README does what it says, alone on a new cloud."""
+"""Each example of the start screen does what it says, alone on a new cloud."""
 
 import os
-import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -46,20 +45,8 @@ def examples_of_screen(screen: str) -> list[str]:
     return examples
 
 
-def examples_of_readme() -> list[str]:
-    """Return each example with what all of them begin with."""
-    text = (ROOT / "README.md").read_text()
-    block = re.search(r"^```sh\n(\. .*?)^```", text, re.MULTILINE | re.DOTALL)
-    assert block is not None
-    first, *examples = block[1].splitlines()
-    return [f"{first}\n{example}\n" for example in examples]
-
-
 def run(example: str, folder: Path) -> str:
-    """Run commands as a user would, who has pictures and films; return what they print."""
-    for name in ("Pictures", "Videos"):
-        (folder / name).mkdir(exist_ok=True)
-        (folder / name / "first").write_text(name)
+    """Run commands as a user would; return what they print."""
     path = os.pathsep.join((*map(str, PROGRAMS), os.environ["PATH"]))
     done = subprocess.run(
         ["bash", "-eu"],
@@ -85,9 +72,3 @@ def test_start_screen(cloud: RunningCloud, tmp_path: Path, number: int, printed:
     examples = examples_of_screen(done.stdout)
     assert len(examples) == 3
     assert printed in run(examples[number], tmp_path)
-
-
-@pytest.mark.parametrize("number", range(len(examples_of_readme())))
-def test_readme(cloud: RunningCloud, tmp_path: Path, number: int) -> None:
-    cloud.start("--workers", "1")
-    assert "first" in run(examples_of_readme()[number], tmp_path)

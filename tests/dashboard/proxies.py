@@ -1,4 +1,4 @@
-"""Runs nginx or Apache with the lines that docs/reference/dashboard.md gives for it."""
+"""Runs nginx or Apache with the lines that docs/how-to/tls-and-proxies.md gives for it."""
 
 import re
 import socket
@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from tests.cloud.running_cloud import wait_for
 
-MANUAL = Path(__file__).parents[2] / "docs/reference/dashboard.md"
+MANUAL = Path(__file__).parents[2] / "docs/how-to/tls-and-proxies.md"
 _TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 _MODULES = ("mpm_event", "authz_core", "headers", "proxy", "proxy_http")
 

@@ -1,4 +1,4 @@
-"""Documentation is true: paths exist, generated pages are fresh, every verb is mentioned."""
+"""Documentation is true: paths and links resolve, and generated pages are fresh."""
 
 import itertools
 import re
@@ -10,43 +10,89 @@ from pathlib import Path
 
 import pytest
 
+from atoll.cli_reference import reference as cli_reference
 from atoll.config.reference import reference as config_reference
 from atoll.metrics.reference import reference as metrics_reference
 from atoll.registry import COMMANDS, SERVICES
 from atoll.web.reference import pages
 from tests.project.source_tree import LAYERS, ROOT, imported_modules, sources
 
-PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").glob("*/*.md")])
+DOCS = ROOT / "docs"
+INDEX = DOCS / "index.md"
+FOLDERS = {"tutorial", "how-to", "reference", "design", "dev"}
+PAGES = sorted([*ROOT.glob("*.md"), *DOCS.rglob("*.md")])
 TOP = {*LAYERS, "tests", "benchmarks", "docs", "tools", ".ci"}
-# `some/path`, [text](some/path) and indented trees are how pages name files.
-QUOTED = re.compile(r"`([\w.-]+(?:/[\w.-]+)*/?)`|\]\(([\w./-]+?)(?:#[\w-]*)?\)")
+QUOTED = re.compile(r"`([\w.-]+(?:/[\w.-]+)*/?)`")
 ROOT_FILE = re.compile(r"[A-Z]+\.md|Makefile|LICENSE|\w+\.toml|constraints\.txt")
+CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
+LINK = re.compile(r'(?:\]\(|<img src=")(?!\w+:)([^)"#\s]*)(?:#([^)\s]*))?[)"]')
+
+each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+
+
+def prose(page: Path) -> str:
+    """Return a page without its code blocks."""
+    return CODE_BLOCK.sub("", page.read_text(encoding="utf-8"))
 
 
 def named_paths(page: Path) -> set[str]:
-    """Return what looks like a path of this project on a page."""
-    found = set()
-    for quoted, linked in QUOTED.findall(page.read_text(encoding="utf-8")):
-        name = quoted or linked
-        first = name.partition("/")[0]
-        is_below = first in TOP and ("/" in name or name in TOP)
-        if linked or is_below or ROOT_FILE.fullmatch(name):
-            found.add(name)
-    return found - {"atoll.toml", "users.toml"}  # the operator's
-
-
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_every_named_path_exists(page: Path) -> None:
-    missing = [
+    """Return the quoted names on a page that look like paths of this project."""
+    return {
         name
-        for name in sorted(named_paths(page))
-        if not (ROOT / name).exists() and not (page.parent / name).exists()
+        for name in QUOTED.findall(page.read_text(encoding="utf-8"))
+        if name.partition("/")[0] in TOP or ROOT_FILE.fullmatch(name)
+    } - {"atoll.toml", "users.toml"}  # the operator's
+
+
+def links(page: Path) -> list[tuple[Path, str]]:
+    """Return the file and the anchor of each local link."""
+    return [
+        ((page.parent / name).resolve() if name else page, anchor)
+        for name, anchor in LINK.findall(prose(page))
     ]
-    assert not missing, f"{page.name} names what is not there: {missing}"
+
+
+def anchors(page: Path) -> set[str]:
+    """Return the anchors that GitHub gives to a page's headings."""
+    headings = re.findall(r"^#+ (.*)$", prose(page), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+@each_page
+def test_every_named_path_exists(page: Path) -> None:
+    missing = [name for name in sorted(named_paths(page)) if not (ROOT / name).exists()]
+    assert not missing
+
+
+@each_page
+def test_links_and_anchors_resolve(page: Path) -> None:
+    broken = [
+        f"{target}#{anchor}"
+        for target, anchor in links(page)
+        if not target.exists() or (anchor and anchor not in anchors(target))
+    ]
+    assert not broken
+
+
+def test_every_page_is_in_the_index() -> None:
+    listed = {target for target, _ in links(INDEX)}
+    assert not set(DOCS.rglob("*.md")) - listed - {INDEX}, "add it to docs/index.md"
+
+
+def test_pages_lie_in_the_five_folders() -> None:
+    assert {page.relative_to(DOCS).parts[0] for page in DOCS.rglob("*.md")} == {
+        *FOLDERS,
+        INDEX.name,
+    }
 
 
 @pytest.mark.parametrize(
-    ("name", "fresh"), [("config.md", config_reference), ("metrics.md", metrics_reference)]
+    ("name", "fresh"),
+    [
+        ("cli.md", cli_reference),
+        ("config.md", config_reference),
+        ("metrics.md", metrics_reference),
+    ],
 )
 def test_generated_pages_are_fresh(name: str, fresh) -> None:  # type: ignore[no-untyped-def]
     assert (ROOT / "docs/reference" / name).read_text(encoding="utf-8") == fresh(), (
@@ -58,12 +104,6 @@ def test_the_pages_of_all_operations_are_fresh() -> None:
     folder = ROOT / "docs/reference/api"
     found = {path.name: path.read_text(encoding="utf-8") for path in folder.glob("*")}
     assert found == pages(SERVICES), "run `make docs`"
-
-
-def test_every_command_is_documented() -> None:
-    text = "".join(page.read_text(encoding="utf-8") for page in PAGES)
-    missing = [name for name in COMMANDS if not re.search(rf"\batoll {name}\b", text)]
-    assert not missing
 
 
 def test_every_make_target_is_documented() -> None:
