@@ -14,7 +14,7 @@ from atoll.failures import InvalidError
 from atoll.text_files import parse_toml
 from image.content.checksums import read_checksum_file
 
-SHIPPED: Final = Path(__file__).parent / "shipped" / "catalog.toml"
+SHIPPED: Final = Path(__file__).parents[1] / "shipped" / "catalog.toml"
 
 Url = Annotated[
     str, StringConstraints(strip_whitespace=True, pattern="^https?://", max_length=4096)
