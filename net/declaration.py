@@ -1,4 +1,4 @@
-"""Networks as a service of the cloud."""
+"""Declares the network service: routes, permissions, quotas and the agents' bus handler."""
 
 from __future__ import annotations
 
@@ -68,8 +68,8 @@ async def list_versions(_net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def get_version(_net: Net, call: Call[None]) -> ResponseBody:
-    """Show what this version of the API has."""
-    shown = [
+    """List the resources of this API version."""
+    resources = [
         {
             "name": one.name,
             "collection": one.plural,
@@ -78,7 +78,7 @@ async def get_version(_net: Net, call: Call[None]) -> ResponseBody:
         for one in collections.ALL
         if one.parent is None
     ]
-    return {"resources": shown}
+    return {"resources": resources}
 
 
 ROUTES: tuple[Route[Net, Any], ...] = (
@@ -103,7 +103,7 @@ def error_body(problem: Problem) -> dict[str, object]:
 
 @asynccontextmanager
 async def _open(context: ServiceContext) -> AsyncIterator[Net]:
-    """Have the networks of a cloud."""
+    """Open the service, and create the default networks on the first start."""
     cluster = read_cluster(context.world.disk, context.data)
     if cluster is None:
         raise RefusedError(f"{context.data}: there is no cluster")
@@ -120,7 +120,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Net]:
 
 
 async def purge(net: Net, project_id: str) -> None:
-    """Delete all that a project has here."""
+    """Delete all network resources of a project."""
     await net.write(SYSTEM, purge_project, project_id)
 
 

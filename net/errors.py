@@ -377,9 +377,9 @@ TooMany = define_failure(_C, "OverQuota", "A {} has at most {} {}.")
 OverQuota = define_failure(_C, "OverQuota", "Quota exceeded for resources: {}.")
 
 NotYours = define_failure(ForbiddenError, "PolicyNotAuthorized", "{} is disallowed by policy")
-"""It takes an administrator."""
+"""The action requires an administrator."""
 
-# Octavia has sentences only.
+# Octavia's error responses contain only the message.
 BalancerNotFound = define_failure(_M, "NotFound", "{} {} not found.")
 FlavorProfileNotFound = define_failure(_M, "NotFound", "Flavor profile {} not found.")
 BalancerInvalid = define_failure(_I, "ValidationException", "Validation failure: {}.")

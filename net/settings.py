@@ -1,4 +1,4 @@
-"""The settings of networks."""
+"""The settings of the network service."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def _controller_complaint(text: str) -> str | None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NetSettings:
-    """Networks of the cloud, and the agent that makes them on each host."""
+    """The network service, and its agent on each host."""
 
     check_interval_s: float = setting(
         30.0,

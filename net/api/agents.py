@@ -1,4 +1,4 @@
-"""Agents, one a host, and which routers and networks each has."""
+"""Neutron's agents, one per host, and the scheduling of routers and networks on them."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class AgentBody(Body):
 
 
 class OfRouter(Body):
-    """A request about one router."""
+    """A request that names a router."""
 
     router_id: Id
 
@@ -58,13 +58,13 @@ class OfRouter(Body):
 async def list_agents(net: Net, call: Call[None]) -> ResponseBody:
     """List the agents; only administrators see any."""
 
-    def run(transaction: Transaction) -> list[Json]:
-        rows = transaction.where(model.hosts) if transaction.caller.is_admin else []
-        return [agents.show(transaction, row) for row in sorted(rows, key=lambda row: row["name"])]
+    def run(tx: Transaction) -> list[Json]:
+        rows = tx.where(model.hosts) if tx.caller.is_admin else []
+        return [agents.show(tx, row) for row in sorted(rows, key=lambda row: row["name"])]
 
-    shown = queries.filtered(call, _FILTERS, await net.read(caller_of(call), run))
-    first = next((at for at, one in enumerate(shown, 1) if one["id"] == call.page.marker), 0)
-    return {"agents": [call.query.select_fields(one) for one in shown[first:][: call.page.limit]]}
+    views = queries.filtered(call, _FILTERS, await net.read(caller_of(call), run))
+    first = next((index for index, one in enumerate(views, 1) if one["id"] == call.page.marker), 0)
+    return {"agents": [call.query.select_fields(one) for one in views[first:][: call.page.limit]]}
 
 
 async def get_agent(net: Net, call: Call[None]) -> ResponseBody:
@@ -73,19 +73,17 @@ async def get_agent(net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def update_agent(net: Net, call: Call[AgentBody]) -> ResponseBody:
-    """Change an agent. Routers leave one that is disabled."""
+    """Update an agent. Routers move away from a disabled agent."""
 
-    def run(transaction: Transaction) -> Json:
+    def run(tx: Transaction) -> Json:
         changes = call.body.agent.model_dump(exclude_unset=True)
-        return agents.show(
-            transaction, agents.change(transaction, _host(transaction, call), changes)
-        )
+        return agents.show(tx, agents.change(tx, _host(tx, call), changes))
 
     return {"agent": await net.write(caller_of(call), run)}
 
 
 async def delete_agent(net: Net, call: Call[None]) -> ResponseBody:
-    """Forget the agent of a host that is gone."""
+    """Delete the agent of a host that was removed."""
     await net.write(caller_of(call), lambda tx: agents.remove(tx, _host(tx, call)))
     return None
 
@@ -101,12 +99,12 @@ async def list_networks_of_agent(net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def list_agents_of_router(net: Net, call: Call[None]) -> ResponseBody:
-    """List the agents that have a router."""
+    """List the agents that host a router."""
     return await net.read(caller_of(call), _hosting, call, ROUTERS)
 
 
 async def list_agents_of_network(net: Net, call: Call[None]) -> ResponseBody:
-    """List the agents that have a network."""
+    """List the agents that host a network."""
     return await net.read(caller_of(call), _hosting, call, NETWORKS)
 
 
@@ -121,27 +119,27 @@ async def remove_router(net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def add_network(net: Net, call: Call[OfNetwork]) -> ResponseBody:
-    """Keep a network on a host, even without ports there."""
+    """Pin a network to a host, even while it has no ports there."""
     return await net.write(caller_of(call), _schedule, call, NETWORKS, agents.add_network)
 
 
 async def remove_network(net: Net, call: Call[None]) -> ResponseBody:
-    """Take a network from a host that does not need it."""
+    """Unpin a network from a host, unless the host still needs it."""
     return await net.write(caller_of(call), _schedule, call, NETWORKS, agents.remove_network)
 
 
 async def list_availability_zones(net: Net, call: Call[None]) -> ResponseBody:
     """List the availability zones."""
 
-    def run(transaction: Transaction) -> list[Json]:
-        working = {one["zone"] for one in scheduling.candidates(transaction, ()).values()}
+    def run(tx: Transaction) -> list[Json]:
+        working = {one["zone"] for one in scheduling.candidates(tx, ()).values()}
         return [
             {
                 "name": zone,
                 "resource": kind,
                 "state": "available" if zone in working else "unavailable",
             }
-            for zone in sorted(scheduling.zones(transaction))
+            for zone in sorted(scheduling.zones(tx))
             for kind in ("network", "router")
         ]
 
@@ -153,25 +151,31 @@ def _host(tx: Transaction, call: Call[Any]) -> HostRow:
     return agents.get(tx, call.path["agent_id"])
 
 
-def _hosted(tx: Transaction, call: Call[None], of: Collection[Any]) -> ResponseBody:
+def _hosted(tx: Transaction, call: Call[None], collection: Collection[Any]) -> ResponseBody:
     ids = select(model.deliveries.c.id).filter_by(host=_host(tx, call)["name"], is_gone=False)
-    return {of.plural: of.view(tx, tx.where(of.kind.table, of.kind.table.c.id.in_(ids)))}
+    return {
+        collection.plural: collection.view(
+            tx, tx.where(collection.kind.table, collection.kind.table.c.id.in_(ids))
+        )
+    }
 
 
-def _hosting(tx: Transaction, call: Call[None], of: Collection[Any]) -> ResponseBody:
-    row = of.kind.get_visible(tx, call.path[f"{of.name}_id"])
+def _hosting(tx: Transaction, call: Call[None], collection: Collection[Any]) -> ResponseBody:
+    row = collection.kind.get_visible(tx, call.path[f"{collection.name}_id"])
     return {"agents": [agents.show(tx, host) for host in agents.hosting(tx, row["id"])]}
 
 
 def _schedule(
     tx: Transaction,
     call: Call[Any],
-    of: Collection[ResourceT],
+    collection: Collection[ResourceT],
     move: Callable[[Transaction, HostRow, ResourceT], None],
 ) -> ResponseBody:
-    name = f"{of.name}_id"
+    name = f"{collection.name}_id"
     move(
-        tx, _host(tx, call), of.kind.get_owned(tx, call.path.get(name) or getattr(call.body, name))
+        tx,
+        _host(tx, call),
+        collection.kind.get_owned(tx, call.path.get(name) or getattr(call.body, name)),
     )
     return None if call.request.method == "DELETE" else {}
 

@@ -1,4 +1,4 @@
-"""Bindings of a port to two hosts at once, while its guest moves."""
+"""Port bindings, which let a port be on two hosts during a live migration."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from net.service.transaction import Transaction
 
 
 class Binding(Body):
-    """One more host for a port."""
+    """A new binding of a port."""
 
     host: Annotated[Text, Field(min_length=1)]
     vnic_type: Literal["normal"] = "normal"
@@ -46,32 +46,32 @@ async def create_binding(net: Net, call: Call[BindingBody]) -> ResponseBody:
     """Bind a port to one more host."""
     host = call.body.binding.host
 
-    def run(transaction: Transaction) -> Json:
-        port = _port(transaction, call)
+    def run(tx: Transaction) -> Json:
+        port = _port(tx, call)
         if not port["device_owner"].startswith("compute:"):
             raise BadRequest("port", f"Invalid port {port['id']}: it is no server's")
         if host == port["host"] or port["inactive_host"]:
             raise BindingExists(port["id"], port["inactive_host"] or host)
-        return bindings.show(bindings.add(transaction, port, host))[host]
+        return bindings.show(bindings.add(tx, port, host))[host]
 
     return {"binding": await net.write(caller_of(call), run)}
 
 
 async def activate_binding(net: Net, call: Call[None]) -> ResponseBody:
-    """Lead the packets of a port to the host of its other binding."""
+    """Activate the inactive binding of a port."""
     host = call.path["host"]
 
-    def run(transaction: Transaction) -> Json:
-        port = _port(transaction, call)
+    def run(tx: Transaction) -> Json:
+        port = _port(tx, call)
         if port["host"] == host:
             raise BindingActive(port["id"], host)
-        return bindings.show(bindings.activate(transaction, port, host))[host]
+        return bindings.show(bindings.activate(tx, port, host))[host]
 
     return await net.write(caller_of(call), run)
 
 
 async def delete_binding(net: Net, call: Call[None]) -> ResponseBody:
-    """Take a port from a host."""
+    """Delete the binding of a port to a host."""
     await net.write(
         caller_of(call), lambda tx: bindings.drop(tx, _port(tx, call), call.path["host"])
     )

@@ -1,4 +1,4 @@
-"""What requests may contain. Neutron takes numbers and truths as text too, and so does this."""
+"""Request bodies of Neutron's core resources. As in Neutron, numbers and booleans may be strings."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ ListOfIds = Annotated[list[Id], Field(max_length=100)]
 
 
 def blank_as_null(value: object) -> object:
-    """Return null where an empty text stands for it, as old clients send it."""
+    """Convert an empty string, which old clients send for null, to None."""
     return None if value == "" else value
 
 
 def lowered(value: object) -> object:
-    """Return text in lower case."""
+    """Convert a string to lower case; return other values unchanged."""
     return value.lower() if isinstance(value, str) else value
 
 
 def _spelled(*values: object) -> BeforeValidator:
-    """Take some values as text too, in any case."""
+    """Return a validator that also accepts the given values as case-insensitive strings."""
     known = {str(value).lower(): value for value in values}
     return BeforeValidator(lambda value: known.get(str(value).lower(), value))
 
@@ -50,37 +50,37 @@ Physical = Annotated[
 ]
 IpVersion = Annotated[Literal[4, 6], _spelled(4, 6)]
 Unsupported = Annotated[None, BeforeValidator(_unsupported)]
-"""An attribute that clients send even when it asks for nothing."""
+"""An unsupported attribute, accepted only when empty because clients always send it."""
 
 
 class Body(BaseModel):
-    """What all bodies keep to: nothing that nobody knows."""
+    """The base of all request bodies; unknown attributes are rejected."""
 
     model_config = ConfigDict(extra="forbid", populate_by_name=True, defer_build=True)
 
 
 class Changes(Body):
-    """What can be changed of all resources."""
+    """The attributes that can be updated on every resource."""
 
     name: Text = ""
     description: Text = ""
 
 
 class Owned(Body):
-    """Whose something new is."""
+    """The project of a new resource."""
 
     project_id: ProjectId = ""
     tenant_id: ProjectId = ""
 
 
 class New(Changes, Owned):
-    """What can be said of all new resources."""
+    """The attributes that new resources have in common."""
 
     tags: Tags = []
 
 
 class Provider(Body):
-    """What carries a network's frames."""
+    """The provider attributes of a network segment."""
 
     network_type: NetworkType | None = Field(default=None, alias="provider:network_type")
     physical_network: Physical = Field(default=None, alias="provider:physical_network")
@@ -111,14 +111,14 @@ class NewNetwork(New, NetworkChanges):
 
 
 class Pool(Body):
-    """Addresses from one to another."""
+    """An allocation pool: an inclusive range of addresses."""
 
     start: str
     end: str
 
 
 class HostRoute(Body):
-    """A route that guests are told of, or that a router has."""
+    """A host route of a subnet, or a static route of a router."""
 
     destination: str
     nexthop: str
@@ -151,21 +151,21 @@ class NewSubnet(New, SubnetChanges):
 
 
 class FixedIp(Body):
-    """An address of a port."""
+    """A fixed IP of a port."""
 
     subnet_id: OptionalId = None
     ip_address: str | None = None
 
 
 class AddressPair(Body):
-    """Addresses that a port may send from besides its own."""
+    """An allowed address pair: further addresses that a port may send from."""
 
     ip_address: str
     mac_address: str | None = None
 
 
 class DhcpOption(Body):
-    """An option of DHCP for one port; null removes it."""
+    """An extra DHCP option of a port; a null value removes it."""
 
     opt_name: Annotated[str, Field(pattern=OPTION_NAME)]
     opt_value: Annotated[str, Field(pattern=OPTION_VALUE)] | None
@@ -199,7 +199,7 @@ class NewPort(New, PortChanges):
 
 
 class Gateway(Body):
-    """A router's way out."""
+    """A router's external gateway."""
 
     network_id: OptionalId = None
     enable_snat: bool = True
@@ -226,19 +226,19 @@ class NewRouter(New, RouterChanges):
 
 
 class Routes(Body):
-    """Some static routes."""
+    """A list of static routes."""
 
     routes: list[HostRoute]
 
 
 class ExtraRoutes(Body):
-    """Routes that a router gets or loses."""
+    """A request that adds or removes static routes."""
 
     router: Routes
 
 
 class Interface(Body):
-    """A subnet that a router is to be in, or a port that is to be the router's."""
+    """The subnet or port of a router interface."""
 
     subnet_id: OptionalId = None
     port_id: OptionalId = None
@@ -275,7 +275,7 @@ class NewGroup(New, GroupChanges):
 
 
 class Match(Owned):
-    """What a rule lets through."""
+    """The traffic that a security group rule allows."""
 
     direction: Literal["ingress", "egress"]
     ethertype: Annotated[Literal["IPv4", "IPv6"], _spelled("IPv4", "IPv6")] | None = None
@@ -295,7 +295,7 @@ class NewRule(Match):
 
 
 class NewDefaultRule(Match):
-    """A rule for security groups that are yet to be made."""
+    """A new default rule, which is copied into new security groups."""
 
     used_in_default_sg: bool = False
     used_in_non_default_sg: bool = True

@@ -1,7 +1,7 @@
-"""A collection: listed, made one by one or many at once, shown, changed and deleted.
+"""The list, create, bulk create, show, update and delete operations of Neutron and Octavia.
 
-All of them take the same queries (`net.api.queries`). All of them can be changed under the
-condition that nobody did so since: `If-Match: revision_number=3`.
+All collections accept the query parameters of `net.api.queries`, and conditional requests with
+`If-Match: revision_number=3`.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _REVISION = re.compile(r"revision_number=(\d{1,9})")
 
 
 class Parent(NamedTuple):
-    """What a collection is within: its kind, and the column and parameter with its id."""
+    """The parent of a nested collection, with the column and path parameter that hold its id."""
 
     kind: ResourceType[Any]
     column: str
@@ -138,8 +138,8 @@ class Collection(Resource, Generic[ResourceT]):
         await self._prepare(net, caller_of(call), {})
 
         def run(tx: Transaction) -> ResponseBody:
-            place, kind = self._place(tx, call), self.kind
-            conditions = [kind.table.c[name] == value for name, value in place.items()]
+            scope, kind = self._place(tx, call), self.kind
+            conditions = [kind.table.c[name] == value for name, value in scope.items()]
             conditions += [] if self.parent else [kind.visible(tx)]
             conditions += queries.conditions(tx, call, kind.table, self.narrow)
             rows, links = queries.page(tx, call, kind, conditions)
@@ -157,20 +157,20 @@ class Collection(Resource, Generic[ResourceT]):
         single, many = getattr(call.body, self.name), getattr(call.body, self.plural)
         if bool(single) == bool(many) or len(many or ()) > BULK_MAX:
             raise InvalidError(f"The body needs '{self.name}', or 1 to {BULK_MAX} '{self.plural}'.")
-        refs = [_owned(one.model_dump(exclude_unset=True), caller) for one in many or [single]]
+        bodies = [_owned(one.model_dump(exclude_unset=True), caller) for one in many or [single]]
         quotas = {
             owner: await net.identity.quotas(self.service, owner)
-            for owner in {ref["project_id"] for ref in refs}
+            for owner in {ref["project_id"] for ref in bodies}
         }
-        for ref in refs:
+        for ref in bodies:
             await self._prepare(net, caller, ref)
 
         def run(tx: Transaction) -> Sequence[Json]:
-            place, rows = self._place(tx, call), []
-            for ref in refs:
+            scope, rows = self._place(tx, call), []
+            for ref in bodies:
                 if not tx.owns(ref):
                     tx.check_admin(f"create_{self.name}:project_id")
-                rows.append(create(tx.with_caller(quotas=quotas[ref["project_id"]]), ref | place))
+                rows.append(create(tx.with_caller(quotas=quotas[ref["project_id"]]), ref | scope))
             return self.view(tx, rows)
 
         views = await net.write(caller, run)
@@ -202,19 +202,19 @@ class Collection(Resource, Generic[ResourceT]):
             await self.prepare(net, caller, ref)
 
     def _place(self, tx: Transaction, call: Call[Any]) -> Json:
-        """Return the values that all rows of this collection have."""
+        """Return the column values that restrict the table to this collection and its parent."""
         if self.parent is None:
             return dict(self.fixed)
-        above = accessed(tx, call, self.parent.kind, call.path[self.parent.parameter])
-        return {**self.fixed, self.parent.column: above["id"], "project_id": above["project_id"]}
+        parent = accessed(tx, call, self.parent.kind, call.path[self.parent.parameter])
+        return {**self.fixed, self.parent.column: parent["id"], "project_id": parent["project_id"]}
 
     def admitted(self, tx: Transaction, call: Call[Any]) -> ResourceT:
-        """Return the resource that a request is about, if it is as the caller believes."""
-        id_, place = call.path[f"{self.name}_id"], self._place(tx, call)
+        """Return the resource that the path names, after checking access and `If-Match`."""
+        id_, scope = call.path[f"{self.name}_id"], self._place(tx, call)
         if self.parent is None:
             row = accessed(tx, call, self.kind, id_)
-        elif found := tx.where(self.kind.table, **place, **{self.key: id_}):
-            row = found[0]
+        elif rows := tx.where(self.kind.table, **scope, **{self.key: id_}):
+            row = rows[0]
         else:
             raise self.kind.missing(id_)
         if condition := call.request.headers.get("if-match"):
@@ -232,12 +232,12 @@ class Collection(Resource, Generic[ResourceT]):
 def accessed(
     tx: Transaction, call: Call[Any], kind: ResourceType[ResourceT], id_: str
 ) -> ResourceT:
-    """Return a resource that the caller sees, and for a change one that is theirs."""
+    """Return a resource that the caller may see (for reads) or owns (for writes)."""
     return (kind.get_visible if call.is_read else kind.get_owned)(tx, id_)
 
 
 def _owned(ref: Json, caller: Caller) -> Json:
-    """Return the attributes of something new, with whose it is."""
+    """Set a new resource's `project_id`: from the body or its `tenant_id`, else the caller's."""
     named = {ref.pop(name, None) for name in ("project_id", "tenant_id")} - {None, ""}
     if len(named) > 1:
         raise InvalidError("'project_id' and 'tenant_id' do not match.")

@@ -1,4 +1,4 @@
-"""The collections of Neutron that there are."""
+"""Declares Neutron's collections."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ FLOATING_IPS = Collection(
     create=floating_ips.create,
     change=floating_ips.change,
     delete=floating_ips.remove,
-    # Or whoever connects right after the answer would reach the former server.
+    # Otherwise a client that connects right after the response could reach the old server.
     settle=lambda net, old: net.wait_for_hosts(old["router_id"] or ""),
     filters=("router_id",),
     narrow={"status": None},

@@ -1,4 +1,4 @@
-"""What requests may contain for the resources that extensions add."""
+"""Request bodies of the resources that Neutron's extensions add."""
 
 from __future__ import annotations
 
@@ -56,19 +56,19 @@ class NewAddressGroup(New):
 
 
 class Addresses(Body):
-    """Ranges that join or leave an address group."""
+    """CIDRs to add to or remove from an address group."""
 
     addresses: list[str]
 
 
 class Prefixes(Body):
-    """Ranges that join or leave a subnet pool."""
+    """Prefixes to add to or remove from a subnet pool."""
 
     prefixes: Annotated[list[str], Field(max_length=100)]
 
 
 class OfNetwork(Body):
-    """A request about one network."""
+    """A request that names a network."""
 
     network_id: Id
 
@@ -102,7 +102,7 @@ class NewRbacPolicy(RbacPolicyChanges, Owned):
 
 
 class Subport(Body):
-    """A port within a trunk."""
+    """A subport of a trunk."""
 
     port_id: Id
     segmentation_type: Literal["vlan", "inherit"] = "vlan"
@@ -110,7 +110,7 @@ class Subport(Body):
 
 
 class Subports(Body):
-    """Ports that join or leave a trunk."""
+    """Subports to add to or remove from a trunk."""
 
     sub_ports: list[Subport]
 
@@ -194,7 +194,7 @@ class Statefulness(Body):
 
 
 class NewStatefulness(Statefulness):
-    """The same for a project, or without one for all."""
+    """A new default statefulness: for one project, or without one for the cloud."""
 
     of_project: ProjectId | None = Field(default=None, alias="project_id")
 
@@ -217,20 +217,20 @@ class NewLocalIp(Changes, Owned):
 
 
 class NewAssociation(Owned):
-    """A port that a local IP is to lead to."""
+    """A port to associate with a local IP."""
 
     fixed_port_id: Id
     fixed_ip: str | None = None
 
 
 class NamedGateway(Gateway):
-    """One of a router's ways out."""
+    """One of a router's external gateways."""
 
     network_id: Id
 
 
 class Gateways(Body):
-    """Some gateways. Every `openstack router unset` removes `{}`, which must stand for none."""
+    """A list of gateways. `openstack router unset` always sends `{}`, meaning an empty list."""
 
     external_gateways: Annotated[
         list[NamedGateway], BeforeValidator(lambda value: [] if value == {} else value)
@@ -238,7 +238,7 @@ class Gateways(Body):
 
 
 class ExternalGateways(Body):
-    """Gateways that a router gets or loses."""
+    """A request that adds, replaces or removes external gateways."""
 
     router: Gateways
 
@@ -255,7 +255,7 @@ class NewQosPolicy(New, QosPolicyChanges):
 
 
 def qos_rule(type_: str, *, is_new: bool) -> type[BaseModel]:
-    """Return the form of a QoS rule of some type; a new one needs its first attribute."""
+    """Return the model for a type of QoS rule; a new rule requires its first attribute."""
     names = qos.TYPES[type_]
     directions = (
         Literal["egress", "ingress", "any"]

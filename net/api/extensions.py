@@ -1,4 +1,4 @@
-"""What clients ask before they use it: extensions, providers, pools, and types of QoS rules."""
+"""Discovery: extensions, service providers, floating IP pools and QoS rule types."""
 
 from __future__ import annotations
 
@@ -114,13 +114,13 @@ ABSENT = {
     "/v2.0/taas/": "taas",
     "/v2.0/log/": "logging",
 }
-"""How paths begin → the alias of their extension, which is not there."""
+"""Path prefix → alias, for each Neutron extension that is not implemented."""
 
 
 def checked_path(path: str) -> str:
-    """Return a path, unless it is one of an extension that is not there."""
-    for beginning, alias in ABSENT.items():
-        if path.startswith(beginning):
+    """Return a path, or raise 404 if it belongs to an extension that is not implemented."""
+    for prefix, alias in ABSENT.items():
+        if path.startswith(prefix):
             raise ExtensionNotFound(alias)
     return path
 
@@ -141,7 +141,7 @@ async def get_extension(_net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def list_service_providers(_net: Net, call: Call[None]) -> ResponseBody:
-    """List who provides routers."""
+    """List the service providers."""
     caller_of(call)
     return {
         "service_providers": [{"service_type": "L3_ROUTER_NAT", "name": "atoll", "default": True}]
@@ -149,18 +149,18 @@ async def list_service_providers(_net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def list_floatingip_pools(net: Net, call: Call[None]) -> ResponseBody:
-    """List the subnets that floating IPs can be taken from."""
+    """List the subnets that floating IPs can be allocated from."""
     return {"floatingip_pools": await net.read(caller_of(call), floating_ips.pools)}
 
 
 async def list_rule_types(_net: Net, call: Call[None]) -> ResponseBody:
-    """List the types of QoS rules that hosts can hold."""
+    """List the supported types of QoS rules."""
     call.allow()
     return {"rule_types": [{"type": one} for one in qos.TYPES if one != qos.NEVER_HELD]}
 
 
 async def get_rule_type(_net: Net, call: Call[None]) -> ResponseBody:
-    """Show which values a type of QoS rule can have."""
+    """Show the parameters of a type of QoS rule, and their allowed values."""
     call.allow()
     type_ = call.path["rule_type"]
     if type_ not in qos.TYPES or type_ == qos.NEVER_HELD:

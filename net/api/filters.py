@@ -1,4 +1,4 @@
-"""Filters of Neutron's listings that look into other tables."""
+"""List filters that need other tables, or a column under another name."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def by_column(column: ColumnElement[str]) -> Narrow:
 
 
 def by_sharing(column: ColumnElement[str], object_type: str) -> Narrow:
-    """Return the filter `shared`, which depends on who asks."""
+    """Return the filter `shared`, which depends on the caller's project."""
 
     def narrow(tx: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
         is_shared = column.in_(granted(tx.caller.project_id, object_type, SHARED))
@@ -53,23 +53,25 @@ def by_version(_tx: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
 
 def by_addresses(_tx: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
     """Return the condition of `fixed_ips=ip_address=10.0.0.5`: any value of each key must match."""
-    held = model.fixed_ips
-    ways: dict[str, list[ColumnElement[bool]]] = {}
+    fixed_ips = model.fixed_ips
+    by_key: dict[str, list[ColumnElement[bool]]] = {}
     for text in texts:
         name, _, value = text.partition("=")
         if name == "subnet_id":
-            way = held.c.subnet_id == value
+            condition = fixed_ips.c.subnet_id == value
         elif name == "ip_address":
-            way = held.c.ip_address == str(parse_address(value))
+            condition = fixed_ips.c.ip_address == str(parse_address(value))
         elif name == "ip_address_substr":
-            way = held.c.ip_address.contains(value, autoescape=True)
+            condition = fixed_ips.c.ip_address.contains(value, autoescape=True)
         else:
             raise InvalidInput(f"'{text[:50]}' is no filter of fixed_ips")
-        ways.setdefault(name, []).append(way)
-    return model.ports.c.id.in_(select(held.c.port_id).where(*(or_(*one) for one in ways.values())))
+        by_key.setdefault(name, []).append(condition)
+    return model.ports.c.id.in_(
+        select(fixed_ips.c.port_id).where(*(or_(*one) for one in by_key.values()))
+    )
 
 
 def by_link(own: ColumnElement[str], other: ColumnElement[str]) -> Narrow:
-    """Return a filter by a table of pairs, given its columns for the resource and for the value."""
+    """Return a filter through a link table, given its columns for the resource and the value."""
     (key,) = own.foreign_keys
     return lambda _tx, ids: key.column.in_(select(own).where(other.in_(ids)))

@@ -1,4 +1,4 @@
-"""The collections of firewalls (FWaaS v2), and what their requests may contain."""
+"""The collections and request bodies of firewalls (FWaaS v2)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from net.service.firewalls import groups, parts, policies, rules
 
 
 def _any_as_null(value: object) -> str | None:
-    """Return text in lower case, or null for what clients write to lift a condition."""
+    """Convert a value to lower-case text, or to None if it is a client's spelling of "any"."""
     return None if value in (None, "", "any", 0, "0") else str(value).lower()
 
 
@@ -78,7 +78,7 @@ class FirewallEntry(Body):
 
 
 class NewFirewallEntry(FirewallEntry):
-    """A rule, and its place in a policy."""
+    """A rule to insert, and its position in the policy."""
 
     insert_before: OptionalId = None
     insert_after: OptionalId = None

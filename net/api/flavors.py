@@ -1,4 +1,4 @@
-"""Flavors of routers, their service profiles, and what binds the two."""
+"""Router flavors, service profiles, and the associations between them."""
 
 from __future__ import annotations
 
@@ -36,26 +36,26 @@ class NewServiceProfile(ServiceProfileChanges, Owned):
 
 
 class ServiceProfile(Body):
-    """A service profile that there is."""
+    """A reference to an existing service profile."""
 
     id: Id
 
 
 class ProfileBinding(Body):
-    """The service profile that a flavor gets."""
+    """A request that associates a service profile with a flavor."""
 
     service_profile: ServiceProfile
 
 
 async def bind_profile(net: Net, call: Call[ProfileBinding]) -> ResponseBody:
-    """Give a flavor a service profile."""
+    """Associate a service profile with a flavor."""
     id_ = call.body.service_profile.id
     await net.write(caller_of(call), flavors.bind, call.path["flavor_id"], id_)
     return {"service_profile": {"id": id_}}
 
 
 async def unbind_profile(net: Net, call: Call[None]) -> ResponseBody:
-    """Take a service profile from a flavor."""
+    """Disassociate a service profile from a flavor."""
     await net.write(caller_of(call), flavors.unbind, call.path["flavor_id"], call.path["id"])
     return None
 

@@ -1,4 +1,4 @@
-"""The queries that all collections take: filters, `fields`, tags, order and pages."""
+"""The query parameters that all collections accept: filters, `fields`, tags, sorting and paging."""
 
 from __future__ import annotations
 
@@ -18,8 +18,9 @@ from net.service.resource import ResourceType
 from net.service.transaction import Transaction
 
 Narrow: TypeAlias = Callable[[Transaction, Sequence[str]], ColumnElement[bool]] | None
-"""Returns the condition of a filter, given its values. None compares with what is shown instead,
-for attributes that the tables do not have; a page may then be shorter than its limit."""
+"""Builds a filter's SQL condition from its values. None means that the attribute is computed and is
+compared in the API view instead; a page may then be shorter than its limit.
+"""
 
 QUERY_STYLE = QueryStyle(invalid_flag="{value!r} cannot be converted to boolean.")
 
@@ -37,7 +38,7 @@ _COLUMNS = {"tenant_id": "project_id"} | {alias: name for name, alias in model.A
 
 
 def listing(columns: Iterable[str], narrow: Mapping[str, Narrow]) -> Listing:
-    """Return what a collection can be asked."""
+    """Return the filters and sort keys of a collection."""
     names = tuple(dict.fromkeys((*_COMMON, *(model.ALIASES.get(name, name) for name in columns))))
     filters = tuple(name for name in names if name not in narrow)
     return Listing(
@@ -48,7 +49,7 @@ def listing(columns: Iterable[str], narrow: Mapping[str, Narrow]) -> Listing:
 def conditions(
     tx: Transaction, call: Call[Any], table: Table, narrow: Mapping[str, Narrow]
 ) -> Iterator[ColumnElement[bool]]:
-    """Yield what a query asks for besides columns."""
+    """Yield the SQL conditions for a request's tag filters and filters that are not columns."""
     query = call.query
     for name, condition in narrow.items():
         if condition and name in query:
@@ -63,15 +64,17 @@ def page(
     kind: ResourceType[ResourceT],
     narrowed: Iterable[ColumnElement[bool]],
 ) -> tuple[Sequence[ResourceT], list[Json]]:
-    """Return the rows that a query asks for, and the links to the pages next to them."""
-    asked, is_back = call.page, call.query.flag("page_reverse")
-    order = {name: descends != is_back for name, descends in asked.sort}
+    """Return the requested page of rows, and the links to the adjacent pages."""
+    requested, is_back = call.page, call.query.flag("page_reverse")
+    order = {name: descends != is_back for name, descends in requested.sort}
     order.setdefault("id", is_back)
-    if any(name == "host" for name in (*order, *(one.name for one in asked.filters))):
+    if any(name == "host" for name in (*order, *(one.name for one in requested.filters))):
         tx.check_admin("get_port:binding:host_id")
-    rows, has_more = kind.page(tx, replace(asked, sort=tuple(order.items())), *narrowed)
+    rows, has_more = kind.page(tx, replace(requested, sort=tuple(order.items())), *narrowed)
     rows = rows[::-1] if is_back else rows
-    before, after = (has_more, bool(asked.marker)) if is_back else (bool(asked.marker), has_more)
+    before, after = (
+        (has_more, bool(requested.marker)) if is_back else (bool(requested.marker), has_more)
+    )
     links = []
     if rows and after:
         url = call.page_url(marker=rows[-1]["id"], page_reverse=None)
@@ -82,10 +85,10 @@ def page(
     return rows, links
 
 
-def filtered(call: Call[Any], narrow: Mapping[str, Narrow], shown: list[Json]) -> list[Json]:
-    """Return the resources whose computed attributes are as a query asks."""
+def filtered(call: Call[Any], narrow: Mapping[str, Narrow], views: list[Json]) -> list[Json]:
+    """Return the views whose computed attributes match the request's filters."""
     for name, condition in narrow.items():
-        wanted = {text.lower() for text in call.query.getlist(name)}
-        if wanted and condition is None:
-            shown = [one for one in shown if str(one.get(name)).lower() in wanted]
-    return shown
+        values = {text.lower() for text in call.query.getlist(name)}
+        if values and condition is None:
+            views = [one for one in views if str(one.get(name)).lower() in values]
+    return views

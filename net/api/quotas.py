@@ -1,4 +1,4 @@
-"""Quotas: what a project may have, and has. Identity keeps them, with those of all services."""
+"""The quota routes of Neutron and Octavia. The identity service stores the limits."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ _OLDER = {"loadbalancer": "load_balancer", "healthmonitor": "health_monitor"}  #
 
 @dataclass(frozen=True, slots=True)
 class Quotas:
-    """The quotas of one service.
+    """The quota routes of one service.
 
     Attributes:
-        service: its type.
-        defaults: resource → limit; -1 is none.
-        tables: resource → its rows.
+        service: the service type, such as "network".
+        defaults: resource → default limit; -1 means unlimited.
+        tables: resource → the table whose rows count against it.
     """
 
     service: str
@@ -37,7 +37,7 @@ class Quotas:
     def routes(
         self, path: str, *, set_status: int = 200, reset_status: int = 204
     ) -> tuple[Route[Net, Any], ...]:
-        """Return the operations below a path."""
+        """Return the quota routes below a path."""
         one, get, update = (
             f"{path}/{{project_id}}",
             f"{self.service}:get_quota",
@@ -55,7 +55,7 @@ class Quotas:
         )
 
     async def list_quotas(self, net: Net, call: Call[None]) -> ResponseBody:
-        """List the projects that have quotas of their own."""
+        """List the projects that have non-default quotas."""
         call.allow()
         ids = await net.identity.projects_with_quotas(self.defaults)
         return {
@@ -70,36 +70,36 @@ class Quotas:
         return {"quota": await self._limits(net, call.project_in_path())}
 
     async def get_default_quota(self, net: Net, call: Call[None]) -> ResponseBody:
-        """Show the quotas of projects that have none of their own."""
+        """Show the default quotas."""
         call.project_in_path()
         return {"quota": await self._limits(net, "")}
 
     async def get_quota_details(self, net: Net, call: Call[None]) -> ResponseBody:
-        """Show a project's quotas, and what of them is used."""
+        """Show a project's quotas and usage."""
         project_id = call.project_in_path()
         used, limit = await self._used(net, project_id), await self._limits(net, project_id)
         return {"quota": quota_details({name: limit[name] for name in used}, used, "used")}
 
     async def set_quota(self, net: Net, call: Call[Any]) -> ResponseBody:
-        """Set quotas of a project; with `check_limit`, none below what it uses."""
-        project_id, said = call.project_in_path(), call.body.quota
-        wanted = said.model_dump(exclude_none=True, include=set(self.defaults))
-        if said.check_limit and not said.force:
+        """Set a project's quotas; with `check_limit`, reject limits below the current usage."""
+        project_id, quota = call.project_in_path(), call.body.quota
+        limits = quota.model_dump(exclude_none=True, include=set(self.defaults))
+        if quota.check_limit and not quota.force:
             used = await self._used(net, project_id)
-            if too_low := below_usage(wanted, used):
+            if too_low := below_usage(limits, used):
                 name = too_low[0]
                 raise BadRequest("quota", f"the limit of {name} is below the {used[name]} in use")
-        await net.identity.set_quotas(self.service, project_id, wanted)
+        await net.identity.set_quotas(self.service, project_id, limits)
         return await self.get_quota(net, call)
 
     async def reset_quota(self, net: Net, call: Call[None]) -> ResponseBody:
-        """Give a project the quotas of all others."""
+        """Reset a project's quotas to the defaults."""
         await net.identity.reset_quotas(self.service, call.project_in_path())
         return None
 
     async def _limits(self, net: Net, project_id: str) -> dict[str, int]:
-        found = {**self.defaults, **await net.identity.quotas(self.service, project_id)}
-        return found | {older: found[name] for name, older in _OLDER.items() if name in found}
+        limits = {**self.defaults, **await net.identity.quotas(self.service, project_id)}
+        return limits | {older: limits[name] for name, older in _OLDER.items() if name in limits}
 
     async def _used(self, net: Net, project_id: str) -> dict[str, int]:
         return await net.read(

@@ -1,4 +1,4 @@
-"""Can A reach B? An extension of Atoll's own."""
+"""The `reachability` extension, which only Atoll has."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from net.service.reachability.question import ask
 
 
 class End(Body):
-    """A port, maybe with the address that it uses; or an address alone."""
+    """A source or destination: a port, an IP address, or both."""
 
     port_id: OptionalId = None
     ip_address: str | None = None
 
 
 class Question(Body):
-    """A connection that somebody would like to make."""
+    """The connection to check."""
 
     source: End
     destination: End
@@ -28,13 +28,13 @@ class Question(Body):
 
 
 class QuestionBody(Body):
-    """A request for a verdict."""
+    """A request for a reachability check."""
 
     reachability: Question
 
 
 async def check_reachability(net: Net, call: Call[QuestionBody]) -> ResponseBody:
-    """Tell whether a packet arrives and is answered, what stops it, and which change would help."""
+    """Check whether a packet and its reply arrive; if not, show the obstacle and a remedy."""
     return {"reachability": await ask(net, caller_of(call), call.body.reachability.model_dump())}
 
 

@@ -1,4 +1,4 @@
-"""Tags of all kinds of resources."""
+"""The tags of resources."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def get_tags(net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def check_tag(net: Net, call: Call[None]) -> ResponseBody:
-    """Tell whether a resource has a tag."""
+    """Check whether a resource has a tag."""
     _without(await net.read(caller_of(call), _tags, call), call.path["tag"])
     return None
 
@@ -51,13 +51,13 @@ async def add_tag(net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def delete_tags(net: Net, call: Call[None]) -> ResponseBody:
-    """Take all tags from a resource."""
+    """Remove all tags from a resource."""
     await _change(net, call, lambda _: [])
     return None
 
 
 async def delete_tag(net: Net, call: Call[None]) -> ResponseBody:
-    """Take one tag from a resource."""
+    """Remove one tag from a resource."""
     await _change(net, call, lambda old: _without(old, call.path["tag"]))
     return None
 
@@ -65,11 +65,11 @@ async def delete_tag(net: Net, call: Call[None]) -> ResponseBody:
 async def _change(
     net: Net, call: Call[Any], change: Callable[[list[str]], list[str]]
 ) -> ResponseBody:
-    def run(transaction: Transaction) -> ResponseBody:
-        (kind, id_), tags = _meant(call), sorted(set(change(_tags(transaction, call))))
+    def run(tx: Transaction) -> ResponseBody:
+        (kind, id_), tags = _meant(call), sorted(set(change(_tags(tx, call))))
         if len(tags) > TAGS_MAX or any(len(tag) > 255 for tag in tags):
             raise InvalidInput(f"a resource has at most {TAGS_MAX} tags of 255 characters")
-        kind.change(transaction, kind.get(transaction, id_), {"tags": tags})
+        kind.change(tx, kind.get(tx, id_), {"tags": tags})
         return {"tags": tags}
 
     return await net.write(caller_of(call), run)
@@ -87,7 +87,7 @@ def _without(tags: list[str], tag: str) -> list[str]:
 
 
 def _meant(call: Call[Any]) -> tuple[ResourceType[Any], str]:
-    """Return the kind and id of the resource whose tags are meant."""
+    """Return the resource type and id that the path names."""
     plural = call.path.get("resource_type", QOS_POLICIES.plural).replace("-", "_")
     if plural not in _KINDS:
         raise NotFoundError("a resource with tags", plural[:50])

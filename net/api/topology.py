@@ -9,7 +9,7 @@ from net.service.extensions import topology
 
 
 async def get_topology(net: Net, call: Call[None]) -> ResponseBody:
-    """Show a project's automatic network, made if need be; `fields=dry-run` only checks."""
+    """Show a project's auto-allocated network, creating it if needed; `fields=dry-run` checks."""
     owner = await _owner(net, call)
     if call.query.get("fields") == "dry-run":
         await net.read(owner, topology.way_out)
@@ -26,7 +26,7 @@ async def get_topology(net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def delete_topology(net: Net, call: Call[None]) -> ResponseBody:
-    """Delete a project's automatic network and its router."""
+    """Delete a project's auto-allocated network and its router."""
     owner = await _owner(net, call)
     await net.write(owner, topology.remove, owner.project_id)
     return None

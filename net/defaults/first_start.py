@@ -1,10 +1,10 @@
-"""The networks that a cloud has from its first start: one that leads outside, and one for guests.
+"""Creates the default networks when a cloud first starts.
 
-    public   a range that is free on this machine; packets leave as the machine's own
-    private  of the project `demo`, behind its router; ssh and ping reach guests there
-    web      a port in there for the first server, with a floating IP
+public   the external network, on a range that is free on this machine; its traffic is masqueraded
+private  the network of the project `demo`, behind a router; its guests accept ssh and ping
+web      a port on `private` for the first server, with a floating IP
 
-They are rows of tables alone until something is plugged in.
+They exist only in the database until something is plugged in.
 """
 
 from __future__ import annotations
@@ -26,28 +26,27 @@ from net.service.owners import AWAITED
 from net.service.transaction import Transaction
 
 PRIVATE_RANGE = "10.64.0.0/24"
-_CANDIDATES = IPv4Network("172.24.0.0/13")  # of which containers and laptops seldom have any
+_CANDIDATES = IPv4Network("172.24.0.0/13")  # rarely used by containers and home networks
 _LENGTH = 24
 _ROUTES = Path("/proc/net/route")
 
 
 async def begin(net: Net, host: str) -> None:
-    """Make the first networks, unless there were any, or cannot be; `host` is this machine."""
+    """Create the default networks if this machine, `host`, supports networking."""
     if not net.lack:
         await net.write(SYSTEM, make_first, host, free_range(net.cloud, used_ranges()))
 
 
 def make_first(tx: Transaction, host: str, outside: IPv4Network) -> None:
-    """Make the first networks, if nothing was ever made.
+    """Create the default networks, unless any network was ever created.
 
     Args:
-        tx: the transaction.
-        host: this machine.
-        outside: range of the external network.
+        host: this machine's name.
+        outside: the CIDR of the external network.
     """
     if tx.next_revision() > 1:
         return
-    agents.enrol(tx, host)  # or the way outside would be on whichever host asks first
+    agents.enrol(tx, host)  # or the uplink would go to whichever host syncs first
     public = networks.create(
         tx, {"name": PUBLIC, "project_id": "", "is_external": True, "is_default": True}
     )
@@ -83,31 +82,35 @@ def make_first(tx: Transaction, host: str, outside: IPv4Network) -> None:
         )
     first = {"name": FIRST_PORT, "project_id": DEMO, "device_owner": AWAITED}
     awaited = ports.create(tx, {**first, "network_id": private["id"]})
-    way = {"project_id": DEMO, "floating_network_id": public["id"], "port_id": awaited["id"]}
-    floating_ips.create(tx, way)
+    association = {
+        "project_id": DEMO,
+        "floating_network_id": public["id"],
+        "port_id": awaited["id"],
+    }
+    floating_ips.create(tx, association)
 
 
 async def address_of_first(net: Net) -> str:
-    """Return the floating IP that leads to the first server; empty where somebody removed it."""
-    table, to = model.floating_ips, model.ports
+    """Return the floating IP of the first server's port; empty if it was deleted."""
+    table, port_table = model.floating_ips, model.ports
 
     def find(tx: Transaction) -> str:
-        mine = (to.c.name == FIRST_PORT) & (to.c.project_id == DEMO)
-        statement = select(table.c.floating_ip_address).join(to, to.c.id == table.c.port_id)
-        found = tx.column(statement.where(mine).order_by(to.c.created_at).limit(1))
-        return str(found[0]) if found else ""
+        mine = (port_table.c.name == FIRST_PORT) & (port_table.c.project_id == DEMO)
+        statement = select(table.c.floating_ip_address).join(
+            port_table, port_table.c.id == table.c.port_id
+        )
+        addresses = tx.column(statement.where(mine).order_by(port_table.c.created_at).limit(1))
+        return str(addresses[0]) if addresses else ""
 
     return await net.read(SYSTEM, find)
 
 
 def free_range(cloud: str, used: Iterable[IPv4Network]) -> IPv4Network:
-    """Return a range that nothing on this machine leads to.
+    """Return a /24 that overlaps none of the used ranges.
 
-    Two clouds on a machine begin to look at places of their own, as neither may be seen yet.
-
-    Args:
-        cloud: its id.
-        used: ranges that are taken.
+    The search starts at an offset derived from the cloud's id, so that two clouds on one machine
+    choose
+    different ranges even before either has added a route.
     """
     taken = [range_ for range_ in used if range_.prefixlen]
     choices = list(_CANDIDATES.subnets(new_prefix=_LENGTH))
@@ -115,15 +118,15 @@ def free_range(cloud: str, used: Iterable[IPv4Network]) -> IPv4Network:
     for choice in (*choices[start:], *choices[:start]):
         if not any(choice.overlaps(range_) for range_ in taken):
             return choice
-    return choices[start]  # the agent will say so
+    return choices[start]  # the agent will report the overlap
 
 
 def used_ranges() -> list[IPv4Network]:
     """Return the ranges that this machine has routes to."""
     lines = _ROUTES.read_text().splitlines()[1:] if _ROUTES.exists() else []
-    found = []
+    ranges = []
     for line in lines:
         fields = line.split()
         to, mask = (IPv4Address(bytes.fromhex(fields[index])[::-1]) for index in (1, 7))
-        found.append(IPv4Network((int(to), int(mask).bit_count())))
-    return found
+        ranges.append(IPv4Network((int(to), int(mask).bit_count())))
+    return ranges

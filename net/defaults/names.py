@@ -1,5 +1,5 @@
-"""Names of what the networks of a new cloud have."""
+"""The names of the default network resources."""
 
 PUBLIC, PRIVATE, ROUTER = "public", "private", "router"
 FIRST_PORT = "web"
-"""A port that waits for the first server; a floating IP leads there already."""
+"""The port reserved for the first server; it already has a floating IP."""

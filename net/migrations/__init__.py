@@ -1,4 +1,4 @@
-"""Migrations of the tables. Past ones depend on the columns below, so these never change."""
+"""The network service's migrations. Past ones use the helpers below, so those must not change."""
 
 from typing import Any
 
@@ -6,18 +6,18 @@ import sqlalchemy as sa
 from alembic import op
 
 NewColumns = list[tuple[str, Any, object]]
-"""Name, type and value of each; one without a value may be null."""
+"""Name, type and default of each column; a column without a default is nullable."""
 
 
 def column(name: str, type_: Any, *, nullable: bool = False, **more: Any) -> sa.Column[Any]:
-    """Return a column that has a value, unless it says otherwise."""
+    """Return a column that is not nullable by default."""
     return sa.Column(name, type_, nullable=nullable, **more)
 
 
 def reference(
     name: str, table: str, *, dies_with: bool = True, is_key: bool = False
 ) -> sa.Column[str]:
-    """Return a column that names a row of another table."""
+    """Return a foreign key column."""
     target = sa.ForeignKey(f"{table}.id", ondelete="CASCADE" if dies_with else None)
     return sa.Column(
         name, sa.String(36), target, nullable=False, primary_key=is_key, index=not is_key
@@ -25,7 +25,7 @@ def reference(
 
 
 def standard() -> list[sa.Column[Any]]:
-    """Return what all resources have."""
+    """Return the columns that every API resource has."""
     return [
         column("id", sa.String(36), primary_key=True),
         column("project_id", sa.String(64), index=True),

@@ -350,7 +350,7 @@ def _make_port_security_group() -> None:
 
 
 def upgrade() -> None:
-    """Make them."""
+    """Create the tables."""
     _make_host()
     _make_network()
     _make_progress()
@@ -369,7 +369,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop them."""
+    """Drop the tables."""
     for table in (
         "port_security_group",
         "floating_ip",

@@ -1,4 +1,4 @@
-"""Tables for the extensions of Neutron, with what networks and groups had implicitly."""
+"""Tables for Neutron's extensions, with rows for what was implicit in networks and groups."""
 
 from uuid import NAMESPACE_OID, uuid5
 

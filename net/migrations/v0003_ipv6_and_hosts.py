@@ -1,4 +1,4 @@
-"""Addresses of IPv6, documents for many hosts, and the attributes that extensions add."""
+"""IPv6 addresses, desired state for multiple hosts, and the attributes that extensions add."""
 
 from ipaddress import IPv4Address
 from typing import Any

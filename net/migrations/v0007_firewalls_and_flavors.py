@@ -105,7 +105,7 @@ def _create_firewalls() -> None:
 
 
 def downgrade() -> None:
-    """Remove them."""
+    """Drop the tables and columns."""
     for table, columns in _COLUMNS.items():
         for name, _, _ in columns:
             op.drop_column(table, name)

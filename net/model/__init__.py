@@ -1,4 +1,4 @@
-"""The tables of networks. Columns are called as the APIs call the attributes, but for `ALIASES`."""
+"""The network service's tables. Columns are named like the API's attributes, except `ALIASES`."""
 
 from atoll.sql import Schema
 from net.model.columns import METADATA

@@ -1,4 +1,4 @@
-"""The kinds of columns that the tables of networks are made of."""
+"""Column types that the network service's tables share."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def array(name: str) -> Column[Any]:
 def reference(
     target: str, *, name: str = "", dies_with: bool = True, is_key: bool = False
 ) -> Column[str]:
-    """Return a column that names a row of another table."""
+    """Return a non-null foreign key to `target`; with `dies_with`, deletion cascades."""
     return Column(
         name or f"{target}_id",
         String(ID_LENGTH),
@@ -42,7 +42,7 @@ def reference(
 
 
 def standard() -> tuple[Column[Any], ...]:
-    """Return what all resources have."""
+    """Return the columns that every API resource has."""
     return (
         key(),
         Column("project_id", String(64), nullable=False, default="", index=True),
@@ -60,5 +60,5 @@ def mapping(name: str) -> Column[Any]:
 
 
 def link(name: str) -> Column[str]:
-    """Return a column that may name a row of another table."""
+    """Return a nullable, indexed id column without a foreign key constraint."""
     return Column(name, String(ID_LENGTH), index=True)

@@ -1,4 +1,4 @@
-"""The tables of hosts, and of what each has yet to hear."""
+"""The tables of hosts, and of the desired-state revisions that each has yet to apply."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ deliveries = TypedTable[rows.DeliveryRow](
     flag("is_gone", default=False),
     Index(None, "host", "revision"),
 )
-"""Which host gets which document: the revision of its last change, and the one carried out."""
+"""One row per host and document: the revision of its last change, and the last one applied."""
 
 gone_ports = Table(
     "gone_port",
@@ -40,7 +40,7 @@ gone_ports = Table(
     reference("network"),
     Column("revision", BigInteger, nullable=False),
 )
-"""Guests' ports that were deleted, until their hosts have heard of it."""
+"""Deleted guest ports, kept until all hosts of their network have applied the deletion."""
 
 hosts = TypedTable[rows.HostRow](
     "host",
@@ -62,8 +62,9 @@ hosts = TypedTable[rows.HostRow](
     flag("is_failed", default=False),
     number("ordinal"),
 )
-"""Hosts whose agents were heard of, and what they told last. One is left alone until something is
-to be plugged in there for the first time."""
+"""Hosts with a network agent, and its latest report. A host gets no desired state until `is_used`
+is set, when the cloud's first port is plugged in.
+"""
 
 progress = Table("progress", METADATA, Column("revision", BigInteger, primary_key=True))
-"""One row: the revision of the last change of all."""
+"""One row, with the latest desired-state revision."""

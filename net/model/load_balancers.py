@@ -1,4 +1,4 @@
-"""The tables of load balancers. Columns are called as Octavia calls the attributes."""
+"""The tables of load balancers. Columns are named like Octavia's attributes."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ balancers = TypedTable[rows.BalancerRow](
     number("wanted_revision"),
     mapping("report"),
 )
-"""One without `router_id` has a namespace of its own."""
+"""A load balancer without `router_id` runs in its own network namespace."""
 
 listeners = TypedTable[rows.ListenerRow](
     "listener",

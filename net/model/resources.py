@@ -94,7 +94,7 @@ fixed_ips = TypedTable[rows.FixedIpRow](
     Index(None, "ip_address"),
     UniqueConstraint("subnet_id", "position"),
 )
-"""Addresses of ports; `position` sorts like the address, which finds the next free one."""
+"""Ports' addresses. `position` sorts numerically, for finding the next free address."""
 
 groups = TypedTable[rows.SecurityGroupRow](
     "security_group", METADATA, *standard(), flag("stateful", default=True)
@@ -316,7 +316,7 @@ segment_ranges = TypedTable[rows.SegmentRangeRow](
     Column("physical_network", String(64)),
     *map(number, ("minimum", "maximum")),
 )
-"""One without a project is shared."""
+"""A range without a project is shared."""
 
 metering_labels = TypedTable[rows.MeteringLabelRow](
     "metering_label", METADATA, *standard(), flag("shared", default=False)

@@ -1,4 +1,4 @@
-"""``atoll reach``: can A reach B, and if not, why not."""
+"""``atoll reach``: checks whether A can reach B, and explains why not."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ def reach(
     address: str | None,
     as_json: bool,
 ) -> None:
-    """Tell whether one server can reach another, and what stops it.
+    """Check whether one server can reach another, and show what blocks it.
 
-    SOURCE and DESTINATION are servers or ports, by name or id, or IP addresses. It logs in by the
-    OS_* variables, changes nothing, and exits with 0 only if the answer is yes.
+    SOURCE and DESTINATION are servers or ports, by name or id, or IP addresses. The command logs in
+    with the OS_* variables, changes nothing, and exits with 0 only if DESTINATION is reachable.
     """
     import trio
 
@@ -62,5 +62,5 @@ def _text(verdict: Any) -> str:
 
 
 def _printable(text: str) -> str:
-    """Keep a tenant's names from steering an operator's terminal."""
+    """Replace control characters, so that tenants' names cannot send terminal escapes."""
     return "".join(one if one.isprintable() else "?" for one in text)

@@ -16,7 +16,7 @@ TIMEOUT_S = 30.0
 
 
 class Client:
-    """A user of a cloud. Each method raises `OperatorError`; a cancel leaves nothing behind."""
+    """A logged-in API client. Methods raise `OperatorError`; cancellation has no side effects."""
 
     def __init__(self, environment: Mapping[str, str], world: World) -> None:
         self._session = Session(world, environment, timeout_s=TIMEOUT_S)
@@ -28,7 +28,7 @@ class Client:
     async def check(
         self, source: str, destination: str, packet: Mapping[str, object], address: str | None
     ) -> Any:
-        """Return the verdict; of servers with several ports, the one that gets furthest."""
+        """Check every pair of source and destination ports; return the verdict that gets furthest."""
         if _is_address(source):
             project_id = self._session.project_id
             own = await self._ports(fixed_ips=f"ip_address={source}", project_id=project_id)
@@ -41,7 +41,7 @@ class Client:
             else await self._named(destination)
         )
         chosen = {"ip_address": address} if address else {}
-        questions = [
+        checks = [
             {"source": one | chosen, "destination": other, **packet}
             for one in senders
             for other in receivers
@@ -50,7 +50,7 @@ class Client:
             (await self._request("network", "/v2.0/reachability", {"reachability": one}))[
                 "reachability"
             ]
-            for one in questions
+            for one in checks
         ]
         return max(verdicts, key=lambda one: (bool(one["reachable"]), len(one["hops"])))
 
@@ -58,38 +58,38 @@ class Client:
         """Return the ports of a server, or one port."""
         if not name:
             raise OperatorError("a server or port cannot be found by an empty name")
-        found = await self._ports(id=name)
-        if not found and "compute" in self._session.endpoints:
+        matches = await self._ports(id=name)
+        if not matches and "compute" in self._session.endpoints:
             servers = (await self._request("compute", "/servers"))["servers"]
             named = _unique(name, [one for one in servers if one["name"] == name])
             with suppress(OperatorError):  # it is neither the name nor the id of a server
-                found = await self._attached(named[0]["id"] if named else name)
-        elif not found:
-            found = await self._ports(device_id=name)
-        found = found or _unique(name, await self._ports(name=name))
-        if not found:
+                matches = await self._attached(named[0]["id"] if named else name)
+        elif not matches:
+            matches = await self._ports(device_id=name)
+        matches = matches or _unique(name, await self._ports(name=name))
+        if not matches:
             raise OperatorError(f"there is no port {name!r}, and no such server with a port")
-        return found
+        return matches
 
     async def _attached(self, server_id: str) -> list[dict[str, str]]:
-        """Return a server's ports. Their `device_id` would not do: any project can write it."""
+        """Return a server's ports from Nova; any project can forge a port's `device_id`."""
         path = f"/servers/{quote(server_id, safe='')}/os-interface"
-        found = (await self._request("compute", path))["interfaceAttachments"]
-        return [{"port_id": one["port_id"]} for one in found]
+        matches = (await self._request("compute", path))["interfaceAttachments"]
+        return [{"port_id": one["port_id"]} for one in matches]
 
     async def _ports(self, **query: str) -> list[dict[str, str]]:
-        found = await self._request("network", f"/v2.0/ports?fields=id&{urlencode(query)}")
-        return [{"port_id": one["id"]} for one in found["ports"]]
+        matches = await self._request("network", f"/v2.0/ports?fields=id&{urlencode(query)}")
+        return [{"port_id": one["id"]} for one in matches["ports"]]
 
     async def _request(self, service_type: str, path: str, body: object = None) -> Any:
         url = self._session.endpoint(service_type) + path
         return await self._session.request("POST" if body else "GET", url, body)
 
 
-def _unique(name: str, found: list[dict[str, str]]) -> list[dict[str, str]]:
-    if len(found) > 1:
-        raise OperatorError(f"{name!r} stands for {len(found)} servers or ports; give an id")
-    return found
+def _unique(name: str, matches: list[dict[str, str]]) -> list[dict[str, str]]:
+    if len(matches) > 1:
+        raise OperatorError(f"{name!r} stands for {len(matches)} servers or ports; give an id")
+    return matches
 
 
 def _is_address(text: str) -> bool:

@@ -1,5 +1,5 @@
-"""What networks do: functions of one transaction, which know no HTTP.
+"""The network service's logic: functions of one `Transaction`, without HTTP.
 
-Each takes a `Work` first. What it changes for hosts it marks by `Work.touch`; `hosts` decides who
-has to hear of that, and computes their documents from the tables.
+A function that changes what a host must configure calls `Transaction.touch`. On commit, `hosts`
+determines which agents to notify; it computes their desired state from the tables when they sync.
 """

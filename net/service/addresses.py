@@ -1,7 +1,7 @@
-"""Which addresses a subnet has, and who gets which.
+"""IP address management: allocation pools, and allocating fixed IPs to ports.
 
-A guest gets the next free address after the last one that was given out: one that was given back
-rests, so that neighbours and leases forget whose it was.
+A port gets the next free address after the one allocated last. A released address is therefore not
+reused at once, which gives ARP caches and DHCP leases time to expire.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ from net.service.owners import DHCP, INTERFACE
 from net.service.transaction import Transaction
 
 ADDRESSES_MAX = 50
-"""Of one port."""
+"""The maximum number of fixed IPs on one port."""
 
-_STEP = 256  # addresses that are looked at together
+_STEP = 256  # addresses per query in the search for a free one
 _FIXED_IPS = model.fixed_ips
 
 
 def default_pools(range_: Range, gateway: Address | None) -> list[AllocationPool]:
-    """Return the addresses that guests may have: all but the gateway's and the range's own."""
+    """Return allocation pools that cover a subnet's usable addresses, except the gateway's."""
     first, last = usable(range_)
     spans = [(first, last)]
     if gateway is not None and gateway in range_:
@@ -52,42 +52,42 @@ def default_pools(range_: Range, gateway: Address | None) -> list[AllocationPool
 def checked_pools(
     pools: Sequence[AllocationPool], range_: Range, gateway: Address | None
 ) -> list[AllocationPool]:
-    """Return pools that lie in their subnet, and apart from each other and the gateway.
+    """Validate allocation pools and return them in canonical form.
 
     Raises:
-        Failure: they do not.
+        Failure: a pool is reversed, leaves the subnet, overlaps another, or contains the gateway.
     """
     first, last = usable(range_)
     spans = []
     for pool in pools:
         start = int(parse_address(pool["start"], range_.version))
         end = int(parse_address(pool["end"], range_.version))
-        shown = f"{pool['start']}-{pool['end']}"
+        label = f"{pool['start']}-{pool['end']}"
         if start > end:
-            raise InvalidPool(shown)
+            raise InvalidPool(label)
         if start < first or end > last:
-            raise PoolOutside(shown, range_)
+            raise PoolOutside(label, range_)
         if gateway is not None and start <= int(gateway) <= end:
-            raise GatewayInPool(gateway, shown)
-        spans.append((start, end, shown))
-    for (_, end, shown), (start, _, following) in pairwise(sorted(spans)):
+            raise GatewayInPool(gateway, label)
+        spans.append((start, end, label))
+    for (_, end, label), (start, _, following) in pairwise(sorted(spans)):
         if start <= end:
-            raise PoolsOverlap(shown, following, range_)
+            raise PoolsOverlap(label, following, range_)
     return [_pool(range_, start, end) for start, end, _ in spans]
 
 
 def is_automatic(subnet: SubnetRow) -> bool:
-    """Return whether interfaces in a subnet derive their addresses from their MACs."""
+    """Return whether a subnet uses SLAAC, where a port's address is derived from its MAC."""
     return bool(
         {subnet["ipv6_address_mode"], subnet["ipv6_ra_mode"]} & {"slaac", "dhcpv6-stateless"}
     )
 
 
 def assign_default(tx: Transaction, port: PortRow, subnets: Sequence[SubnetRow]) -> None:
-    """Give a port one address of each IP version, and all that follow from its MAC.
+    """Allocate one address per IP version to a port, plus one in each SLAAC subnet.
 
     Raises:
-        NoMoreAddresses: the subnets of a version are full.
+        NoMoreAddresses: all subnets of an IP version are full.
     """
     for version in (4, 6):
         pooled = [one for one in subnets if one["ip_version"] == version and not is_automatic(one)]
@@ -98,7 +98,7 @@ def assign_default(tx: Transaction, port: PortRow, subnets: Sequence[SubnetRow])
 
 
 def assign_in(tx: Transaction, port: PortRow, subnet: SubnetRow) -> None:
-    """Give a port one more address in a subnet; raises as `assign_default` does."""
+    """Allocate one more address to a port in a subnet, or raise `NoMoreAddresses`."""
     if is_automatic(subnet):
         _take(tx, port, subnet, eui64(ip_network(subnet["cidr"]), port["mac_address"]))
     else:
@@ -109,24 +109,27 @@ def assign(
     tx: Transaction,
     port: PortRow,
     subnets: Sequence[SubnetRow],
-    wanted: Sequence[Mapping[str, Any]],
+    requested: Sequence[Mapping[str, Any]],
 ) -> None:
-    """Replace the addresses of a port; it keeps its address where only a subnet is named.
+    """Replace a port's fixed IPs with the requested ones.
 
-    Args:
-        tx: the transaction.
-        port: whose.
-        wanted: each with `subnet_id`, `ip_address`, or both.
+    Each entry has `subnet_id`, `ip_address`, or both. If it names only a subnet, the port keeps the
+    address that it already has there.
 
     Raises:
-        Failure: an address is taken or belongs elsewhere, or there is none left.
+        Failure: an address is in use or outside the subnets, or a subnet is full.
     """
-    for id_ in {one.get("subnet_id") for one in wanted} - {None, *(one["id"] for one in subnets)}:
+    for id_ in {one.get("subnet_id") for one in requested} - {
+        None,
+        *(one["id"] for one in subnets),
+    }:
         if not tx.count(model.subnets, id=id_):
             raise SubnetNotFound(id_)
     old = [(one["subnet_id"], ip_address(one["ip_address"])) for one in of_port(tx, port["id"])]
     tx.execute(delete(_FIXED_IPS).where(_FIXED_IPS.c.port_id == port["id"]))
-    for one in sorted(wanted, key=lambda one: not one.get("ip_address")):  # named ones come first
+    for one in sorted(
+        requested, key=lambda one: not one.get("ip_address")
+    ):  # explicit addresses first
         subnet, address = locate(subnets, one)
         if address is not None:
             _check_choice(port, subnet, address)
@@ -140,19 +143,19 @@ def assign(
 
 
 def locate(
-    subnets: Sequence[SubnetRow], wanted: Mapping[str, Any]
+    subnets: Sequence[SubnetRow], entry: Mapping[str, Any]
 ) -> tuple[SubnetRow, Address | None]:
-    """Return the subnet that an entry of `fixed_ips` means, and its address if it names one."""
-    subnet_id = wanted.get("subnet_id")
-    within = [subnet for subnet in subnets if subnet_id in (None, subnet["id"])]
-    if subnet_id and not within:
+    """Return the subnet for an entry of `fixed_ips`, and the entry's address if it has one."""
+    subnet_id = entry.get("subnet_id")
+    candidates = [subnet for subnet in subnets if subnet_id in (None, subnet["id"])]
+    if subnet_id and not candidates:
         raise InvalidInput(f"fixed_ips included invalid subnet {subnet_id}")
-    if not wanted.get("ip_address"):
+    if not entry.get("ip_address"):
         if not subnet_id:
             raise InvalidInput("IP allocation requires subnet_id or ip_address")
-        return within[0], None
-    address = parse_address(wanted["ip_address"])
-    for subnet in within:
+        return candidates[0], None
+    address = parse_address(entry["ip_address"])
+    for subnet in candidates:
         first, last = usable(ip_network(subnet["cidr"]))
         if address.version == subnet["ip_version"] and first <= int(address) <= last:
             return subnet, address
@@ -160,7 +163,7 @@ def locate(
 
 
 def port_id_at(tx: Transaction, subnet_id: str, address: Address) -> str | None:
-    """Return the id of the port that has an address."""
+    """Return the id of the port that has an address in a subnet, or None."""
     is_it = (_FIXED_IPS.c.subnet_id == subnet_id) & (
         _FIXED_IPS.c.position == position(int(address))
     )
@@ -176,12 +179,12 @@ def port_at(tx: Transaction, network_id: str, address: Address) -> PortRow | Non
 
 
 def subnet_with(subnets: Iterable[SubnetRow], address: Address) -> SubnetRow | None:
-    """Return the subnet that an address is in."""
+    """Return the first of the subnets that contains an address, or None."""
     return next((one for one in subnets if address in ip_network(one["cidr"])), None)
 
 
 def router_at_gateway(tx: Transaction, subnet: SubnetRow) -> RouterRow | None:
-    """Return the router that has the gateway's address of a subnet."""
+    """Return the router whose interface has a subnet's gateway IP, or None."""
     port = subnet["gateway_ip"] and port_at(
         tx, subnet["network_id"], ip_address(subnet["gateway_ip"])
     )
@@ -191,33 +194,33 @@ def router_at_gateway(tx: Transaction, subnet: SubnetRow) -> RouterRow | None:
 
 
 def of_port(tx: Transaction, port_id: str) -> list[FixedIp]:
-    """Return the addresses of one port, as `fixed_ips` does."""
+    """Return a port's fixed IPs, IPv4 first."""
     return fixed_ips(tx, [port_id])[port_id]
 
 
 def fixed_ips(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[FixedIp]]:
-    """Return the addresses of ports as Neutron shows them, IPv4 first."""
-    found: dict[str, list[FixedIp]] = {id_: [] for id_ in port_ids}
+    """Return the fixed IPs of each port, IPv4 first."""
+    by_port: dict[str, list[FixedIp]] = {id_: [] for id_ in port_ids}
     statement = (
-        select(_FIXED_IPS).where(_FIXED_IPS.c.port_id.in_(found)).order_by(_FIXED_IPS.c.position)
+        select(_FIXED_IPS).where(_FIXED_IPS.c.port_id.in_(by_port)).order_by(_FIXED_IPS.c.position)
     )
     for row in tx.execute(statement):
-        found[row.port_id].append({"subnet_id": row.subnet_id, "ip_address": row.ip_address})
-    return found
+        by_port[row.port_id].append({"subnet_id": row.subnet_id, "ip_address": row.ip_address})
+    return by_port
 
 
 def capacity(subnet: SubnetRow) -> int:
-    """Return how many addresses the pools of a subnet have."""
+    """Return the number of addresses in a subnet's allocation pools."""
     return sum(end - start + 1 for start, end in _spans(subnet))
 
 
 def free(tx: Transaction, subnet: SubnetRow) -> int:
-    """Return how many addresses of a subnet guests can still get."""
+    """Return the number of unallocated addresses in a subnet's allocation pools."""
     return capacity(subnet) - sum(len(_taken(tx, subnet, *span)) for span in _spans(subnet))
 
 
 def position(number: int) -> str:
-    """Return an address as text that sorts like its number; SQL has no integers of 128 bits."""
+    """Encode an address as a string that sorts numerically; SQL has no 128-bit integers."""
     return f"{number:032x}"
 
 
@@ -240,12 +243,12 @@ def _take(tx: Transaction, port: PortRow, subnet: SubnetRow, address: Address) -
         raise AddressInUse(address, subnet["id"])
     if tx.count(_FIXED_IPS, port_id=port["id"]) >= ADDRESSES_MAX:
         raise TooMany("port", ADDRESSES_MAX, "addresses")
-    place = {"subnet_id": subnet["id"], "position": position(int(address))}
-    tx.execute(insert(_FIXED_IPS), [{"port_id": port["id"], "ip_address": str(address), **place}])
+    key = {"subnet_id": subnet["id"], "position": position(int(address))}
+    tx.execute(insert(_FIXED_IPS), [{"port_id": port["id"], "ip_address": str(address), **key}])
 
 
 def _assign_next(tx: Transaction, port: PortRow, subnets: Sequence[SubnetRow]) -> None:
-    """Give a port a free address of the first subnet that has one; reserved subnets go first."""
+    """Allocate from the first subnet with a free address, preferring those with service types."""
     for subnet in sorted(subnets, key=lambda one: not one["service_types"]):
         number = _next_free(tx, subnet)
         if number is not None:
@@ -257,7 +260,7 @@ def _assign_next(tx: Transaction, port: PortRow, subnets: Sequence[SubnetRow]) -
 
 
 def _next_free(tx: Transaction, subnet: SubnetRow) -> int | None:
-    """Return the first free address of the pools after the last one given out, and else before."""
+    """Return the first free pool address after the one allocated last, wrapping around."""
     pools, last = _spans(subnet), int(subnet["last_position"] or "0", 16)
     spans = [(max(start, last + 1), end) for start, end in pools]
     spans += [(start, min(end, last)) for start, end in pools]
@@ -271,7 +274,7 @@ def _next_free(tx: Transaction, subnet: SubnetRow) -> int | None:
 
 
 def _taken(tx: Transaction, subnet: SubnetRow, low: int, high: int) -> set[int]:
-    """Return which addresses of a span are some port's."""
+    """Return the allocated addresses from `low` to `high`, as integers."""
     within = _FIXED_IPS.c.position.between(position(low), position(high))
     statement = select(_FIXED_IPS.c.position).where(_FIXED_IPS.c.subnet_id == subnet["id"], within)
     return {int(text, 16) for text in tx.column(statement)}

@@ -1,7 +1,7 @@
-"""Deletes a network with what hangs on it: first a plan, then its steps, in one transaction.
+"""Cascading deletion of a network: plans the steps, then runs them in one transaction.
 
-What belongs to another project than the network's is never touched, not even for an administrator,
-and neither is the port of a server. Either blocks the whole deletion.
+A server's port, or a resource of another project than the network's, blocks the whole deletion,
+even for an administrator.
 """
 
 from __future__ import annotations
@@ -27,14 +27,13 @@ from net.service.transaction import Transaction
 
 @dataclass(frozen=True, slots=True)
 class Step(Generic[ResourceT]):
-    """What happens to one dependent.
+    """One step of a cascading deletion.
 
     Attributes:
-        type: of the dependent, as the API shows it.
-        kind: of the resource that changes.
-        row: that resource.
-        action: "delete", or "detach" for what stays.
-        do: carries it out.
+        type: the dependent's resource type, as the API names it.
+        row: the resource that the step changes.
+        action: "delete", or "detach" if the resource remains.
+        do: performs the step.
     """
 
     type: str
@@ -44,33 +43,35 @@ class Step(Generic[ResourceT]):
     do: Callable[[Transaction, ResourceT], object]
 
     def run(self, tx: Transaction) -> None:
-        """Carry it out on the resource as earlier steps have left it."""
+        """Perform the step on a fresh copy of the row, which earlier steps may have changed."""
         self.do(tx, self.kind.get(tx, self.row["id"]))
 
 
 def dependents(tx: Transaction, network: NetworkRow, _body: Json) -> Json:
-    """List what hangs on a network, in the order in which `?cascade=true` removes it."""
+    """List a network's dependent resources, in the order in which `?cascade=true` removes them."""
     networks.NETWORKS.get_owned(tx, network["id"])
     return {"dependents": [_show(tx, network, step) for step in plan(tx, network)]}
 
 
 def remove_all(tx: Transaction, network: NetworkRow) -> None:
-    """Delete a network and what hangs on it.
+    """Delete a network and its dependent resources.
 
     Raises:
-        NetworkHeld: some of that is not to be touched.
+        NetworkHeld: a dependent is a server's port or belongs to another project.
     """
     steps = list(plan(tx, network))
-    held = [f"{one.type} {one.row['id']} {why}" for one in steps if (why := _hold(network, one))]
-    if held:
-        raise NetworkHeld(network["id"], "; ".join(held[:10]))
+    blockers = [
+        f"{one.type} {one.row['id']} {why}" for one in steps if (why := _hold(network, one))
+    ]
+    if blockers:
+        raise NetworkHeld(network["id"], "; ".join(blockers[:10]))
     for step in steps:
         step.run(tx)
     networks.remove(tx, network)
 
 
 def remove_unused(tx: Transaction, network: NetworkRow) -> None:
-    """Delete a network as Neutron does: with its subnets, and floating IPs that lead nowhere."""
+    """Delete a network as Neutron does: with its subnets and unassociated floating IPs."""
     if network["is_external"]:
         for row in tx.where(model.floating_ips, floating_network_id=network["id"]):
             if not row["router_id"]:
@@ -79,7 +80,7 @@ def remove_unused(tx: Transaction, network: NetworkRow) -> None:
 
 
 def plan(tx: Transaction, network: NetworkRow) -> Iterator[Step[Any]]:
-    """Yield the steps after which a network is empty."""
+    """Yield the steps that delete or detach everything that depends on a network."""
     within = tx.where(model.ports, network_id=network["id"])
     ranges, ids = ports.subnets_of(tx, network["id"]), [port["id"] for port in within]
     for forwarding in tx.where(model.forwardings, model.forwardings.c.internal_port_id.in_(ids)):
@@ -120,7 +121,7 @@ def plan(tx: Transaction, network: NetworkRow) -> Iterator[Step[Any]]:
 
 
 def _proxies(tx: Transaction, within: Sequence[PortRow]) -> list[NdpProxyRow]:
-    """Return the NDP proxies that are for one of some ports, or that one of them publishes."""
+    """Return the NDP proxies that target one of the ports or use it as their gateway."""
     table, ids = model.ndp_proxies, [port["id"] for port in within]
     publishers = [
         port["device_id"]
@@ -131,7 +132,7 @@ def _proxies(tx: Transaction, within: Sequence[PortRow]) -> list[NdpProxyRow]:
 
 
 def _unplugging(tx: Transaction, port: PortRow) -> Iterator[Step[Any]]:
-    """Yield the steps that take a router's port away, after the routes that need it."""
+    """Yield the steps that detach a router port, after removing the routes through it."""
     kind, router = routers.ROUTERS, routers.ROUTERS.get(tx, port["device_id"])
     near = [
         ip_network(one["cidr"])
@@ -167,7 +168,7 @@ def _unplugging(tx: Transaction, port: PortRow) -> Iterator[Step[Any]]:
 
 
 def _hold(network: NetworkRow, step: Step[Any]) -> str:
-    """Return why a step must not be taken; empty if it may."""
+    """Return why a step blocks the deletion, or an empty string."""
     if step.row["project_id"] != network["project_id"]:
         return "belongs to another project"
     if step.row.get("device_owner", "").startswith("compute:") and step.row["device_id"]:

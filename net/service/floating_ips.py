@@ -1,4 +1,4 @@
-"""Floating IPs: addresses outside that lead to ports inside."""
+"""Floating IPs: external addresses that a router translates to ports' fixed IPs."""
 
 from __future__ import annotations
 
@@ -32,19 +32,19 @@ FLOATING_IPS = ResourceType("floating IP", model.floating_ips, not_found=Floatin
 
 
 def create(tx: Transaction, body: Json) -> FloatingIpRow:
-    """Take an address of an external network, maybe for a port at once."""
+    """Allocate a floating IP on an external network, and associate it if a port is given."""
     tx.check_quota("floatingip", model.floating_ips, body["project_id"])
     network = external_network(tx, body["floating_network_id"], "floatingip")
     tx.check_admin_fields("create_floatingip", {}, body, "floating_ip_address")
-    wanted = {"ip_address": body.get("floating_ip_address"), "subnet_id": body.get("subnet_id")}
+    requested = {"ip_address": body.get("floating_ip_address"), "subnet_id": body.get("subnet_id")}
     subnets = [one for one in subnets_of(tx, network["id"]) if one["ip_version"] == 4]
     if not subnets:
         raise BadRequest("floatingip", f"Network {network['id']} does not contain any IPv4 subnet")
     qos.check_usable(tx, body.get("qos_policy_id"))
     id_ = tx.new_id()
     port = make_service_port(tx, network["id"], FLOATING, id_)
-    if any(wanted.values()):
-        addresses.assign(tx, port, subnets, [wanted])
+    if any(requested.values()):
+        addresses.assign(tx, port, subnets, [requested])
     else:
         addresses.assign_default(tx, port, subnets)
     (fixed,) = addresses.of_port(tx, port["id"])
@@ -64,7 +64,7 @@ def create(tx: Transaction, body: Json) -> FloatingIpRow:
 
 
 def change(tx: Transaction, row: FloatingIpRow, changes: Json) -> FloatingIpRow:
-    """Change a floating IP, or where it leads; what is not said stays."""
+    """Update a floating IP or its port association; omitted attributes are kept."""
     if others := changes.keys() - set(_TARGET):
         qos.check_usable(tx, changes.get("qos_policy_id"))
         row = FLOATING_IPS.change(tx, row, pick(changes, *others))
@@ -75,7 +75,7 @@ def change(tx: Transaction, row: FloatingIpRow, changes: Json) -> FloatingIpRow:
 
 
 def remove(tx: Transaction, row: FloatingIpRow) -> None:
-    """Give an address back."""
+    """Delete a floating IP and release its address."""
     tx.touch("router", row["router_id"])
     FLOATING_IPS.delete(tx, row["id"])
     tell_usage(tx.connection, usage_of(row, is_gone=True))
@@ -83,7 +83,7 @@ def remove(tx: Transaction, row: FloatingIpRow) -> None:
 
 
 def pools(tx: Transaction) -> list[Json]:
-    """Return the subnets that the caller can have floating IPs in."""
+    """List the external IPv4 subnets that the caller can allocate floating IPs from."""
     external = select(model.networks.c.id).filter_by(is_external=True).where(NETWORKS.visible(tx))
     return [
         pick(row, "network_id", "cidr", "project_id")
@@ -94,12 +94,12 @@ def pools(tx: Transaction) -> list[Json]:
 
 
 def list_usage(tx: Transaction) -> list[Usage]:
-    """Return what floating IPs use, for metering."""
+    """Return the usage of all floating IPs, for metering."""
     return [usage_of(row) for row in tx.where(model.floating_ips)]
 
 
 def usage_of(row: FloatingIpRow, *, is_gone: bool = False) -> Usage:
-    """Return what a floating IP uses: one address."""
+    """Return the usage record of a floating IP."""
     return Usage(
         kind="floating_ip",
         id=row["id"],
@@ -119,14 +119,14 @@ def show(tx: Transaction, rows: Sequence[FloatingIpRow]) -> list[Json]:
     )
     return [
         {
-            **shown,
-            "status": "ACTIVE" if shown["router_id"] else "DOWN",
-            "port_details": _details(led.get(shown["port_id"])),
-            "port_forwardings": show_forwardings(tx, forwarded[shown["id"]]),
+            **view,
+            "status": "ACTIVE" if view["router_id"] else "DOWN",
+            "port_details": _details(led.get(view["port_id"])),
+            "port_forwardings": show_forwardings(tx, forwarded[view["id"]]),
             "dns_name": "",
             "dns_domain": "",
         }
-        for shown in standard_view(tx, rows, *names)
+        for view in standard_view(tx, rows, *names)
     ]
 
 
@@ -139,7 +139,7 @@ def show_forwardings(_tx: Transaction, rows: Sequence[ForwardingRow]) -> list[Js
 def way_in(
     tx: Transaction, row: FloatingIpRow, port_id: str, address: str | None
 ) -> tuple[str, str]:
-    """Return the address of a port that a floating IP would lead to, and the router between."""
+    """Return the fixed IP to translate to, and the id of the router that would translate it."""
     fixed = _fixed(tx, PORTS.get_owned(tx, port_id), address)
     router_id = _router_between(tx, row["floating_network_id"], fixed["subnet_id"])
     if router_id is None:
@@ -156,7 +156,7 @@ def _span(row: ForwardingRow, side: str) -> Json:
 
 
 def _details(port: PortRow | None) -> Json | None:
-    """Return what a floating IP tells of the port that it leads to."""
+    """Return a floating IP's `port_details`."""
     names = (
         "name",
         "network_id",
@@ -170,7 +170,7 @@ def _details(port: PortRow | None) -> Json | None:
 
 
 def _lead(tx: Transaction, row: FloatingIpRow, target: Json) -> FloatingIpRow:
-    """Have a floating IP lead to a port's address, by the router that is between the two."""
+    """Associate a floating IP with a port's fixed IP, or disassociate it if there is no port."""
     port_id, address, router_id = target["port_id"], target["fixed_ip_address"] or None, None
     if address and not port_id:
         raise BadRequest("floatingip", "fixed_ip_address cannot be specified without a port_id")
@@ -192,36 +192,36 @@ def _lead(tx: Transaction, row: FloatingIpRow, target: Json) -> FloatingIpRow:
     )
 
 
-def _fixed(tx: Transaction, port: PortRow, wanted: str | None) -> FixedIp:
-    """Return the address of a port that is meant: the one that is named, or the only one."""
-    held = [one for one in addresses.of_port(tx, port["id"]) if ":" not in one["ip_address"]]
-    if not held:
+def _fixed(tx: Transaction, port: PortRow, address: str | None) -> FixedIp:
+    """Return a port's requested IPv4 address, or its only one if none is requested."""
+    fixed_ips = [one for one in addresses.of_port(tx, port["id"]) if ":" not in one["ip_address"]]
+    if not fixed_ips:
         raise BadRequest(
             "floatingip",
             f"Cannot add floating IP to port {port['id']} that has no fixed IPv4 addresses",
         )
-    if wanted is None:
-        if len(held) > 1:
+    if address is None:
+        if len(fixed_ips) > 1:
             raise BadRequest(
                 "floatingip",
                 f"Port {port['id']} has multiple fixed IPv4 addresses.  Must provide a specific "
                 "IPv4 address when assigning a floating IP",
             )
-        return held[0]
-    found = [one for one in held if one["ip_address"] == wanted]
-    if not found:
-        raise BadRequest("floatingip", f"Port {port['id']} does not have fixed ip {wanted}")
-    return found[0]
+        return fixed_ips[0]
+    matches = [one for one in fixed_ips if one["ip_address"] == address]
+    if not matches:
+        raise BadRequest("floatingip", f"Port {port['id']} does not have fixed ip {address}")
+    return matches[0]
 
 
 def _router_between(tx: Transaction, network_id: str, subnet_id: str) -> str | None:
-    """Return a router from an external network to a subnet: its gateway, if that is one."""
+    """Return a router between an external network and a subnet, preferring the subnet's gateway."""
     (subnet,) = tx.where(model.subnets, id=subnet_id)
-    found = {
+    router_ids = {
         one["ip_address"]: leg["device_id"]
         for leg in tx.where(model.ports, network_id=subnet["network_id"], device_owner=INTERFACE)
         if (gateway := first_gateway(tx, leg["device_id"])) and gateway["network_id"] == network_id
         for one in addresses.of_port(tx, leg["id"])
         if one["subnet_id"] == subnet_id
     }
-    return found.get(subnet["gateway_ip"]) or next(iter(found.values()), None)
+    return router_ids.get(subnet["gateway_ip"]) or next(iter(router_ids.values()), None)

@@ -61,11 +61,11 @@ DEFAULT_RULES = ResourceType(
     not_found=DefaultRuleNotFound,
     also_visible=lambda _tx: true(),
 )
-"""What new groups begin with."""
+"""The templates for the rules of new security groups."""
 
 RULES_MAX = 1000
 PARENT = "PARENT"
-"""In a default rule: the group that the rule will be in."""
+"""As a default rule's `remote_group_id`, stands for the group that is being created."""
 
 DEFAULT = "default"
 PROTOCOLS: Mapping[str, int] = MappingProxyType(
@@ -95,7 +95,7 @@ PROTOCOLS: Mapping[str, int] = MappingProxyType(
         "vrrp": 112,
     }
 )
-"""Names that a rule may use instead of a number."""
+"""IP protocol names that a rule may use instead of a number."""
 
 ICMP = frozenset((1, 58))
 _OF_IPV6 = frozenset((41, 43, 44, 58, 59, 60))
@@ -112,20 +112,20 @@ RULE_ATTRIBUTES = (
 
 
 def find_default(tx: Transaction, project_id: str) -> str | None:
-    """Return the id of a project's default group, if it has one yet."""
+    """Return the id of a project's default security group, or None if it has none yet."""
     return next(
         (row["id"] for row in tx.where(model.groups, project_id=project_id, name=DEFAULT)), None
     )
 
 
 def ensure_default(tx: Transaction, project_id: str) -> str:
-    """Return the id of a project's default group, which is made when the project first needs it."""
+    """Return the id of a project's default security group, creating the group on first use."""
     body = {"project_id": project_id, "name": DEFAULT, "description": "Default security group"}
     return find_default(tx, project_id) or _make(tx, body, used_in_default_sg=True)["id"]
 
 
 def create(tx: Transaction, body: Json) -> SecurityGroupRow:
-    """Make a group with the default rules."""
+    """Create a security group with the default rules."""
     if body["project_id"]:
         ensure_default(tx, body["project_id"])
     if body.get("name") == DEFAULT:
@@ -135,7 +135,7 @@ def create(tx: Transaction, body: Json) -> SecurityGroupRow:
 
 
 def change(tx: Transaction, row: SecurityGroupRow, changes: Json) -> SecurityGroupRow:
-    """Change a group; the default one keeps its name."""
+    """Update a security group. The default group cannot be renamed."""
     if row["name"] == DEFAULT and changes.get("name", DEFAULT) != DEFAULT:
         raise DefaultGroup
     if row["name"] != DEFAULT and changes.get("name") == DEFAULT:
@@ -146,7 +146,7 @@ def change(tx: Transaction, row: SecurityGroupRow, changes: Json) -> SecurityGro
 
 
 def remove(tx: Transaction, row: SecurityGroupRow) -> None:
-    """Delete a group that no port is in."""
+    """Delete a security group that no port uses."""
     if row["name"] == DEFAULT and not tx.caller.is_admin:
         raise DefaultGroup
     _check_empty(tx, row)
@@ -159,15 +159,15 @@ def show(tx: Transaction, rows: Sequence[SecurityGroupRow]) -> list[Json]:
     """Return groups as Neutron shows them, with their rules."""
     table, ids = model.rules, [row["id"] for row in rows]
     statement = select(table).where(table.c.security_group_id.in_(ids)).order_by(table.c.id)
-    found = tx.rows(statement, SecurityRuleRow)
-    of_group = group_by(show_rules(tx, found), "security_group_id")
+    rules = tx.rows(statement, SecurityRuleRow)
+    of_group = group_by(show_rules(tx, rules), "security_group_id")
     return [
-        {**shown, "security_group_rules": of_group[shown["id"]]} for shown in GROUPS.show(tx, rows)
+        {**view, "security_group_rules": of_group[view["id"]]} for view in GROUPS.show(tx, rows)
     ]
 
 
 def create_rule(tx: Transaction, body: Json) -> SecurityRuleRow:
-    """Add a rule to a group."""
+    """Add a rule to a security group."""
     group = GROUPS.get_owned(tx, body["security_group_id"])
     tx.check_quota("security_group_rule", model.rules, body["project_id"])
     body = {**body, "project_id": group["project_id"], **_checked(body)}
@@ -182,7 +182,7 @@ def create_rule(tx: Transaction, body: Json) -> SecurityRuleRow:
 
 
 def create_default_rule(tx: Transaction, body: Json) -> DefaultRuleRow:
-    """Add a rule to those that new groups begin with."""
+    """Create a default rule, which is copied into new security groups."""
     body = {**body, "project_id": "", **_checked(body)}
     if body.get("remote_group_id") not in (None, PARENT) or body.get("remote_address_group_id"):
         raise InvalidInput(f"a default rule is for all projects, so it names no group but {PARENT}")
@@ -192,7 +192,7 @@ def create_default_rule(tx: Transaction, body: Json) -> DefaultRuleRow:
 
 
 def remove_rule(tx: Transaction, row: SecurityRuleRow) -> None:
-    """Take a rule from its group."""
+    """Delete a security group rule."""
     RULES.delete(tx, row["id"])
     _revise(tx, row["security_group_id"])
 
@@ -201,13 +201,13 @@ def show_rules(tx: Transaction, rows: Sequence[SecurityRuleRow]) -> list[Json]:
     """Return rules as Neutron shows them."""
     names = ("security_group_id", *RULE_ATTRIBUTES)
     return [
-        {**shown, "normalized_cidr": row["remote_ip_prefix"]}
-        for row, shown in zip(rows, standard_view(tx, rows, *names), strict=True)
+        {**view, "normalized_cidr": row["remote_ip_prefix"]}
+        for row, view in zip(rows, standard_view(tx, rows, *names), strict=True)
     ]
 
 
 def touch_users(tx: Transaction, groups: Iterable[str]) -> None:
-    """Have hosts look at the networks and load balancers whose ports are in some groups."""
+    """Resync the networks and load balancers that have ports in the given security groups."""
     ports, joined, balancers = model.ports, model.port_groups, model.balancers
     statement = (
         select(ports.c.network_id, balancers.c.id)
@@ -220,21 +220,21 @@ def touch_users(tx: Transaction, groups: Iterable[str]) -> None:
 
 
 def touch_members(tx: Transaction, groups: Iterable[str]) -> None:
-    """Have hosts look at the networks whose ports admit members of some groups, which changed."""
+    """After the groups' members changed, resync the ports whose rules name them as remote group."""
     rules = model.rules
-    asks = select(rules.c.security_group_id).where(rules.c.remote_group_id.in_(list(groups)))
-    touch_users(tx, tx.column(asks.distinct()))
+    referrers = select(rules.c.security_group_id).where(rules.c.remote_group_id.in_(list(groups)))
+    touch_users(tx, tx.column(referrers.distinct()))
 
 
 def check_members(tx: Transaction, groups: Iterable[str]) -> None:
-    """See that hosts can be told all addresses of the members of some groups."""
+    """Raise `TooMany` if a security group has more ports than a desired state can hold."""
     for id_ in groups:
         if tx.count(model.port_groups, security_group_id=id_) > PORTS_MAX:
             raise TooMany("security group", PORTS_MAX, "ports")
 
 
 def protocol_number(protocol: str | int | None, ethertype: str) -> int | None:
-    """Return the IP protocol that a rule is for; None for all."""
+    """Return the number of a rule's IP protocol, or None for any protocol."""
     number = _protocol(protocol)[1]
     return 58 if number == 1 and ethertype == "IPv6" else number or None
 
@@ -259,28 +259,28 @@ def _check_new(rule: Json, others: Sequence[MatchRow]) -> None:
 
 
 def _meaning(rule: MatchRow | Json) -> Json:
-    """Return what is equal of rules that differ in spelling alone."""
-    found = {name: rule.get(name) for name in RULE_ATTRIBUTES}
-    found["protocol"] = protocol_number(rule["protocol"], rule["ethertype"])
-    is_open = found["remote_ip_prefix"] in ("0.0.0.0/0", "::/0")
-    return {**found, "remote_ip_prefix": None} if is_open else found
+    """Return a rule in a normalized form, for detecting duplicates."""
+    fields = {name: rule.get(name) for name in RULE_ATTRIBUTES}
+    fields["protocol"] = protocol_number(rule["protocol"], rule["ethertype"])
+    is_open = fields["remote_ip_prefix"] in ("0.0.0.0/0", "::/0")
+    return {**fields, "remote_ip_prefix": None} if is_open else fields
 
 
-def _make(tx: Transaction, body: Json, **which: bool) -> SecurityGroupRow:
-    """Make a group with some of the default rules."""
+def _make(tx: Transaction, body: Json, **flags: bool) -> SecurityGroupRow:
+    """Create a security group with the default rules that have the given flags."""
     row = GROUPS.create(tx, {"stateful": is_stateful(tx, body["project_id"]), **body})
-    for usual in tx.where(model.default_rules, **which):
+    for template in tx.where(model.default_rules, **flags):
         own = {
             "security_group_id": row["id"],
             "project_id": row["project_id"],
-            "remote_group_id": usual["remote_group_id"] and row["id"],
+            "remote_group_id": template["remote_group_id"] and row["id"],
         }
-        RULES.create(tx, pick(usual, "description", *RULE_ATTRIBUTES) | own)
+        RULES.create(tx, pick(template, "description", *RULE_ATTRIBUTES) | own)
     return row
 
 
 def _checked(body: Json) -> Json:
-    """Return what a rule says of protocol, ports and addresses, as it is kept."""
+    """Validate a rule, and return its normalized ethertype, protocol and remote prefix."""
     if sum(bool(body.get(name)) for name in RULE_ATTRIBUTES if name.startswith("remote")) > 1:
         raise PrefixAndGroup
     ethertype = body.get("ethertype") or "IPv4"
@@ -305,15 +305,15 @@ def _checked(body: Json) -> Json:
     return {"ethertype": ethertype, "protocol": protocol, "remote_ip_prefix": prefix}
 
 
-def _protocol(told: str | int | None) -> tuple[str | None, int | None]:
-    """Return a protocol as it is shown, and its number."""
-    if told is None or str(told).lower() in ("any", ""):
+def _protocol(value: str | int | None) -> tuple[str | None, int | None]:
+    """Return a protocol's normalized spelling and its number; both are None for any protocol."""
+    if value is None or str(value).lower() in ("any", ""):
         return None, None
-    text = str(told).lower()
+    text = str(value).lower()
     if text.isascii() and text.isdigit() and len(text) <= 3 and int(text) <= 255:
         return str(int(text)), int(text)
     if text not in PROTOCOLS:
-        raise InvalidProtocol(told, sorted(PROTOCOLS))
+        raise InvalidProtocol(value, sorted(PROTOCOLS))
     return text, PROTOCOLS[text]
 
 

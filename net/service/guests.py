@@ -1,4 +1,4 @@
-"""Ports of guests, for the compute service; whatever changes them may be repeated.
+"""Operations on guests' ports, for the compute service. Its sagas may repeat them.
 
 Tenants can write `device_id` and `device_owner`, so a guest's ports are never looked up by them.
 The compute service names the ports by their ids.
@@ -29,12 +29,12 @@ from net.service.transaction import Transaction
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Holder:
-    """The guest that a port is for.
+    """The guest that a port is attached to.
 
     Attributes:
-        device_owner: what it is, such as "compute:nova".
-        host: where it runs.
-        dns_name: under which its neighbours find it, unless the port has a name.
+        device_owner: for example "compute:nova".
+        host: the host that runs the guest.
+        dns_name: the guest's name in the network's DNS, unless the port already has one.
     """
 
     device_id: str
@@ -47,8 +47,7 @@ class Holder:
 class Guest:
     """A guest and its ports, as the compute service records them.
 
-    Attributes:
-        project_id: of the guest; ports of other projects are ignored.
+    Ports that do not belong to `project_id` are ignored.
     """
 
     id: str
@@ -57,47 +56,39 @@ class Guest:
 
 
 def network_of_project(tx: Transaction) -> str | None:
-    """Return the network for guests of the caller's project that name none; None for no network.
+    """Return the network for a server that requests none, or None if the project sees none.
 
     Raises:
-        ConflictError: there are several.
+        ConflictError: there are several candidates.
     """
-    found = [row for row in NETWORKS.list(tx) if not row["is_external"]]
-    own = [row for row in found if row["project_id"] == tx.caller.project_id]
-    if len(own or found) > 1:
+    internal = [row for row in NETWORKS.list(tx) if not row["is_external"]]
+    own = [row for row in internal if row["project_id"] == tx.caller.project_id]
+    if len(own or internal) > 1:
         raise ConflictError(
             "Multiple possible networks found, use a Network ID to be more specific."
         )
-    return next((str(row["id"]) for row in own or found), None)
+    return next((str(row["id"]) for row in own or internal), None)
 
 
 def check_network(tx: Transaction, network_id: str, address: str = "") -> None:
-    """See that guests of the caller's project can be in a network.
-
-    Args:
-        tx: the transaction.
-        address: that the guest is to have there; empty for any.
+    """Check that the caller can boot a guest on a network, with a fixed IP if one is given.
 
     Raises:
-        Failure: there is no such network, or the address is not to be had.
-        InvalidError: it has no addresses for guests.
+        Failure: the network does not exist, or the address is invalid or in use.
+        InvalidError: the network has no subnet.
     """
     ports.usable_network(tx, network_id)
     subnets = subnets_of(tx, network_id)
     if not subnets:
         raise InvalidError(f"Network {network_id} requires a subnet in order to boot instances on.")
     if address:
-        subnet, wanted = addresses.locate(subnets, {"ip_address": address})
-        if wanted and addresses.port_id_at(tx, subnet["id"], wanted):
+        subnet, parsed = addresses.locate(subnets, {"ip_address": address})
+        if parsed and addresses.port_id_at(tx, subnet["id"], parsed):
             raise AddressInUse(address, subnet["id"])
 
 
 def check_port(tx: Transaction, port_id: str) -> None:
-    """See that a guest of the caller's project can have a port.
-
-    Raises:
-        Failure: there is no such port, or something else has it.
-    """
+    """Check that a port belongs to the caller and is not attached to any device."""
     port = PORTS.get_owned(tx, port_id)
     if port["device_id"]:
         raise PortInUse(port_id, port["network_id"], port["device_id"])
@@ -107,21 +98,21 @@ def find_group(tx: Transaction, name: str) -> str:
     """Return the id of a security group of the caller's project, by its name or id.
 
     Raises:
-        GroupNotFound: there is none.
-        ConflictError: there are several of that name.
+        GroupNotFound: no group matches.
+        ConflictError: several groups have the name.
     """
     if name == DEFAULT:
         return ensure_default(tx, tx.caller.project_id)
     table = model.groups
     is_it = or_(table.c.id == name, table.c.name == name)
-    found = tx.column(select(table.c.id).where(table.c.project_id == tx.caller.project_id, is_it))
-    if not found:
+    ids = tx.column(select(table.c.id).where(table.c.project_id == tx.caller.project_id, is_it))
+    if not ids:
         raise GroupNotFound(name)
-    if len(found) > 1:
+    if len(ids) > 1:
         raise ConflictError(
             f"Multiple security_groups found matching '{name}'. Use an ID to be more specific."
         )
-    return str(found[0])
+    return str(ids[0])
 
 
 def plug(
@@ -132,34 +123,34 @@ def plug(
     address: str = "",
     groups: Sequence[str] = (),
 ) -> None:
-    """Have a port be a guest's, and bound to its host.
+    """Attach a port to a guest and bind it to the guest's host, creating the port if needed.
 
     Args:
-        tx: the transaction.
-        holder: whose it is.
-        network_id: where it is made, if there is none; empty for one that must be there.
-        address: that a new one is to have; empty for any.
-        groups: names or ids of security groups for a new one; none are the default group.
+        network_id: the network for a new port; empty if the port must exist.
+        address: the fixed IP for a new port; empty for any.
+        groups: names or ids of security groups for a new port; empty for the default group.
     """
-    held = {
+    binding = {
         "device_id": holder.device_id,
         "device_owner": holder.device_owner,
         "host": holder.host,
         "dns_name": dhcp.label_of(holder.dns_name),
     }
-    found = tx.where(model.ports, id=port_id)
-    if found:
-        if found[0]["project_id"] != tx.caller.project_id:
+    existing = tx.where(model.ports, id=port_id)
+    if existing:
+        if existing[0]["project_id"] != tx.caller.project_id:
             raise PORTS.missing(port_id)
-        if found[0]["device_id"] not in ("", holder.device_id):
-            raise PortInUse(port_id, found[0]["network_id"], found[0]["device_id"])
-        ports.change(tx, found[0], {**held, "dns_name": found[0]["dns_name"] or held["dns_name"]})
+        if existing[0]["device_id"] not in ("", holder.device_id):
+            raise PortInUse(port_id, existing[0]["network_id"], existing[0]["device_id"])
+        ports.change(
+            tx, existing[0], {**binding, "dns_name": existing[0]["dns_name"] or binding["dns_name"]}
+        )
         return
     body: Json = {
         "id": port_id,
         "network_id": network_id,
         "project_id": tx.caller.project_id,
-        **held,
+        **binding,
     }
     if address:
         body["fixed_ips"] = [{"ip_address": address}]
@@ -169,7 +160,7 @@ def plug(
 
 
 def unplug(tx: Transaction, port_id: str, *, deletes: bool) -> None:
-    """Have a port be no guest's any more, or be no more; a trunk's parent always stays."""
+    """Detach a port from its guest, or delete it. A trunk's parent port is only detached."""
     for row in _attachable(tx, [port_id]):
         if deletes and not tx.count(model.trunks, port_id=port_id):
             ports.remove(tx, row)
@@ -179,88 +170,86 @@ def unplug(tx: Transaction, port_id: str, *, deletes: bool) -> None:
 
 
 def bind_also(tx: Transaction, guest: Guest, host: str) -> None:
-    """Prepare the ports of a guest on the host that it is about to move to."""
+    """Add an inactive binding on a migration's destination host to each of a guest's ports."""
     for row in _of_guest(tx, guest):
         bindings.add(tx, row, host)
 
 
 def activate(tx: Transaction, guest: Guest, host: str) -> None:
-    """Lead a guest's packets to a host; its ports stay on the old one until `unbind`."""
+    """Activate the bindings on a host; those on the previous host remain until `unbind`."""
     for row in _of_guest(tx, guest):
         bindings.activate(tx, row, host)
 
 
 def unbind(tx: Transaction, guest: Guest, host: str) -> None:
-    """Take the ports of a guest from a host."""
+    """Delete the bindings of a guest's ports on a host."""
     for row in _of_guest(tx, guest):
         bindings.drop(tx, row, host)
 
 
 def auto_allocate(tx: Transaction) -> str:
-    """Return the id of a network that is made for the caller's project when it first asks."""
+    """Return the id of the project's auto-allocated network, creating it on first use."""
     return topology.allocate(tx, tx.caller.project_id)
 
 
 def change_groups(tx: Transaction, guest: Guest, *, join: str = "", leave: str = "") -> None:
-    """Put all ports of a guest into a security group, or take them out of one.
+    """Add all of a guest's ports to the security group `join`, or remove them from `leave`.
 
     Raises:
-        Failure: there is no such group.
-        ConflictError: the guest is not in the one that it is to leave.
+        GroupNotFound: the group does not exist.
+        ConflictError: the guest is not in the group to leave.
     """
     group_id = find_group(tx, join or leave)
     rows = _of_guest(tx, guest)
-    held = groups_of(tx, [row["id"] for row in rows])
-    if leave and not any(group_id in one for one in held.values()):
+    current = groups_of(tx, [row["id"] for row in rows])
+    if leave and not any(group_id in one for one in current.values()):
         raise ConflictError(
             f"Security group {group_id} not associated with the instance {guest.id}"
         )
     for row in rows:
-        wanted = {*held[row["id"]], group_id} if join else {*held[row["id"]]} - {group_id}
+        desired = {*current[row["id"]], group_id} if join else {*current[row["id"]]} - {group_id}
         if row["port_security_enabled"]:
-            ports.change(tx, row, {"security_groups": sorted(wanted)})
+            ports.change(tx, row, {"security_groups": sorted(desired)})
 
 
 def add_address(tx: Transaction, guest: Guest, network_id: str) -> None:
-    """Give a guest one more address in a network that it is in.
+    """Allocate one more fixed IP to a guest's port on a network.
 
     Raises:
-        Failure: there is no address left.
-        InvalidError: the guest is not in the network.
+        Failure: the subnet is full.
+        InvalidError: the guest has no port on the network.
     """
     for row in _of_guest(tx, guest):
         if row["network_id"] == network_id:
-            held = addresses.of_port(tx, row["id"])
+            fixed_ips = addresses.of_port(tx, row["id"])
             subnet = {"subnet_id": subnets_of(tx, network_id)[0]["id"]}
-            ports.change(tx, row, {"fixed_ips": [*held, subnet]})
+            ports.change(tx, row, {"fixed_ips": [*fixed_ips, subnet]})
             return
     raise InvalidError(f"Instance {guest.id} is not in network {network_id}.")
 
 
 def remove_address(tx: Transaction, guest: Guest, address: str) -> None:
-    """Take an address from a guest.
-
-    Raises:
-        InvalidError: the guest does not have it.
-    """
+    """Remove a fixed IP from a guest; raise `InvalidError` if the guest does not have it."""
     for row in _of_guest(tx, guest):
-        held = addresses.of_port(tx, row["id"])
-        kept = [one for one in held if one["ip_address"] != address]
-        if len(kept) < len(held):
+        fixed_ips = addresses.of_port(tx, row["id"])
+        kept = [one for one in fixed_ips if one["ip_address"] != address]
+        if len(kept) < len(fixed_ips):
             ports.change(tx, row, {"fixed_ips": kept})
             return
     raise InvalidError(f"Unable to find a fixed address {address[:64]} on instance {guest.id}.")
 
 
 def show(tx: Transaction, port_ids: Collection[str]) -> list[Json]:
-    """Return the ports of guests with all that these want to know, oldest first."""
+    """Return ports with their network's name, addresses and security groups, oldest first."""
     rows = _attachable(tx, port_ids)
     ids = [row["id"] for row in rows]
     fixed, groups = addresses.fixed_ips(tx, ids), groups_of(tx, ids)
     table = model.floating_ips
     floating = group_by(tx.rows(select(table).where(table.c.port_id.in_(ids))), "port_id")
     names = _names(tx, model.networks, {row["network_id"] for row in rows})
-    group_names = _names(tx, model.groups, {one for found in groups.values() for one in found})
+    group_names = _names(
+        tx, model.groups, {one for group_ids in groups.values() for one in group_ids}
+    )
     return [
         {
             **row,

@@ -1,4 +1,4 @@
-"""Addresses and ranges of both IP versions, read from what users write."""
+"""Parsing and arithmetic for IPv4 and IPv6 addresses, CIDR ranges and MAC addresses."""
 
 from __future__ import annotations
 
@@ -20,24 +20,16 @@ _MAC = re.compile(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}")
 
 
 def parse_address(text: str, version: int | None = None) -> Address:
-    """Return an address.
-
-    Raises:
-        InvalidInput: it is none, or not of this version.
-    """
+    """Parse an IP address; raise `InvalidInput` if it is malformed or of another version."""
     with suppress(ValueError):
         address = ip_address(text)
-        if "%" not in text and version in (None, address.version):  # any text may follow a %
+        if "%" not in text and version in (None, address.version):  # a scope id is arbitrary text
             return address
     raise InvalidInput(f"'{text[:64]}' is not a valid {_family(version)} address")
 
 
 def parse_range(text: str, version: int | None = None) -> Range:
-    """Return a range, whose host bits are cut off as Neutron does.
-
-    Raises:
-        InvalidInput: it is none, or not of this version.
-    """
+    """Parse a CIDR, clearing host bits as Neutron does; raise `InvalidInput` if it is invalid."""
     with suppress(ValueError):
         range_ = ip_network(text, strict=False)
         if "%" not in text and version in (None, range_.version):
@@ -46,11 +38,7 @@ def parse_range(text: str, version: int | None = None) -> Range:
 
 
 def parse_mac(text: str) -> str:
-    """Return the MAC address of a single interface, in lower case and with colons.
-
-    Raises:
-        InvalidInput: it is none.
-    """
+    """Parse a unicast MAC address to lower case with colons, or raise `InvalidInput`."""
     mac = text.lower().replace("-", ":")
     if not _MAC.fullmatch(mac) or mac == "00:00:00:00:00:00":
         raise InvalidInput(f"'{text[:64]}' is not a valid MAC address")
@@ -63,13 +51,13 @@ def parse_routes(routes: Iterable[StaticRoute], version: int | None = None) -> l
     Raises:
         InvalidInput: an address is invalid, or a destination has two routes.
     """
-    found: dict[str, str] = {}
+    next_hops: dict[str, str] = {}
     for route in routes:
         to = parse_range(route["destination"], version)
-        if str(to) in found:
+        if str(to) in next_hops:
             raise InvalidInput(f"Duplicate route to {to}")
-        found[str(to)] = str(parse_address(route["nexthop"], to.version))
-    return [{"destination": to, "nexthop": via} for to, via in found.items()]
+        next_hops[str(to)] = str(parse_address(route["nexthop"], to.version))
+    return [{"destination": to, "nexthop": via} for to, via in next_hops.items()]
 
 
 def covers(outer: Range, inner: Range) -> bool:
@@ -78,7 +66,7 @@ def covers(outer: Range, inner: Range) -> bool:
 
 
 def merged(ranges: Sequence[Any]) -> list[Range]:
-    """Return the fewest ranges with the addresses of some others, which are of one version."""
+    """Collapse ranges of one IP version into the fewest equivalent ranges."""
     return list(collapse_addresses(ranges))
 
 
@@ -91,12 +79,12 @@ def usable(range_: Range) -> tuple[int, int]:
 
 
 def address_in(range_: Range, number: int) -> Address:
-    """Return a number as an address of a range."""
+    """Convert an integer to an address of the range's IP version."""
     return range_[number - int(range_[0])]
 
 
 def eui64(range_: Range, mac: str) -> Address:
-    """Return the address that an interface gives itself in a /64 (RFC 4291, appendix A)."""
+    """Return the SLAAC address for a MAC in a /64 (RFC 4291, appendix A)."""
     digits = mac.replace(":", "")
     return range_[int(f"{digits[:6]}fffe{digits[6:]}", 16) ^ (1 << 57)]
 

@@ -1,7 +1,7 @@
-"""Whom a question for metadata is from; the compute service knows what to say.
+"""Identifies the port behind a guest's metadata request, and forwards it to the compute service.
 
-It is asked on the bus, at `COMPUTE`, with what `Question` has, and answers with a status, the kind
-of its body, and the body in base64:
+The compute service receives a `MetadataRequest` at the bus address `COMPUTE`. It replies with the
+HTTP status, the content type, and the body in base64:
 
     {"status": 200, "kind": "application/json", "body": "e30="}
 """
@@ -24,15 +24,14 @@ _UNKNOWN = b"Nobody is known at this address.\n"
 
 
 class Question(TypedDict):
-    """What a guest asks.
+    """A guest's HTTP request to the metadata service.
 
     Attributes:
-        port: by which it asks. The compute service knows which server has it; the port's
+        port: the id of the port that sent it. The compute service looks up the server; the port's
             `device_id` proves nothing, since tenants can write it.
-        method: of HTTP.
-        target: path and query, as they were sent.
-        headers: those that begin with `x-`, in lower case.
-        body: in base64.
+        target: the path and query, as sent.
+        headers: only the `x-` headers, with lower-case names.
+        body: base64-encoded.
     """
 
     port: str
@@ -44,20 +43,20 @@ class Question(TypedDict):
     body: str
 
 
-async def forward_request(net: Net, asked: Mapping[str, Any]) -> Body:
-    """Return the answer to a guest."""
-    address = str(asked["address"])
-    port = await net.read(SYSTEM, port_at, str(asked["network"]), parse_address(address))
+async def forward_request(net: Net, message: Mapping[str, Any]) -> Body:
+    """Forward a guest's request, as relayed by an agent, and return the response."""
+    address = str(message["address"])
+    port = await net.read(SYSTEM, port_at, str(message["network"]), parse_address(address))
     if port is None:
         body = base64.b64encode(_UNKNOWN).decode()
         return {"status": 404, "kind": "text/plain", "body": body}
-    question = Question(
+    request = Question(
         port=port["id"],
         project=port["project_id"],
         address=address,
-        method=str(asked["method"]),
-        target=str(asked["target"]),
-        headers={str(name): str(value) for name, value in asked["headers"].items()},
-        body=str(asked["body"]),
+        method=str(message["method"]),
+        target=str(message["target"]),
+        headers={str(name): str(value) for name, value in message["headers"].items()},
+        body=str(message["body"]),
     )
-    return await net.bus.call(COMPUTE, question, deadline_s=DEADLINE_S)
+    return await net.bus.call(COMPUTE, request, deadline_s=DEADLINE_S)

@@ -1,4 +1,4 @@
-"""Networks."""
+"""Neutron's networks."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from net.service.transaction import Transaction
 
 NETWORKS = ResourceType("network", model.networks, not_found=NetworkNotFound, object_type="network")
 OVERLAY_MTU, PHYSICAL_MTU = 1450, 1500
-"""Frames of an overlay leave room for what VXLAN puts around them."""
+"""The default MTUs. An overlay network leaves 50 bytes for the VXLAN headers."""
 MTU_MIN, MTU_MAX = 576, 9000
 IPV6_MTU_MIN = 1280
 
@@ -42,7 +42,7 @@ _COLUMNS = (
 
 
 def create(tx: Transaction, body: Json) -> NetworkRow:
-    """Make a network."""
+    """Create a network and its segments."""
     tx.check_admin_fields(
         "create_network", {}, body, *_FOR_ADMINS, "segments", *segments.ATTRIBUTES
     )
@@ -50,20 +50,20 @@ def create(tx: Transaction, body: Json) -> NetworkRow:
     check_zones(tx, body)
     if body["project_id"]:
         ensure_default(tx, body["project_id"])
-    wanted = segments.requested_by(body)
-    is_overlay = any(one["network_type"] == "vxlan" for one in wanted)
+    requested = segments.requested_by(body)
+    is_overlay = any(one["network_type"] == "vxlan" for one in requested)
     mtu = body.get("mtu") or (OVERLAY_MTU if is_overlay else PHYSICAL_MTU)
     policy_id = body.get("qos_policy_id") or qos.default_of(tx, body["project_id"])
     row = NETWORKS.create(tx, {**body, "mtu": mtu, "qos_policy_id": policy_id})
     _check(tx, row)
-    for segment in wanted:
+    for segment in requested:
         segments.create(tx, {**segment, "network_id": row["id"]})
     qos.check_usable(tx, policy_id, row["id"])
     return row
 
 
 def change(tx: Transaction, row: NetworkRow, changes: Json) -> NetworkRow:
-    """Change a network."""
+    """Update a network."""
     tx.check_admin_fields("update_network", row, changes, *_FOR_ADMINS)
     ports = model.ports
     leads_out = (ports.c.network_id == row["id"]) & ports.c.device_owner.in_((GATEWAY, FLOATING))
@@ -78,11 +78,11 @@ def change(tx: Transaction, row: NetworkRow, changes: Json) -> NetworkRow:
 
 
 def remove(tx: Transaction, row: NetworkRow) -> None:
-    """Delete a network with its subnets, if nobody is in it."""
+    """Delete a network and its subnets, unless it has ports other than the DHCP port."""
     ports = model.ports
     others = select(ports.c.id).where(ports.c.network_id == row["id"], ports.c.device_owner != DHCP)
-    if found := tx.column(others.limit(20)):
-        raise NetworkInUse(row["id"], ", ".join(found))
+    if port_ids := tx.column(others.limit(20)):
+        raise NetworkInUse(row["id"], ", ".join(port_ids))
     for table in (ports, model.subnets):
         drop_parts(tx, table, network_id=row["id"])
     NETWORKS.delete(tx, row["id"])
@@ -102,7 +102,7 @@ def show(tx: Transaction, rows: Sequence[NetworkRow]) -> list[Json]:
     providers = segments.of_networks(tx, ids) if tx.caller.is_admin else {}
     return [
         {
-            **shown,
+            **view,
             "status": "ACTIVE",
             "shared": row["id"] in shared,
             "router:external": row["is_external"],
@@ -116,12 +116,12 @@ def show(tx: Transaction, rows: Sequence[NetworkRow]) -> list[Json]:
             },
             **providers.get(row["id"], {}),
         }
-        for row, shown in zip(rows, standard_view(tx, rows, *_COLUMNS), strict=True)
+        for row, view in zip(rows, standard_view(tx, rows, *_COLUMNS), strict=True)
     ]
 
 
 def touch_with_devices(tx: Transaction, network_id: str) -> None:
-    """Have hosts look at a network, and at the routers and load balancers in it."""
+    """Resync a network, and the routers and load balancers that are attached to it."""
     ports = model.ports
     is_leg = ports.c.device_owner.in_(ROUTER_OWNERS) & (ports.c.network_id == network_id)
     tx.touch("network", network_id)

@@ -1,4 +1,4 @@
-"""What a port is for, in Neutron's words (`device_owner`)."""
+"""The values of a port's `device_owner` that the network service gives a meaning to."""
 
 DHCP = "network:dhcp"
 INTERFACE = "network:router_interface"
@@ -9,10 +9,10 @@ VIP = "Octavia"
 SUBPORT = "trunk:subport"
 ROUTER_OWNERS = (INTERFACE, GATEWAY)
 SERVICE_OWNERS = frozenset((DHCP, INTERFACE, GATEWAY, FLOATING, LOCAL, VIP))
-"""Ports that come and go with something else."""
+"""Owners of ports that are created and deleted together with another resource."""
 
 AWAITED = "atoll:awaited"
-"""Waits for the first server; before that one comes, nothing is plugged in."""
+"""Marks the port reserved for a new cloud's first server; it does not count as plugged in."""
 
 ZONE = "nova"
-"""The availability zone of hosts that name none."""
+"""The default availability zone of hosts."""

@@ -1,4 +1,4 @@
-"""Subnet pools, which subnets take ranges from, and address scopes, which keep pools apart."""
+"""Subnet pools, from which subnets get CIDRs, and address scopes, in which pools cannot overlap."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ SCOPES = ResourceType(
     object_type="address_scope",
 )
 
-_SHORTEST = {4: 8, 6: 64}  # prefix length, unless a pool says otherwise
+_SHORTEST = {4: 8, 6: 64}  # the default `min_prefixlen`, by IP version
 _QUOTA_UNIT = {4: 1, 6: 2**64}  # addresses
 
 
 def create(tx: Transaction, body: Json) -> SubnetPoolRow:
-    """Make a pool."""
+    """Create a subnet pool."""
     tx.check_admin_fields("create_subnetpool", {}, body, "shared", "is_default")
     tx.check_quota("subnetpool", model.subnet_pools, body["project_id"])
     body = {**body, "id": tx.new_id(), "ip_version": parse_range(body["prefixes"][0]).version}
@@ -50,7 +50,7 @@ def create(tx: Transaction, body: Json) -> SubnetPoolRow:
 
 
 def change(tx: Transaction, row: SubnetPoolRow, changes: Json) -> SubnetPoolRow:
-    """Change a pool; it keeps all addresses that it had."""
+    """Update a subnet pool. The new prefixes must cover the old ones."""
     tx.check_admin_fields("update_subnetpool", row, changes, "is_default")
     body = _checked(tx, row | changes)
     if not all(_has(body, old) for old in _prefixes(row)):
@@ -59,7 +59,7 @@ def change(tx: Transaction, row: SubnetPoolRow, changes: Json) -> SubnetPoolRow:
 
 
 def remove(tx: Transaction, row: SubnetPoolRow) -> None:
-    """Delete a pool that no subnet is of."""
+    """Delete a subnet pool that has no subnets."""
     if _used(tx, row):
         raise SubnetPoolInUse
     POOLS.delete(tx, row["id"])
@@ -73,7 +73,7 @@ def add_prefixes(tx: Transaction, row: SubnetPoolRow, body: Json) -> Json:
 
 
 def remove_prefixes(tx: Transaction, row: SubnetPoolRow, body: Json) -> Json:
-    """Take prefixes that no subnet uses from a subnet pool."""
+    """Remove unallocated prefixes from a subnet pool."""
     left: list[Any] = _prefixes(row)
     for cut in (parse_range(text, row["ip_version"]) for text in body["prefixes"]):
         if any(cut.overlaps(used) for used in _used(tx, row)):
@@ -86,7 +86,7 @@ def remove_prefixes(tx: Transaction, row: SubnetPoolRow, body: Json) -> Json:
 
 
 def onboard(tx: Transaction, row: SubnetPoolRow, body: Json) -> Json:
-    """Bring the subnets of a network into a subnet pool."""
+    """Onboard the subnets of a network into a subnet pool."""
     network = NETWORKS.get_owned(tx, body["network_id"])
     subnets = tx.where(model.subnets, network_id=network["id"], ip_version=row["ip_version"])
     new, used = [one for one in subnets if one["subnetpool_id"] != row["id"]], _used(tx, row)
@@ -98,36 +98,34 @@ def onboard(tx: Transaction, row: SubnetPoolRow, body: Json) -> Json:
     return {"subnets": [{"id": one["id"], "cidr": one["cidr"]} for one in new]}
 
 
-def allocate(tx: Transaction, pool: SubnetPoolRow, subnet: Json, wanted: Range | None) -> Range:
-    """Return a free range of a pool.
+def allocate(tx: Transaction, pool: SubnetPoolRow, subnet: Json, cidr: Range | None) -> Range:
+    """Allocate a CIDR from a subnet pool.
 
     Args:
-        tx: the transaction.
-        pool: whose.
-        subnet: what is asked for; without `prefixlen` it gets the pool's.
-        wanted: the very range that is asked for, if any.
+        subnet: the subnet's request body; without `prefixlen`, the pool's default applies.
+        cidr: the exact CIDR to allocate, or None for the first free one.
     """
     if subnet["ip_version"] != pool["ip_version"]:
         raise InvalidInput(f"subnet pool {pool['id']} has IPv{pool['ip_version']} only")
-    length = wanted.prefixlen if wanted else subnet.get("prefixlen") or pool["default_prefixlen"]
+    length = cidr.prefixlen if cidr else subnet.get("prefixlen") or pool["default_prefixlen"]
     if length < pool["min_prefixlen"]:
         raise PrefixTooShort(length, pool["min_prefixlen"])
     if length > pool["max_prefixlen"]:
         raise PrefixTooLong(length, pool["max_prefixlen"])
-    used, places = _used(tx, pool), _prefixes(pool)
-    if wanted:
-        places = [wanted] if _has(pool, wanted) else []
-    found = next((free for one in places if (free := _first_free(one, length, used))), None)
-    if found is None:
+    used, prefixes = _used(tx, pool), _prefixes(pool)
+    if cidr:
+        prefixes = [cidr] if _has(pool, cidr) else []
+    allocated = next((free for one in prefixes if (free := _first_free(one, length, used))), None)
+    if allocated is None:
         raise NoMorePrefixes(length)
     if pool["default_quota"]:
-        own = [found, *_used(tx, pool, project_id=subnet["project_id"])]
+        own = [allocated, *_used(tx, pool, project_id=subnet["project_id"])]
         if (
             sum(one.num_addresses for one in own)
-            > pool["default_quota"] * _QUOTA_UNIT[found.version]
+            > pool["default_quota"] * _QUOTA_UNIT[allocated.version]
         ):
             raise PoolQuota
-    return found
+    return allocated
 
 
 def show(tx: Transaction, rows: Sequence[SubnetPoolRow]) -> list[Json]:
@@ -136,33 +134,33 @@ def show(tx: Transaction, rows: Sequence[SubnetPoolRow]) -> list[Json]:
     lengths = ("default_prefixlen", "min_prefixlen", "max_prefixlen")
     shared = POOLS.shared(tx)
     return [
-        {**shown, **{name: str(row.get(name)) for name in lengths}, "shared": row["id"] in shared}
-        for row, shown in zip(rows, standard_view(tx, rows, *columns), strict=True)
+        {**view, **{name: str(row.get(name)) for name in lengths}, "shared": row["id"] in shared}
+        for row, view in zip(rows, standard_view(tx, rows, *columns), strict=True)
     ]
 
 
 def create_scope(tx: Transaction, body: Json) -> AddressScopeRow:
-    """Make an address scope."""
+    """Create an address scope."""
     tx.check_admin_fields("create_address_scope", {}, body, "shared")
     tx.check_quota("address_scope", model.address_scopes, body["project_id"])
     return SCOPES.create(tx, body)
 
 
 def change_scope(tx: Transaction, row: AddressScopeRow, changes: Json) -> AddressScopeRow:
-    """Change an address scope."""
+    """Update an address scope."""
     tx.check_admin_fields("update_address_scope", row, changes, "shared")
     return SCOPES.change(tx, row, changes)
 
 
 def remove_scope(tx: Transaction, row: AddressScopeRow) -> None:
-    """Delete an address scope that no pool is in."""
+    """Delete an address scope that has no subnet pools."""
     if tx.exists(model.subnet_pools.c.address_scope_id == row["id"]):
         raise AddressScopeInUse(row["id"])
     SCOPES.delete(tx, row["id"])
 
 
 def _first_free(prefix: Range, length: int, used: Sequence[Range]) -> Range | None:
-    """Return the first range of a length that no used one overlaps; it steps over the used ones."""
+    """Return the first range of a length within a prefix that overlaps no used range."""
     at, size = int(prefix[0]), 2 ** (prefix.max_prefixlen - length)
     for first, last in sorted((int(one[0]), int(one[-1])) for one in used):
         if first < at + size and last >= at:
@@ -185,14 +183,14 @@ def _has(pool: SubnetPoolRow | Json, range_: Range) -> bool:
 
 
 def _checked(tx: Transaction, body: Json) -> Json:
-    """Return a pool as it is kept."""
+    """Validate a subnet pool, and return it with merged prefixes and all prefix lengths set."""
     version, prefixes = body["ip_version"], merged(_prefixes(body))
     bits = 32 if version == 4 else 128
     least, most = body.get("min_prefixlen") or _SHORTEST[version], body.get("max_prefixlen") or bits
-    usual = body.get("default_prefixlen") or least
-    if not 0 < least <= usual <= most <= bits:
+    default = body.get("default_prefixlen") or least
+    if not 0 < least <= default <= most <= bits:
         raise InvalidInput(
-            f"Illegal prefix lengths: {least} <= {usual} <= {most} <= {bits} must hold"
+            f"Illegal prefix lengths: {least} <= {default} <= {most} <= {bits} must hold"
         )
     table = model.subnet_pools
     others = (table.c.id != body["id"]) & (table.c.ip_version == version)
@@ -205,5 +203,5 @@ def _checked(tx: Transaction, body: Json) -> Json:
             for prefix in prefixes:
                 if any(prefix.overlaps(one) for one in _prefixes(other)):
                     raise PrefixConflict(prefix, "another pool of the address scope")
-    lengths = {"min_prefixlen": least, "max_prefixlen": most, "default_prefixlen": usual}
+    lengths = {"min_prefixlen": least, "max_prefixlen": most, "default_prefixlen": default}
     return {**body, **lengths, "prefixes": [str(one) for one in prefixes]}

@@ -1,4 +1,4 @@
-"""Ports: what is plugged into a network, its addresses, and who may speak to it."""
+"""Ports, with their MAC addresses, fixed IPs, security groups and host bindings."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from net.service.transaction import Transaction
 
 MAC_PREFIX = "fa:16:3e"
 PAIRS_MAX = 10
-"""As many as Neutron allows; each costs every packet."""
+"""The maximum of allowed address pairs, as in Neutron. Every packet is checked against them."""
 
 _COLUMNS = (
     "network_id",
@@ -62,12 +62,12 @@ PORTS = ResourceType("port", model.ports, not_found=PortNotFound, also_visible=_
 
 
 def create(tx: Transaction, body: Json) -> PortRow:
-    """Plug something into a network."""
+    """Create a port, allocate its fixed IPs, and add it to its security groups."""
     network = usable_network(tx, body["network_id"])
-    usual = {"port_security_enabled": network["port_security_enabled"]}
-    _check_rights(tx, "create_port", network, usual, body)
+    defaults = {"port_security_enabled": network["port_security_enabled"]}
+    _check_rights(tx, "create_port", network, defaults, body)
     tx.check_quota("port", model.ports, body["project_id"])
-    port = _make(tx, usual | body)
+    port = _make(tx, defaults | body)
     subnets, groups = subnets_of(tx, network["id"]), body.get("security_groups")
     if body.get("fixed_ips") is None:
         addresses.assign_default(tx, port, subnets)
@@ -82,7 +82,7 @@ def create(tx: Transaction, body: Json) -> PortRow:
 
 
 def usable_network(tx: Transaction, network_id: str) -> NetworkRow:
-    """Return a network in which the caller may have ports."""
+    """Return a network if the caller may create ports on it; raise 403 or 404 otherwise."""
     network = NETWORKS.get_visible(tx, network_id)
     if not tx.owns(network) and network_id not in NETWORKS.shared(tx):
         tx.check_admin("create_port on an external network of others")
@@ -92,16 +92,16 @@ def usable_network(tx: Transaction, network_id: str) -> NetworkRow:
 def make_service_port(
     tx: Transaction, network_id: str, owner: str, device_id: str, project_id: str = ""
 ) -> PortRow:
-    """Make a port without addresses for a device of the cloud's own, such as a router."""
+    """Create a port without fixed IPs for a router, DHCP server or floating IP."""
     device = {"device_owner": owner, "device_id": device_id, "port_security_enabled": False}
     return _make(tx, {"network_id": network_id, "project_id": project_id, **device})
 
 
 def change(tx: Transaction, row: PortRow, changes: Json) -> PortRow:
-    """Change a port."""
+    """Update a port."""
     _check_rights(tx, "update_port", NETWORKS.get(tx, row["network_id"]), row, changes)
     if row["device_owner"] == VIP and "security_groups" in changes:
-        # Without groups, its listeners alone say who gets in.
+        # Without security groups, only the listeners' `allowed_cidrs` filter clients.
         changes = {**changes, "port_security_enabled": bool(changes["security_groups"])}
     changed = store(tx, row, _checked(tx, dict(row), changes))
     if changed["mac_address"] != row["mac_address"]:
@@ -118,7 +118,7 @@ def change(tx: Transaction, row: PortRow, changes: Json) -> PortRow:
 
 
 def store(tx: Transaction, row: PortRow, columns: Json) -> PortRow:
-    """Keep a change of a port, and tell hosts. Subports are bound where their parent is."""
+    """Write a port's columns unchecked, and resync its hosts. Subports follow their parent."""
     new: Json = {**row, **columns}
     new["host"] = new["host"] or ""
     if new["host"] == new["inactive_host"]:
@@ -136,7 +136,7 @@ def store(tx: Transaction, row: PortRow, columns: Json) -> PortRow:
 
 
 def remove(tx: Transaction, row: PortRow) -> None:
-    """Unplug something from its network; a floating IP that led there leads nowhere then."""
+    """Delete a port unless a service or trunk uses it. Its floating IPs are disassociated."""
     if row["device_owner"] in SERVICE_OWNERS:
         raise ServicePort(row["id"], row["device_owner"])
     check_no_trunk(tx, row)
@@ -144,7 +144,7 @@ def remove(tx: Transaction, row: PortRow) -> None:
 
 
 def check_no_trunk(tx: Transaction, row: PortRow) -> None:
-    """See that a port is neither parent nor subport of a trunk."""
+    """Raise `PortInTrunk` if a port is a trunk's parent or subport."""
     if row["device_owner"] == SUBPORT:
         raise PortInTrunk(row["id"], "a subport", row["device_id"])
     for trunk in tx.where(model.trunks, port_id=row["id"]):
@@ -152,7 +152,7 @@ def check_no_trunk(tx: Transaction, row: PortRow) -> None:
 
 
 def discard(tx: Transaction, row: PortRow) -> None:
-    """Delete a port, whatever it is for."""
+    """Delete a port, whatever its device owner."""
     _lead_elsewhere(tx, row["id"], ())
     touch_members(tx, groups_of(tx, [row["id"]])[row["id"]])
     _touch(tx, row)
@@ -168,7 +168,7 @@ def show(tx: Transaction, rows: Sequence[PortRow]) -> list[Json]:
     networks = tx.by_id(model.networks, (row["network_id"] for row in rows))
     return [
         {
-            **shown,
+            **view,
             "fixed_ips": fixed[row["id"]],
             "security_groups": groups[row["id"]],
             "dns_assignment": dhcp.assignment(networks[row["network_id"]], row, fixed[row["id"]]),
@@ -177,7 +177,7 @@ def show(tx: Transaction, rows: Sequence[PortRow]) -> list[Json]:
             **(_binding(row) if tx.caller.is_admin else {}),
             **trunks.get(row["id"], {}),
         }
-        for row, shown in zip(rows, standard_view(tx, rows, *_COLUMNS), strict=True)
+        for row, view in zip(rows, standard_view(tx, rows, *_COLUMNS), strict=True)
     ]
 
 
@@ -190,11 +190,11 @@ def subnets_of(tx: Transaction, network_id: str) -> list[SubnetRow]:
 
 def groups_of(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[str]]:
     """Return the ids of the security groups of ports."""
-    found: dict[str, list[str]] = {id_: [] for id_ in port_ids}
+    by_port: dict[str, list[str]] = {id_: [] for id_ in port_ids}
     table = model.port_groups
-    for port_id, group_id in sorted(tx.execute(select(table).where(table.c.port_id.in_(found)))):
-        found[port_id].append(group_id)
-    return found
+    for port_id, group_id in sorted(tx.execute(select(table).where(table.c.port_id.in_(by_port)))):
+        by_port[port_id].append(group_id)
+    return by_port
 
 
 def _make(tx: Transaction, body: Json) -> PortRow:
@@ -208,7 +208,7 @@ def _make(tx: Transaction, body: Json) -> PortRow:
 
 
 def _touch(tx: Transaction, port: PortRow) -> None:
-    if port["device_owner"] != FLOATING:  # hosts know these from their routers
+    if port["device_owner"] != FLOATING:  # a floating IP is part of its router's desired state
         tx.touch("network", port["network_id"])
     if port["device_owner"] in ROUTER_OWNERS:
         tx.touch("router", port["device_id"])
@@ -219,7 +219,7 @@ def _touch(tx: Transaction, port: PortRow) -> None:
 def _check_rights(
     tx: Transaction, action: str, network: NetworkRow, old: Mapping[str, Any], new: Json
 ) -> None:
-    """See that nobody poses as a device of the cloud, or as a neighbour in a shared network."""
+    """Reject changes that would impersonate a service port, or a tenant of a shared network."""
     tx.check_admin_fields(action, old, new, "host", "profile")
     if not tx.owns(network):
         tx.check_admin_fields(
@@ -242,7 +242,7 @@ def _check_rights(
 
 
 def _checked(tx: Transaction, row: Json, changes: Json) -> Json:
-    """Return changes of a port as they are kept."""
+    """Validate changes to a port, and return the resulting column values."""
     body = row | changes
     if "mac_address" in changes:
         body["mac_address"] = _free_mac(tx, row, changes["mac_address"])
@@ -261,26 +261,28 @@ def _checked(tx: Transaction, row: Json, changes: Json) -> Json:
     return {**body, "allowed_address_pairs": pairs}
 
 
-def _free_mac(tx: Transaction, row: Json, wanted: str | None) -> str:
-    """Return the MAC that was asked for, or a new one, if no neighbour has it."""
-    while True:  # a network has room for a thousandth of the MACs that are drawn from
-        mac = parse_mac(wanted or f"{MAC_PREFIX}:{tx.random.randbytes(3).hex(':')}")
+def _free_mac(tx: Transaction, row: Json, requested: str | None) -> str:
+    """Return the requested MAC, or a random one, provided that it is unique in the network."""
+    while True:  # ends quickly: a full network uses a thousandth of the possible MACs
+        mac = parse_mac(requested or f"{MAC_PREFIX}:{tx.random.randbytes(3).hex(':')}")
         if mac == row["mac_address"] or not tx.count(
             model.ports, network_id=row["network_id"], mac_address=mac
         ):
             return mac
-        if wanted:
+        if requested:
             raise MacInUse(row["network_id"], mac)
 
 
-def _readdress(tx: Transaction, old: PortRow, port: PortRow, wanted: Sequence[Json] | None) -> None:
-    """Give a port the addresses that it asks for, or that follow from its new MAC."""
+def _readdress(
+    tx: Transaction, old: PortRow, port: PortRow, requested: Sequence[Json] | None
+) -> None:
+    """Set a port's requested fixed IPs, or recompute its SLAAC addresses after a MAC change."""
     subnets, before = subnets_of(tx, port["network_id"]), addresses.of_port(tx, port["id"])
-    if wanted is None and port["mac_address"] != old["mac_address"]:
-        wanted = [{"subnet_id": one["subnet_id"]} for one in before]
-    if wanted is None:
+    if requested is None and port["mac_address"] != old["mac_address"]:
+        requested = [{"subnet_id": one["subnet_id"]} for one in before]
+    if requested is None:
         return
-    addresses.assign(tx, port, subnets, wanted)
+    addresses.assign(tx, port, subnets, requested)
     after = addresses.of_port(tx, port["id"])
     is_moved = [one["subnet_id"] for one in after] != [one["subnet_id"] for one in before]
     if port["device_owner"] in SERVICE_OWNERS and (
@@ -291,7 +293,7 @@ def _readdress(tx: Transaction, old: PortRow, port: PortRow, wanted: Sequence[Js
 
 
 def _binding(row: PortRow) -> Json:
-    """Return where a port is bound, which only administrators see."""
+    """Return a port's `binding:` attributes, which only administrators see."""
     is_bound = bool(row["host"])
     return {
         "binding:host_id": row["host"],
@@ -302,7 +304,7 @@ def _binding(row: PortRow) -> Json:
 
 
 def _trunks(tx: Transaction, port_ids: Sequence[str]) -> dict[str, Json]:
-    """Return what parent ports show of their trunks."""
+    """Return the `trunk_details` of the ports that are trunk parents."""
     trunks = tx.where(model.trunks, model.trunks.c.port_id.in_(port_ids))
     if not trunks:
         return {}
@@ -322,7 +324,7 @@ def _trunks(tx: Transaction, port_ids: Sequence[str]) -> dict[str, Json]:
 
 
 def _join(tx: Transaction, port_id: str, old: Sequence[str], new: Sequence[str]) -> None:
-    """Put a port into security groups, and into no others."""
+    """Replace the security groups of a port."""
     if set(new) != set(old):
         groups = [(GROUPS.get if id_ in old else GROUPS.get_visible)(tx, id_) for id_ in set(new)]
         if len({group["stateful"] for group in groups}) > 1:
@@ -336,22 +338,22 @@ def _join(tx: Transaction, port_id: str, old: Sequence[str], new: Sequence[str])
 
 
 def _pairs(pairs: Sequence[AddressPair], mac: str) -> list[AddressPair]:
-    """Return addresses that a port may send from besides its own."""
+    """Validate allowed address pairs; a pair's MAC defaults to the port's."""
     if len(pairs) > PAIRS_MAX:
         raise InvalidInput(f"a port has at most {PAIRS_MAX} allowed address pairs")
-    found: list[AddressPair] = [
+    parsed: list[AddressPair] = [
         {"ip_address": pair["ip_address"], "mac_address": parse_mac(pair.get("mac_address") or mac)}
         for pair in pairs
     ]
-    if len({(parse_range(one["ip_address"]), one["mac_address"]) for one in found}) < len(found):
+    if len({(parse_range(one["ip_address"]), one["mac_address"]) for one in parsed}) < len(parsed):
         raise InvalidInput("duplicate allowed address pairs")
-    return found
+    return parsed
 
 
-def _lead_elsewhere(tx: Transaction, port_id: str, held: Sequence[FixedIp]) -> None:
-    """End all that leads to addresses that the port no longer has."""
+def _lead_elsewhere(tx: Transaction, port_id: str, remaining: Sequence[FixedIp]) -> None:
+    """Remove the floating IP associations and forwardings to addresses that a port has lost."""
     floating, forwardings = model.floating_ips, model.forwardings
-    kept = [one["ip_address"] for one in held]
+    kept = [one["ip_address"] for one in remaining]
     _withdraw(tx, port_id, kept)
     is_ended = (
         forwardings.c.internal_port_id == port_id

@@ -1,4 +1,4 @@
-"""Deletes all that a project has, in the order in which things need each other."""
+"""Deletes all network resources of a project, in dependency order."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from net.service.transaction import Transaction
 
 
 def purge_project(tx: Transaction, project_id: str) -> None:
-    """Delete what a project has, but for what other projects still use. It may be repeated."""
+    """Delete a project's resources, except those that other projects still use. Idempotent."""
 
     def purge(table: TypedTable[RowT], remove: Callable[[Transaction, RowT], None]) -> None:
         for row in tx.where(table, project_id=project_id):

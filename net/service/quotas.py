@@ -1,4 +1,4 @@
-"""How much of each resource a project may have, and has."""
+"""The default quotas, and the table that counts against each."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ DEFAULTS: Mapping[str, int] = MappingProxyType(
         "firewall_rule": 100,
     }
 )
-"""Neutron's; -1 is no limit."""
+"""Neutron's defaults; -1 means unlimited."""
 
 TABLES: Mapping[str, Table] = MappingProxyType(
     {

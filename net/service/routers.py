@@ -1,4 +1,4 @@
-"""Routers: their legs in networks, their way out, and their static routes."""
+"""Routers, with their interfaces, external gateways and static routes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from net.service.transaction import Transaction
 
 ROUTERS = ResourceType("router", model.routers, not_found=RouterNotFound)
 ROUTES_MAX = 1000
-"""Kubernetes adds one for each node."""
+"""Static routes per router; high because Kubernetes adds one for each node."""
 LEGS_MAX = 250
 
 
@@ -52,7 +52,7 @@ class RouterSubnet(SubnetRow):
 
 
 def create(tx: Transaction, body: Json) -> RouterRow:
-    """Make a router."""
+    """Create a router."""
     tx.check_quota("router", model.routers, body["project_id"])
     tx.check_admin_fields("create_router", {"ha": True}, body, "ha")
     check_zones(tx, body)
@@ -65,7 +65,7 @@ def create(tx: Transaction, body: Json) -> RouterRow:
 
 
 def change(tx: Transaction, row: RouterRow, changes: Json) -> RouterRow:
-    """Change a router."""
+    """Update a router."""
     tx.check_admin_fields("update_router", row, changes, "ha")
     body: Json = {**row, **changes}
     if "external_gateway_info" in changes:
@@ -86,7 +86,7 @@ def change(tx: Transaction, row: RouterRow, changes: Json) -> RouterRow:
 
 
 def remove(tx: Transaction, row: RouterRow) -> None:
-    """Delete a router that is in no network of guests."""
+    """Delete a router that has no interfaces."""
     if legs(tx, row["id"], INTERFACE):
         raise RouterInUse(row["id"], "still has ports")
     _set_gateways(tx, row, [])
@@ -95,20 +95,20 @@ def remove(tx: Transaction, row: RouterRow) -> None:
 
 
 def add_routes(tx: Transaction, row: RouterRow, body: Json) -> Json:
-    """Add static routes to a router; those that it has stay."""
+    """Add static routes to a router, keeping the existing ones."""
     new = [one for one in parse_routes(body["router"]["routes"]) if one not in row["routes"]]
     return {"router": show(tx, [change(tx, row, {"routes": row["routes"] + new})])[0]}
 
 
 def remove_routes(tx: Transaction, row: RouterRow, body: Json) -> Json:
-    """Take static routes from a router."""
-    ended = parse_routes(body["router"]["routes"])
-    kept = [one for one in row["routes"] if one not in ended]
+    """Remove static routes from a router."""
+    removed = parse_routes(body["router"]["routes"])
+    kept = [one for one in row["routes"] if one not in removed]
     return {"router": show(tx, [change(tx, row, {"routes": kept})])[0]}
 
 
 def add_interface(tx: Transaction, row: RouterRow, body: Json) -> Json:
-    """Plug a router into a subnet, or make a port the router's."""
+    """Add an interface to a router, on a subnet or with an existing port."""
     if bool(body.get("subnet_id")) == bool(body.get("port_id")):
         reason = "Either subnet_id or port_id must be specified"
         raise BadRequest("router", f"{reason}, and not both" if body.get("port_id") else reason)
@@ -124,24 +124,24 @@ def add_interface(tx: Transaction, row: RouterRow, body: Json) -> Json:
 
 
 def remove_interface(tx: Transaction, row: RouterRow, body: Json) -> Json:
-    """Unplug a router from a subnet."""
+    """Remove an interface from a router."""
     port_id, subnet_id = body.get("port_id"), body.get("subnet_id")
     if not subnet_id and not port_id:
         raise BadRequest("router", "Either subnet_id or port_id must be specified")
     inner = [one for one in connected(tx, row["id"]) if one["device_owner"] == INTERFACE]
-    ended = [
+    removed = [
         one for one in inner if port_id in (None, one["port_id"]) and subnet_id in (None, one["id"])
     ]
-    if not ended:
+    if not removed:
         raise (
             InterfaceNotFound(row["id"], port_id)
             if port_id
             else SubnetInterfaceNotFound(row["id"], subnet_id)
         )
-    for subnet in ended:
+    for subnet in removed:
         _check_unneeded(tx, row, subnet)
-    port = PORTS.get(tx, ended[0]["port_id"])
-    told = _interface(tx, row, port) | {"subnet_id": ended[0]["id"]}
+    port = PORTS.get(tx, removed[0]["port_id"])
+    response = _interface(tx, row, port) | {"subnet_id": removed[0]["id"]}
     kept = [one for one in addresses.of_port(tx, port["id"]) if one["subnet_id"] != subnet_id]
     if subnet_id and kept:
         addresses.assign(tx, port, subnets_of(tx, port["network_id"]), kept)
@@ -149,37 +149,39 @@ def remove_interface(tx: Transaction, row: RouterRow, body: Json) -> Json:
     else:
         ports.discard(tx, port)
     ROUTERS.change(tx, row, {})
-    return told
+    return response
 
 
 def legs(tx: Transaction, router_id: str, owner: str) -> list[PortRow]:
-    """Return a router's ports in networks of guests, or outside."""
+    """Return a router's ports with a device owner: `INTERFACE` or `GATEWAY`."""
     return tx.where(model.ports, device_id=router_id, device_owner=owner)
 
 
 def gateways(tx: Transaction, row: RouterRow) -> list[PortRow]:
-    """Return a router's ports outside, in their order."""
+    """Return a router's external gateway ports, the primary one first."""
     return _in_order(row, legs(tx, row["id"], GATEWAY))
 
 
 def first_gateway(tx: Transaction, router_id: str) -> PortRow | None:
-    """Return the port with a router's default route and floating IPs; empty if it has none."""
+    """Return the gateway port that carries a router's default route and floating IPs, or None."""
     return next(iter(gateways(tx, ROUTERS.get(tx, router_id))), None)
 
 
 def connected(tx: Transaction, router_id: str) -> list[RouterSubnet]:
-    """Return a router's subnets, with `port_id`, `device_owner` and `ip_address` of its legs."""
-    held, table = model.fixed_ips, model.ports
+    """Return the subnets that a router's interfaces and gateways are attached to."""
+    fixed_ips, table = model.fixed_ips, model.ports
     statement = (
-        select(model.subnets, *held.c["port_id", "ip_address"], table.c.device_owner)
-        .select_from(table.join(held).join(model.subnets, model.subnets.c.id == held.c.subnet_id))
+        select(model.subnets, *fixed_ips.c["port_id", "ip_address"], table.c.device_owner)
+        .select_from(
+            table.join(fixed_ips).join(model.subnets, model.subnets.c.id == fixed_ips.c.subnet_id)
+        )
         .where(table.c.device_id == router_id, table.c.device_owner.in_(ROUTER_OWNERS))
     )
-    return tx.rows(statement.order_by(held.c.position), RouterSubnet)
+    return tx.rows(statement.order_by(fixed_ips.c.position), RouterSubnet)
 
 
 def external_network(tx: Transaction, network_id: str, resource: str) -> NetworkRow:
-    """Return a network by which the caller may go outside, for a request about some resource."""
+    """Return an external network that the caller may use; `resource` is named in the error."""
     network = NETWORKS.get_visible(tx, network_id)
     is_open = tx.owns(network) or network_id in tx.column(
         granted(tx.caller.project_id, "network", EXTERNAL)
@@ -213,13 +215,13 @@ def show(tx: Transaction, rows: Sequence[RouterRow]) -> list[Json]:
 
     return [
         {
-            **shown,
+            **view,
             **outside(row),
             "status": "ACTIVE",
             "availability_zones": zones[row["id"]],
             **({"ha": row["ha"]} if tx.caller.is_admin else {}),
         }
-        for row, shown in zip(rows, standard_view(tx, rows, *columns), strict=True)
+        for row, view in zip(rows, standard_view(tx, rows, *columns), strict=True)
     ]
 
 
@@ -229,29 +231,29 @@ def _in_order(row: RouterRow, outer: Sequence[PortRow]) -> list[PortRow]:
 
 
 def _set_gateways(tx: Transaction, row: RouterRow, infos: Sequence[Json]) -> Json:
-    """Lead a router to some external networks, and to no others; return its new columns."""
-    wanted = [one["network_id"] for one in infos]
-    if len(wanted) > GATEWAYS_MAX:
+    """Replace a router's external gateways, and return the column values to store."""
+    network_ids = [one["network_id"] for one in infos]
+    if len(network_ids) > GATEWAYS_MAX:
         raise TooMany("router", GATEWAYS_MAX, "gateways")
-    if len(set(wanted)) < len(wanted):
+    if len(set(network_ids)) < len(network_ids):
         raise BadRequest("router", "A router has at most one gateway in each network")
     old = {port["network_id"]: port for port in gateways(tx, row)}
-    if old and (first := next(iter(old))) not in wanted[:1]:
+    if old and (first := next(iter(old))) not in network_ids[:1]:
         if tx.count(model.floating_ips, router_id=row["id"]):
             raise GatewayNeeded(row["id"], first)
         if tx.count(model.ndp_proxies, router_id=row["id"]):
             raise RouterInUse(row["id"], "needs its gateway for an NDP proxy")
-    for network_id in old.keys() - wanted:
+    for network_id in old.keys() - network_ids:
         ports.discard(tx, old[network_id])
     for info in infos:
         _set_gateway(tx, row, old.get(info["network_id"]), info)
-    columns: Json = {"gateway_networks": wanted}
+    columns: Json = {"gateway_networks": network_ids}
     for name, default in (("enable_snat", True), ("qos_policy_id", None)):
         columns[name], *others = {one[name] for one in infos if name in one} or {default}
         if others:
             raise BadRequest("router", f"All gateways of a router have the same {name}")
-    is_wider = row["enable_snat"] or set(wanted) - old.keys()
-    if is_wider and not columns["enable_snat"]:  # any source address would get outside
+    is_wider = row["enable_snat"] or set(network_ids) - old.keys()
+    if is_wider and not columns["enable_snat"]:  # without SNAT, any source address leaves the cloud
         tx.check_admin("update_router:external_gateway_info:enable_snat")
     if columns["qos_policy_id"] != row["qos_policy_id"]:
         qos.check_usable(tx, columns["qos_policy_id"])
@@ -259,26 +261,26 @@ def _set_gateways(tx: Transaction, row: RouterRow, infos: Sequence[Json]) -> Jso
 
 
 def _set_gateway(tx: Transaction, row: RouterRow, port: PortRow | None, info: Json) -> None:
-    """Make a router's port in an external network, or change the one that it has."""
-    wanted, fixed = info["network_id"], info.get("external_fixed_ips") or []
+    """Create or update a router's gateway port on an external network."""
+    network_id, fixed = info["network_id"], info.get("external_fixed_ips") or []
     if port:
-        network, port = NETWORKS.get(tx, wanted), ports.store(tx, port, {})
+        network, port = NETWORKS.get(tx, network_id), ports.store(tx, port, {})
     else:
-        network = external_network(tx, wanted, "router")
-        port = ports.make_service_port(tx, wanted, GATEWAY, row["id"])
-    subnets = subnets_of(tx, wanted)
-    held = {one["ip_address"] for one in addresses.of_port(tx, port["id"])}
-    if {one.get("ip_address") for one in fixed} - {None, *held} and not tx.owns(network):
+        network = external_network(tx, network_id, "router")
+        port = ports.make_service_port(tx, network_id, GATEWAY, row["id"])
+    subnets = subnets_of(tx, network_id)
+    current = {one["ip_address"] for one in addresses.of_port(tx, port["id"])}
+    if {one.get("ip_address") for one in fixed} - {None, *current} and not tx.owns(network):
         tx.check_admin("update_router:external_gateway_info:external_fixed_ips")
     if fixed:
         addresses.assign(tx, port, subnets, fixed)
-    elif not held:
+    elif not current:
         addresses.assign_default(tx, port, subnets)
     _check_apart(connected(tx, row["id"]))
 
 
 def _plug(tx: Transaction, row: RouterRow, subnet: SubnetRow) -> PortRow:
-    """Give a router the gateway's address of a subnet."""
+    """Create a router interface with a subnet's gateway IP."""
     if not subnet["gateway_ip"]:
         raise BadRequest("router", "Subnet for router interface must have a gateway IP")
     if subnet["ipv6_address_mode"] and not subnet["ipv6_ra_mode"]:
@@ -300,7 +302,7 @@ def _plug(tx: Transaction, row: RouterRow, subnet: SubnetRow) -> PortRow:
 
 
 def _adopt(tx: Transaction, row: RouterRow, port: PortRow) -> PortRow:
-    """Make a port that somebody made the router's own."""
+    """Turn an existing port into a router interface."""
     if port["device_id"]:
         raise PortInUse(port["id"], port["network_id"], port["device_id"])
     ports.check_no_trunk(tx, port)
@@ -312,7 +314,7 @@ def _adopt(tx: Transaction, row: RouterRow, port: PortRow) -> PortRow:
 
 
 def _interface(tx: Transaction, row: RouterRow, port: PortRow) -> Json:
-    """Return what adding and removing an interface tells."""
+    """Return the response to adding or removing an interface."""
     subnets = [one["subnet_id"] for one in addresses.of_port(tx, port["id"])]
     return {
         "id": row["id"],
@@ -326,7 +328,7 @@ def _interface(tx: Transaction, row: RouterRow, port: PortRow) -> Json:
 
 
 def _check_apart(subnets: Sequence[RouterSubnet]) -> None:
-    """See that a router with legs in these subnets would know which way each address is."""
+    """Check that the subnets on different ports of a router do not overlap."""
     ranges = {subnet["id"]: ip_network(subnet["cidr"]) for subnet in subnets}
     for old, new in combinations(subnets, 2):
         if old["port_id"] == new["port_id"]:
@@ -342,7 +344,7 @@ def _check_apart(subnets: Sequence[RouterSubnet]) -> None:
 
 
 def _check_unneeded(tx: Transaction, row: RouterRow, subnet: SubnetRow) -> None:
-    """See that no floating IP, route or NDP proxy of a router depends on a subnet."""
+    """Check that no floating IP, static route or NDP proxy of a router depends on a subnet."""
     floating, range_ = model.floating_ips, ip_network(subnet["cidr"])
     targets = select(floating.c.fixed_ip_address, model.forwardings.c.internal_ip_address)
     statement = targets.outerjoin(model.forwardings).where(floating.c.router_id == row["id"])
@@ -356,7 +358,7 @@ def _check_unneeded(tx: Transaction, row: RouterRow, subnet: SubnetRow) -> None:
 
 
 def _check_routes(tx: Transaction, row: RouterRow, old: Sequence[StaticRoute]) -> None:
-    """See that each static route leads to a neighbour, and no new one in a circle."""
+    """Check that each next hop is on a connected subnet, and that no new route forms a loop."""
     if len(row["routes"]) > ROUTES_MAX:
         raise TooMany("router", ROUTES_MAX, "routes")
     near = connected(tx, row["id"])
@@ -370,7 +372,7 @@ def _check_routes(tx: Transaction, row: RouterRow, old: Sequence[StaticRoute]) -
 
 
 def _is_cycle(tx: Transaction, router: RouterRow, destination: str) -> bool:
-    """Return whether the routes to one destination lead to some router twice."""
+    """Return whether following the static routes for a destination visits a router twice."""
     seen = set()
     while router["id"] not in seen:
         seen.add(router["id"])

@@ -1,7 +1,6 @@
-"""Who may use what belongs to another project.
+"""Sharing resources between projects, as RBAC policies define it.
 
-RBAC policies decide. The attributes `shared` and `router:external` are short for a policy that
-names all projects.
+The attributes `shared` and `router:external` are shorthand for a policy that targets all projects.
 """
 
 from __future__ import annotations
@@ -20,13 +19,13 @@ from net.service.transaction import Transaction
 EVERYBODY = "*"
 SHARED, EXTERNAL = "access_as_shared", "access_as_external"
 FLAGS: Mapping[str, str] = {"shared": SHARED, "is_external": EXTERNAL}
-"""Column of a resource → the action that it grants to everybody."""
+"""Boolean column → the RBAC action that it grants to all projects."""
 
 _POLICIES = model.rbac_policies
 
 
 def granted(project_id: str, object_type: str, *actions: str) -> Select[Any]:
-    """Select the ids of what a project may use: by some actions, or else by any."""
+    """Select the ids of the resources shared with a project by the given actions, or by any."""
     return select(_POLICIES.c.object_id).where(
         _POLICIES.c.target_tenant.in_((project_id, EVERYBODY)),
         _POLICIES.c.object_type == object_type,
@@ -37,7 +36,7 @@ def granted(project_id: str, object_type: str, *actions: str) -> Select[Any]:
 def follow_flags(
     tx: Transaction, object_type: str, old: Mapping[str, object], new: ResourceRow
 ) -> None:
-    """Have the policies of a resource agree with its changed attributes."""
+    """Create or delete a resource's RBAC policies after `shared` or `is_external` changed."""
     for flag, action in FLAGS.items() if object_type else ():
         if new.get(flag) and not old.get(flag):
             policy = {"id": tx.new_id(), "project_id": new["project_id"], "action": action}
@@ -51,16 +50,16 @@ def follow_flags(
 
 
 def withdraw(
-    tx: Transaction, object_type: str, row: ResourceRow, action: str, which: ColumnElement[bool]
+    tx: Transaction, object_type: str, row: ResourceRow, action: str, condition: ColumnElement[bool]
 ) -> None:
-    """Delete policies of a resource.
+    """Delete a resource's RBAC policies that meet a condition.
 
     Raises:
-        SharingInUse: a project depends on them.
+        SharingInUse: a project that uses the resource would lose access.
     """
     targets = select(_POLICIES.c.target_tenant)
-    losers = set(tx.column(targets.where(which)))
-    tx.execute(delete(_POLICIES).where(which))
+    losers = set(tx.column(targets.where(condition)))
+    tx.execute(delete(_POLICIES).where(condition))
     left = tx.column(targets.filter_by(object_id=row["id"], action=action))
     if EVERYBODY in left:
         return

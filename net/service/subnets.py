@@ -1,4 +1,4 @@
-"""Subnets: ranges of addresses, and the host's own address in each that it serves."""
+"""Subnets, and the DHCP port that has an address in each subnet with DHCP enabled."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from net.service.sharing import SHARED, granted
 from net.service.transaction import Transaction
 
 SUBNETS_MAX = 50
-"""Of one network; its DHCP port has an address in each."""
+"""The maximum per network, since its DHCP port needs an address in each."""
 
 _RESERVED = (
     "0.0.0.0/8",
@@ -71,7 +71,7 @@ SUBNETS = ResourceType(
 
 
 def create(tx: Transaction, body: Json) -> SubnetRow:
-    """Make a subnet; without a range of its own it gets one of its pool."""
+    """Create a subnet. Without a CIDR, one is allocated from its subnet pool."""
     network = NETWORKS.get_owned(tx, body["network_id"])
     tx.check_quota("subnet", model.subnets, body["project_id"])
     body = {"ip_version": 4, **body}
@@ -86,7 +86,7 @@ def create(tx: Transaction, body: Json) -> SubnetRow:
         tx, {**body, **_checked(body, range_), "cidr": str(range_), "ordinal": ordinal}
     )
     _check_modes(row, range_)
-    if addresses.is_automatic(row):  # interfaces that are there take an address by themselves
+    if addresses.is_automatic(row):  # existing ports configure a SLAAC address on their own
         for port in tx.where(model.ports, network_id=network["id"]):
             if port["device_owner"] not in (INTERFACE, FLOATING, VIP):
                 addresses.assign_in(tx, port, row)
@@ -96,7 +96,7 @@ def create(tx: Transaction, body: Json) -> SubnetRow:
 
 
 def change(tx: Transaction, row: SubnetRow, changes: Json) -> SubnetRow:
-    """Change a subnet."""
+    """Update a subnet."""
     range_ = ip_network(row["cidr"])
     changed = SUBNETS.change(tx, row, changes | _checked(row | changes, range_))
     _check_modes(changed, range_)
@@ -109,13 +109,15 @@ def change(tx: Transaction, row: SubnetRow, changes: Json) -> SubnetRow:
 
 
 def remove(tx: Transaction, row: SubnetRow) -> None:
-    """Delete a subnet, if nobody was given an address there."""
-    held = model.fixed_ips
-    users = tx.rows(select(model.ports).join(held).where(held.c.subnet_id == row["id"]), PortRow)
+    """Delete a subnet, unless a port still needs an address in it."""
+    fixed_ips = model.fixed_ips
+    users = tx.rows(
+        select(model.ports).join(fixed_ips).where(fixed_ips.c.subnet_id == row["id"]), PortRow
+    )
     owners = {port["device_owner"] for port in users} - {DHCP}
     if owners & {INTERFACE, VIP} if addresses.is_automatic(row) else owners:
         raise SubnetInUse(row["id"], "One or more ports have an IP allocation from this subnet.")
-    tx.execute(delete(held).where(held.c.subnet_id == row["id"]))
+    tx.execute(delete(fixed_ips).where(fixed_ips.c.subnet_id == row["id"]))
     SUBNETS.delete(tx, row["id"])
     for port in users:
         ports.change(tx, port, {})
@@ -123,7 +125,7 @@ def remove(tx: Transaction, row: SubnetRow) -> None:
 
 
 def remove_port(tx: Transaction, port: PortRow) -> None:
-    """Delete a port. That of the DHCP server is made anew, as in Neutron."""
+    """Delete a port. A DHCP port is recreated at once, as in Neutron."""
     if port["device_owner"] == DHCP:
         ports.discard(tx, port)
         _serve(tx, NETWORKS.get(tx, port["network_id"]))
@@ -135,31 +137,31 @@ def show(tx: Transaction, rows: Sequence[SubnetRow]) -> list[Json]:
     """Return subnets as Neutron shows them."""
     return [
         {
-            **shown,
+            **view,
             "gateway_ip": row["gateway_ip"] or None,
             "subnetpool_id": row["subnetpool_id"] or None,
             "segment_id": None,
         }
-        for row, shown in zip(rows, standard_view(tx, rows, *_COLUMNS), strict=True)
+        for row, view in zip(rows, standard_view(tx, rows, *_COLUMNS), strict=True)
     ]
 
 
 def _serve(tx: Transaction, network: NetworkRow) -> None:
-    """Give the DHCP server an address in each subnet that it serves, and in no other."""
+    """Give a network's DHCP port one address in each subnet with DHCP enabled, and no others."""
     NETWORKS.change(tx, network, {})
     touch_with_devices(tx, network["id"])
     served = {one["id"]: one for one in subnets_of(tx, network["id"]) if one["enable_dhcp"]}
-    found = tx.where(model.ports, network_id=network["id"], device_owner=DHCP)
+    existing = tx.where(model.ports, network_id=network["id"], device_owner=DHCP)
     if not served:
-        for port in found:
+        for port in existing:
             ports.discard(tx, port)
         return
     device = (DHCP, f"dhcp-{network['id']}", network["project_id"])
-    own = found[0] if found else ports.make_service_port(tx, network["id"], *device)
+    own = existing[0] if existing else ports.make_service_port(tx, network["id"], *device)
     kept = [one for one in addresses.of_port(tx, own["id"]) if one["subnet_id"] in served]
     addresses.assign(tx, own, list(served.values()), kept)
     for id_ in served.keys() - {one["subnet_id"] for one in kept}:
-        with suppress(NoMoreAddresses):  # a full subnet is served by nobody
+        with suppress(NoMoreAddresses):  # a full subnet gets no DHCP service
             addresses.assign_in(tx, own, served[id_])
 
 
@@ -171,28 +173,28 @@ def _pool_id(tx: Transaction, body: Json) -> str:
             "subnets", "subnetpool_id and use_default_subnetpool cannot both be specified"
         )
     table = model.subnet_pools
-    found = pools.POOLS.list(tx, table.c.is_default, table.c.ip_version == body["ip_version"])
-    if not found:
+    defaults = pools.POOLS.list(tx, table.c.is_default, table.c.ip_version == body["ip_version"])
+    if not defaults:
         raise BadRequest("subnets", f"No default subnetpool found for IPv{body['ip_version']}")
-    return str(found[0]["id"])
+    return str(defaults[0]["id"])
 
 
 def _range(tx: Transaction, body: Json) -> Range:
-    """Return the range of a new subnet: as it was asked for, or as its pool has it."""
-    wanted = parse_range(body["cidr"], body["ip_version"]) if body.get("cidr") else None
-    if wanted and body.get("prefixlen"):
+    """Return a new subnet's CIDR: the requested one, or one allocated from its subnet pool."""
+    cidr = parse_range(body["cidr"], body["ip_version"]) if body.get("cidr") else None
+    if cidr and body.get("prefixlen"):
         raise BadRequest("subnets", "cidr and prefixlen must not be supplied together")
     if body["subnetpool_id"]:
-        return pools.allocate(tx, pools.POOLS.get_visible(tx, body["subnetpool_id"]), body, wanted)
-    if wanted is None:
+        return pools.allocate(tx, pools.POOLS.get_visible(tx, body["subnetpool_id"]), body, cidr)
+    if cidr is None:
         raise BadRequest("subnets", "a subnetpool must be specified in the absence of a cidr")
-    return wanted
+    return cidr
 
 
 def _check_place(
     network: NetworkRow, others: Sequence[SubnetRow], range_: Range, pool_id: str
 ) -> None:
-    """See that a network can have one more range."""
+    """Check that a CIDR can be added to a network: not reserved, and overlapping no subnet."""
     if len(others) >= SUBNETS_MAX:
         raise TooMany("network", SUBNETS_MAX, "subnets")
     for reserved in _RESERVED:
@@ -211,7 +213,7 @@ def _check_place(
 
 
 def _checked(body: Json, range_: Range) -> Json:
-    """Return the attributes of a subnet that are addresses, as they are kept."""
+    """Validate and normalize a subnet's gateway, allocation pools, name servers and routes."""
     gateway = _gateway(body, range_)
     servers = [str(parse_address(text)) for text in body.get("dns_nameservers") or ()]
     if len(set(servers)) < len(servers):
@@ -237,7 +239,7 @@ def _gateway(body: Json, range_: Range) -> Address | None:
 
 
 def _check_modes(row: SubnetRow, range_: Range) -> None:
-    """See that guests can get their addresses as a subnet says."""
+    """Check that a subnet's DHCP and IPv6 modes agree with each other and with its CIDR."""
     if row["enable_dhcp"] and range_.num_addresses < 4:
         raise InvalidInput(f"a subnet with DHCP needs more room than {range_}")
     modes = {row["ipv6_ra_mode"], row["ipv6_address_mode"]} - {None}

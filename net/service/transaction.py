@@ -23,7 +23,7 @@ from net.errors import NotYours, OverQuota
 
 @dataclass(kw_only=True, eq=False)
 class Transaction(transaction.Transaction):
-    """A transaction.
+    """A transaction that also records which desired state it changes.
 
     Attributes:
         epoch: increases each time the tables are restored from a backup.
@@ -47,22 +47,18 @@ class Transaction(transaction.Transaction):
         return self.now_ms / 1000
 
     def touch(self, kind: str, *ids: str | None) -> None:
-        """Have hosts look at some networks, routers or load balancers again."""
+        """Mark networks, routers or load balancers as changed, so that their hosts resync."""
         self.touched.update(dict.fromkeys(filter(None, ids), kind))
 
     def check_admin(self, what: str) -> None:
-        """Refuse what is for administrators alone.
-
-        Raises:
-            NotYours: this is none.
-        """
+        """Raise `NotYours` (403), naming the action `what`, unless the caller is an administrator."""
         if not self.caller.is_admin:
             raise NotYours(what)
 
     def check_admin_fields(
         self, action: str, old: Mapping[str, object], new: Json, *names: str
     ) -> None:
-        """Refuse changes of attributes that only administrators may change."""
+        """Raise 403 if a caller who is not an administrator changes one of the named fields."""
         for name in names:
             if name in new and (new[name] or None) != (old.get(name) or None):
                 self.check_admin(f"{action}:{model.ALIASES.get(name, name)}")
@@ -77,10 +73,10 @@ class Transaction(transaction.Transaction):
         check_quota(self.caller.quotas, resource, count, lambda *_: OverQuota([resource]))
 
     def next_revision(self) -> int:
-        """Return the revision from which on documents include this transaction; at first 1."""
+        """Return the first desired-state revision that will include this transaction (from 1)."""
         return int(self.connection.scalar(select(model.progress.c.revision)) or 0) + 1
 
-    def revise(self, table: Table, which: ColumnElement[bool], **values: object) -> None:
-        """Change resources, which gives each a new revision."""
+    def revise(self, table: Table, condition: ColumnElement[bool], **values: object) -> None:
+        """Update the matching rows, set `updated_at`, and increment their revision numbers."""
         revision = {"updated_at": self.now(), "revision_number": table.c.revision_number + 1}
-        self.execute(update(table).where(which).values(**values, **revision))
+        self.execute(update(table).where(condition).values(**values, **revision))

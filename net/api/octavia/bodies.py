@@ -1,4 +1,4 @@
-"""What requests to Octavia may contain. Null resets an attribute to its default."""
+"""Octavia's request bodies. Null resets an attribute to its default."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ PolicyAction = Literal["REJECT", "REDIRECT_TO_POOL", "REDIRECT_TO_URL", "REDIREC
 RuleType = Literal["HOST_NAME", "PATH", "FILE_TYPE", "HEADER", "COOKIE"]
 Comparison = Literal["EQUAL_TO", "STARTS_WITH", "ENDS_WITH", "CONTAINS", "REGEX"]
 Provider = Literal["amphora", "octavia", "haproxy"]
-"""All are the same. Clients decide by the name which features they use."""
+"""Aliases of one provider. Clients choose the features that they use by this name."""
 
 _BLANK = BeforeValidator(blank_as_null)
 Retries = Annotated[int, Field(ge=1, le=10)]
@@ -47,14 +47,14 @@ Codes = Annotated[str, Field(max_length=100, pattern=r"^[0-9]{3}(-[0-9]{3}|(, ?[
 
 
 class Switchable(Body):
-    """What all parts have."""
+    """The attributes that a load balancer and all its children have."""
 
     admin_state_up: bool | None = True
     tags: Tags | None = None
 
 
 class Changes(Switchable):
-    """What can be changed of all parts with a name."""
+    """The attributes that can be updated on every named Octavia resource."""
 
     name: Text | None = ""
     description: Text | None = ""
@@ -118,14 +118,14 @@ class NewMonitor(MonitorChanges, Owned):
 
 
 class Persistence(Body):
-    """What leads a client to the same member again."""
+    """Session persistence, which sends a client to the same member again."""
 
     type: Literal["SOURCE_IP", "HTTP_COOKIE", "APP_COOKIE"]
     cookie_name: Annotated[Token | None, _BLANK] = None
 
 
 class TlsOptions(Body):
-    """What can be chosen of TLS."""
+    """The TLS options of a listener or pool."""
 
     tls_ciphers: Annotated[Ciphers | None, _BLANK] = None
     tls_versions: Annotated[list[TlsVersion], Field(max_length=2)] | None = None
@@ -146,7 +146,7 @@ class PoolChanges(Changes, TlsOptions):
 
 
 class NewPool(PoolChanges, Owned):
-    """A new pool; within a larger request, its name alone stands for one of that request."""
+    """A new pool. In a nested request, a name alone refers to another pool of that request."""
 
     protocol: PoolProtocol | None = None
     loadbalancer_id: OptionalId = None

@@ -1,4 +1,4 @@
-"""Load balancers as a service of the cloud. They share the tables and agents of the networks."""
+"""Declares the load balancer service, which shares the network service's tables and agents."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ from net.service.balancers.views import Tree
 
 KIND = "load-balancer"
 VERSIONS = tuple(f"v2.{minor}" for minor in range(14))
-"""Kubernetes asks for 2.12 before it uses `allowed_cidrs`."""
+"""Kubernetes requires 2.12 before it uses `allowed_cidrs`."""
 
 _ROOT = "/v2/lbaas"
 
 
 async def _fetch_certificates(net: Net, caller: Caller, ref: Json) -> None:
-    """Read the certificates that a request names from the caller's own store."""
+    """Read the certificates that a request refers to from the caller's object store."""
     if certificates.named(ref):
         ref["fetched"] = await certificates.fetch(net.store.project(caller.project_id), ref)
     lists = (ref.get(name) or () for name in ("listeners", "pools", "l7policies"))
@@ -204,7 +204,7 @@ async def list_versions(_net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def list_providers(_net: Net, call: Call[None]) -> ResponseBody:
-    """List the names of the one provider."""
+    """List the providers, which are all aliases of the same one."""
     caller_of(call)
     about = "HAProxy in the namespace of the router"
     return {
@@ -213,7 +213,7 @@ async def list_providers(_net: Net, call: Call[None]) -> ResponseBody:
 
 
 async def list_capabilities(_net: Net, call: Call[None]) -> ResponseBody:
-    """List what a flavor profile can say."""
+    """List the keys that a flavor profile's `flavor_data` accepts."""
     caller_of(call)
     if call.path["provider"] not in get_args(bodies.Provider):
         raise NotFoundError("provider", call.path["provider"][:50])
@@ -230,12 +230,12 @@ async def set_members(net: Net, call: Call[bodies.Members]) -> ResponseBody:
     caller = replace(
         caller_of(call), quotas=await net.identity.quotas(KIND, call.caller.project_id)
     )
-    refs = call.body.model_dump(exclude_unset=True)["members"]
+    members = call.body.model_dump(exclude_unset=True)["members"]
     await net.write(
         caller,
         pools.set_members,
         call.path["pool_id"],
-        refs,
+        members,
         only_adds=call.query.flag("additive_only"),
     )
     return None
@@ -279,8 +279,10 @@ SERVICE = Service(
     routes=(
         Route("GET", "/", list_versions, f"{KIND}:look"),
         *_ROUTES,
-        *(replace(one, path=one.path.replace("/v2/", "/v2.0/")) for one in _ROUTES),  # Go's clients
-        *_QUOTAS.routes("/v2.0/quotas", set_status=202, reset_status=202),  # the same
+        *(
+            replace(one, path=one.path.replace("/v2/", "/v2.0/")) for one in _ROUTES
+        ),  # for gophercloud
+        *_QUOTAS.routes("/v2.0/quotas", set_status=202, reset_status=202),  # also for gophercloud
     ),
     permissions={
         f"{KIND}:look": "public",

@@ -1,1 +1,1 @@
-"""Load balancers with their listeners, pools and rules, as Octavia has them."""
+"""Octavia's load balancers, with their listeners, pools and L7 rules."""

@@ -1,4 +1,4 @@
-"""Load balancers themselves: a virtual IP, and what is made together with it."""
+"""Creating, updating and deleting load balancers and their VIP ports."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from net.service.transaction import Transaction
 
 
 def create(tx: Transaction, body: Json) -> BalancerRow:
-    """Make a load balancer, maybe with all its parts at once."""
+    """Create a load balancer, with the pools and listeners that the request includes."""
     id_ = tx.new_id()
     port = (
         PORTS.get_owned(tx, body["vip_port_id"]) if body.get("vip_port_id") else _new_port(tx, body)
@@ -54,7 +54,7 @@ def create(tx: Transaction, body: Json) -> BalancerRow:
 
 
 def change(tx: Transaction, row: BalancerRow, changes: Json) -> BalancerRow:
-    """Change a load balancer; its security groups are those of its port."""
+    """Update a load balancer. `vip_sg_ids` sets the security groups of its VIP port."""
     if "vip_sg_ids" in changes:
         port = PORTS.get(tx, row["vip_port_id"])
         ports.change(tx, port, {"security_groups": changes["vip_sg_ids"]})
@@ -62,14 +62,14 @@ def change(tx: Transaction, row: BalancerRow, changes: Json) -> BalancerRow:
 
 
 def remove(tx: Transaction, row: BalancerRow) -> None:
-    """Delete a load balancer that has no parts."""
+    """Delete a load balancer that has no listeners or pools."""
     if any(tx.count(table, loadbalancer_id=row["id"]) for table in (model.listeners, model.pools)):
         raise BalancerInvalid(f"Cannot delete Load Balancer {row['id']} with children")
     remove_all(tx, row)
 
 
 def remove_all(tx: Transaction, row: BalancerRow) -> None:
-    """Delete a load balancer and its parts. A port that it was given stays."""
+    """Delete a load balancer and its children. A VIP port that the user supplied is kept."""
     for table in (
         model.l7rules,
         model.l7policies,
@@ -97,20 +97,20 @@ def _new_port(tx: Transaction, body: Json) -> PortRow:
     if not subnet_id and not network_id:
         raise BalancerInvalid("VIP must contain one of: vip_port_id, vip_network_id, vip_subnet_id")
     network_id = network_id or SUBNETS.get_visible(tx, body["vip_subnet_id"])["network_id"]
-    wanted = {"subnet_id": subnet_id, "ip_address": body.get("vip_address")}
+    fixed_ip = {"subnet_id": subnet_id, "ip_address": body.get("vip_address")}
     return ports.create(
         tx,
         {
             "project_id": body["project_id"],
             "network_id": network_id,
             "security_groups": [],
-            "fixed_ips": [wanted] if any(wanted.values()) else None,
+            "fixed_ips": [fixed_ip] if any(fixed_ip.values()) else None,
         },
     )
 
 
 def _virtual_ip(tx: Transaction, port: PortRow, body: Json) -> FixedIp:
-    """Return the address of a free port that is meant."""
+    """Check that a port is unused, and return its fixed IP that matches the requested VIP."""
     if port["device_id"]:
         raise PortInUse(port["id"], port["network_id"], port["device_id"])
     ports.check_no_trunk(tx, port)

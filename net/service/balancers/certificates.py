@@ -1,7 +1,7 @@
-"""Certificates of listeners and pools.
+"""TLS certificates of listeners and pools.
 
-Each is an object in the project's store. It is read when it is named, and kept encrypted with the
-part that names it.
+A container reference names an object in the project's object store. The object is read once, by the
+request that names it, and stored encrypted in the listener's or pool's row.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from net.service.transaction import Transaction
 
 SIZE_BYTES_MAX = 40_000
 CPU_S_MAX = 3
-"""For reading one bundle."""
+"""The CPU time allowed for parsing one certificate bundle."""
 
 _URL = re.compile(r"https?://[^/]+/v1/[^/]+/(.*)")
 _CHILDREN = trio.CapacityLimiter(2)
@@ -32,35 +32,35 @@ _REVOCATIONS = ("crl_container_ref", "client_crl_container_ref")
 
 
 def bundles(part: Mapping[str, Any]) -> list[str]:
-    """Return the objects with a private key that a part names, the default one first."""
+    """Return a listener's or pool's references to bundles with a key, the default one first."""
     default = part.get("default_tls_container_ref") or part.get("tls_container_ref")
     return list(dict.fromkeys(filter(None, (default, *(part.get("sni_container_refs") or ())))))
 
 
 def named(part: Mapping[str, Any]) -> dict[str, str]:
-    """Return all objects that a part names: bundles by their own name, others by the attribute."""
+    """Return all of its references: bundles keyed by reference, CAs and CRLs by attribute name."""
     others = {name: part[name] for name in _AUTHORITIES + _REVOCATIONS if part.get(name)}
     return others | {one: one for one in bundles(part)}
 
 
 async def fetch(account: Account, part: Mapping[str, Any]) -> dict[str, str]:
-    """Return as PEM the objects that are `named`. On cancel: nothing happens.
+    """Read the objects that `named` lists and convert them to PEM. On cancel: nothing happens.
 
     Raises:
-        BalancerInvalid: one is missing, or is not what it is named as.
+        BalancerInvalid: an object is missing, or has the wrong kind of content.
     """
     from net.service.balancers import pem  # imports cryptography
 
     readers = dict.fromkeys(_AUTHORITIES, pem.authorities)
     readers |= dict.fromkeys(_REVOCATIONS, pem.revocations)
-    found = {}
+    pems = {}
     for key, reference in named(part).items():
         try:
             data = await _read(account, reference)
-            found[key] = readers[key](data) if key in readers else await read_bundle(data)
+            pems[key] = readers[key](data) if key in readers else await read_bundle(data)
         except (NotFoundError, ValueError) as error:
             raise BalancerInvalid(f"'{reference}' cannot be used: {error}".rstrip(".")) from error
-    return found
+    return pems
 
 
 async def read_bundle(data: bytes) -> str:
@@ -86,20 +86,20 @@ async def read_bundle(data: bytes) -> str:
 
 
 def seal(tx: Transaction, part: Mapping[str, Any]) -> bytes | None:
-    """Return what a part names, of what it had and what was just `fetched`."""
+    """Encrypt the referenced certificates, taken from the stored ones and from `fetched`."""
     known = unseal(tx, part) | part.get("fetched", {})
     kept = {key: known[key] for key in named(part)}
     return tx.sealer.seal(json.dumps(kept).encode(), part["id"].encode()) if kept else None
 
 
 def unseal(tx: Transaction, part: Mapping[str, Any]) -> dict[str, str]:
-    """Return what a part keeps, by the keys of `named`."""
+    """Decrypt a listener's or pool's certificates; the keys are those of `named`."""
     sealed = part.get("sealed_certificates")
     return json.loads(tx.sealer.open(sealed, part["id"].encode())) if sealed else {}
 
 
 async def _read(account: Account, reference: str) -> bytes:
-    """Return the object that "container/name" or its URL names."""
+    """Read an object, given as "container/name" or as its URL."""
     url = _URL.fullmatch(reference)
     container, _, name = (unquote(url[1]) if url else reference).partition("/")
     if not container or not name:

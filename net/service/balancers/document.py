@@ -1,4 +1,4 @@
-"""A load balancer as its host is told of it, without the parts that are switched off."""
+"""Builds a load balancer's desired state for its host, without disabled children."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from net.service.transaction import Transaction
 
 
 def balancer_of(tx: Transaction, row: BalancerRow) -> Balancer:
-    """Return what should be of a load balancer."""
+    """Return the desired state of a load balancer."""
     address = ip_address(row["vip_address"])
     if not row["admin_state_up"]:
         return Balancer(id=row["id"], address=address)
@@ -39,7 +39,7 @@ def balancer_of(tx: Transaction, row: BalancerRow) -> Balancer:
 
 
 class _Gate:
-    """The security groups of a virtual IP, which narrow what its listeners allow."""
+    """The security groups of a VIP port, which further restrict each listener's `allowed_cidrs`."""
 
     def __init__(self, tx: Transaction, port_id: str, version: int) -> None:
         self._own = groups_of(tx, [port_id])[port_id]
@@ -47,7 +47,7 @@ class _Gate:
         self._all = ip_network("0.0.0.0/0" if version == 4 else "::/0")
 
     def clients(self, listener: ListenerRow) -> list[Range]:
-        """Return the ranges that may use a listener."""
+        """Return the source CIDRs that may connect to a listener."""
         allowed: list[Any] = [*map(ip_network, listener["allowed_cidrs"])] or [self._all]
         if self._own:
             sources = self._sources(listener)
@@ -123,7 +123,7 @@ def _policy(tx: Transaction, row: L7PolicyRow) -> Policy:
 
 
 def _pool(tx: Transaction, row: PoolRow) -> Pool:
-    """Return a pool. One that is off has no members: its requests must not go to another."""
+    """Return a pool's desired state. A disabled pool is sent empty, so no other gets its requests."""
     members = tx.where(model.members, pool_id=row["id"], admin_state_up=True)
     monitors = tx.where(model.monitors, pool_id=row["id"], admin_state_up=True)
     kept = unseal(tx, row)

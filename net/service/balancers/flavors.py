@@ -1,4 +1,4 @@
-"""Flavors of load balancers: names that operators give to profiles, which size an HAProxy."""
+"""Load balancer flavors, and the flavor profiles that set HAProxy's size and topology."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PROFILES = ResourceType("flavor profile", model.flavor_profiles, not_found=Flavo
 
 
 class Capabilities(BaseModel):
-    """What `flavor_data` may contain."""
+    """The schema of a flavor profile's `flavor_data`."""
 
     model_config = ConfigDict(extra="forbid", strict=True, defer_build=True)
 
@@ -37,13 +37,13 @@ class Capabilities(BaseModel):
 
 
 def create_profile(tx: Transaction, body: Json) -> FlavorProfileRow:
-    """Make a profile."""
+    """Create a flavor profile."""
     _parse(body)
     return PROFILES.create(tx, body)
 
 
 def change_profile(tx: Transaction, row: FlavorProfileRow, changes: Json) -> FlavorProfileRow:
-    """Change a profile; of one that a flavor has, only the name."""
+    """Update a flavor profile. While a flavor uses it, only its name can change."""
     new: Json = {**row, **changes}
     if _parse(new) != _parse(row) or new["provider_name"] != row["provider_name"]:
         _check_unused(tx, row)
@@ -51,42 +51,42 @@ def change_profile(tx: Transaction, row: FlavorProfileRow, changes: Json) -> Fla
 
 
 def remove_profile(tx: Transaction, row: FlavorProfileRow) -> None:
-    """Delete a profile that no flavor has."""
+    """Delete a flavor profile that no flavor uses."""
     _check_unused(tx, row)
     PROFILES.remove(tx, row)
 
 
 def create(tx: Transaction, body: Json) -> BalancerFlavorRow:
-    """Offer a profile to all projects."""
+    """Create a flavor, which makes a flavor profile available to all projects."""
     PROFILES.get_visible(tx, body["flavor_profile_id"])
     return _unique(tx, FLAVORS.create(tx, body))
 
 
 def change(tx: Transaction, row: BalancerFlavorRow, changes: Json) -> BalancerFlavorRow:
-    """Change a flavor."""
+    """Update a flavor."""
     return _unique(tx, FLAVORS.change(tx, row, changes))
 
 
 def remove(tx: Transaction, row: BalancerFlavorRow) -> None:
-    """Delete a flavor that no load balancer has."""
+    """Delete a flavor that no load balancer uses."""
     if tx.count(model.balancers, flavor_id=row["id"]):
         raise BalancerConflict(f"Flavor {row['id']} is in use and cannot be modified")
     FLAVORS.remove(tx, row)
 
 
 def provider_for(tx: Transaction, body: Json) -> str:
-    """Return the provider of a new load balancer, if it can have its flavor."""
-    usual = "amphora"
+    """Check that a new load balancer's flavor is enabled, and return its provider."""
+    default = "amphora"
     if body.get("flavor_id"):
         flavor = FLAVORS.find(tx, body["flavor_id"])
         if not flavor or not flavor["enabled"]:
             raise BalancerInvalid(f"there is no enabled flavor {body['flavor_id']}")
-        usual = PROFILES.get(tx, flavor["flavor_profile_id"])["provider_name"]
-    return body.get("provider") or usual
+        default = PROFILES.get(tx, flavor["flavor_profile_id"])["provider_name"]
+    return body.get("provider") or default
 
 
 def capabilities_of(tx: Transaction, balancer: BalancerRow) -> Capabilities:
-    """Return what the flavor of a load balancer says."""
+    """Return the capabilities of a load balancer's flavor, or the defaults."""
     if not balancer["flavor_id"]:
         return Capabilities()
     return _parse(PROFILES.get(tx, FLAVORS.get(tx, balancer["flavor_id"])["flavor_profile_id"]))

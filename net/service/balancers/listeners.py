@@ -1,4 +1,4 @@
-"""Listeners, and the L7 policies and rules that sort their requests."""
+"""Listeners, and the L7 policies and rules that route their requests."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ _TARGETS = {
 
 
 def transport(listener: ListenerRow | Json) -> str:
-    """Return the protocol that a listener's port is of."""
+    """Return a listener's transport protocol: "tcp" or "udp"."""
     return "udp" if listener["protocol"] == "UDP" else "tcp"
 
 
 def create(tx: Transaction, body: Json) -> ListenerRow:
-    """Have a load balancer listen at a port."""
+    """Create a listener, with the default pool and L7 policies that the request includes."""
     if not body.get("loadbalancer_id"):
         raise BalancerInvalid("a listener needs a loadbalancer_id")
     balancer = BALANCERS.get_owned(tx, body["loadbalancer_id"])
@@ -45,12 +45,12 @@ def create(tx: Transaction, body: Json) -> ListenerRow:
 
 
 def change(tx: Transaction, row: ListenerRow, changes: Json) -> ListenerRow:
-    """Change a listener."""
+    """Update a listener."""
     return LISTENERS.change(tx, row, _checked(tx, row | changes))
 
 
 def remove(tx: Transaction, row: ListenerRow) -> None:
-    """Delete a listener and its policies; its pools stay."""
+    """Delete a listener and its L7 policies; its pools are kept."""
     for policy in tx.where(model.l7policies, listener_id=row["id"]):
         drop_parts(tx, model.l7rules, l7policy_id=policy["id"])
     drop_parts(tx, model.l7policies, listener_id=row["id"])
@@ -58,7 +58,7 @@ def remove(tx: Transaction, row: ListenerRow) -> None:
 
 
 def create_policy(tx: Transaction, body: Json) -> L7PolicyRow:
-    """Add a policy to a listener, by default as the last."""
+    """Add an L7 policy to a listener, by default in the last position."""
     if not body.get("listener_id"):
         raise BalancerInvalid("an L7 policy needs a listener_id")
     listener = LISTENERS.get_owned(tx, body["listener_id"])
@@ -79,7 +79,7 @@ def create_policy(tx: Transaction, body: Json) -> L7PolicyRow:
 
 
 def change_policy(tx: Transaction, row: L7PolicyRow, changes: Json) -> L7PolicyRow:
-    """Change a policy; a new target implies its action."""
+    """Update an L7 policy. A new redirect target implies the matching action."""
     implied = next(
         (action for action, name in _TARGETS.items() if changes.get(name)), row["action"]
     )
@@ -89,26 +89,26 @@ def change_policy(tx: Transaction, row: L7PolicyRow, changes: Json) -> L7PolicyR
 
 
 def remove_policy(tx: Transaction, row: L7PolicyRow) -> None:
-    """Delete a policy and its rules."""
+    """Delete an L7 policy and its rules."""
     drop_parts(tx, model.l7rules, l7policy_id=row["id"])
     POLICIES.remove(tx, row)
     _number(tx, row["listener_id"])
 
 
 def create_rule(tx: Transaction, body: Json) -> L7RuleRow:
-    """Add a condition to a policy."""
+    """Add a rule to an L7 policy."""
     if tx.count(model.l7rules, l7policy_id=body["l7policy_id"]) >= RULES_MAX:
         raise TooMany("policy", RULES_MAX, "rules")
     return RULES.add(tx, POLICIES.get_owned(tx, body["l7policy_id"]), _checked_rule(body))
 
 
 def change_rule(tx: Transaction, row: L7RuleRow, changes: Json) -> L7RuleRow:
-    """Change a condition."""
+    """Update an L7 rule."""
     return RULES.change(tx, row, _checked_rule(row | changes))
 
 
 def _checked(tx: Transaction, body: Json) -> Json:
-    """Return a listener as it is kept."""
+    """Validate a listener, and return the column values to store."""
     if body.get("default_pool_id"):
         pools.check_behind(tx, body, body["default_pool_id"])
     if body.get("insert_headers") and body["protocol"] not in pools.READS_HTTP:
@@ -125,7 +125,7 @@ def _checked(tx: Transaction, body: Json) -> Json:
 
 
 def _aimed(tx: Transaction, policy: Json) -> Json:
-    """Return a policy with the one target that its action has."""
+    """Validate an L7 policy's redirect target, and clear the targets of other actions."""
     name = _TARGETS.get(policy["action"])
     if name and not policy.get(name):
         raise BalancerInvalid(f"the action {policy['action']} needs a {name}")
@@ -141,7 +141,7 @@ def _aimed(tx: Transaction, policy: Json) -> Json:
 
 
 def _number(tx: Transaction, listener_id: str, moved: L7PolicyRow | None = None) -> None:
-    """Number the policies of a listener from 1 on, with one of them where it wants to be."""
+    """Renumber a listener's L7 policies from 1, with `moved` at its requested position."""
     table = model.l7policies
     rows = sorted(tx.where(table, listener_id=listener_id), key=lambda one: one["position"])
     if moved:

@@ -1,4 +1,4 @@
-"""What the parts of a load balancer share: its project, its quotas, and telling its host."""
+"""The resource types of a load balancer and its children, which share its project and revision."""
 
 from __future__ import annotations
 
@@ -18,44 +18,44 @@ from net.service.transaction import Transaction
 QUOTAS: Mapping[str, int] = {"loadbalancer": 50} | dict.fromkeys(
     ("listener", "pool", "member", "healthmonitor", "l7policy", "l7rule"), -1
 )
-"""Of a project, by the names of the tables; -1 is no limit."""
+"""Default quotas per project, by table name; -1 means unlimited."""
 
 
 @dataclass(frozen=True)
 class Part(ResourceType[ResourceT]):
-    """A load balancer, or something within one; each change is one of the whole.
+    """A load balancer or one type of its children. Every change resyncs the load balancer.
 
     Attributes:
-        count_max: in one load balancer.
+        count_max: the maximum number in one load balancer.
     """
 
     count_max: int = 1000
 
     def missing(self, resource_id: str) -> FormattedFailure:
-        """Return the error for an id that nothing has."""
+        """Return Octavia's 404 error for an id."""
         return BalancerNotFound(self.name, resource_id)
 
     def create(self, tx: Transaction, body: Json) -> ResourceT:
-        """Keep something new, if the project may have it."""
+        """Create a resource, within the project's quota."""
         count = partial(tx.count, self.table, project_id=body["project_id"])
         check_quota(tx.caller.quotas, self.table.name, count, lambda *_: BalancerQuota(self.name))
         _revise(tx, body)
         return super().create(tx, body)
 
     def add(self, tx: Transaction, parent: ResourceRow, body: Json) -> ResourceT:
-        """Keep a new part below another, or below the load balancer itself."""
+        """Create a child resource in the load balancer and project of its parent."""
         within = {"loadbalancer_id": balancer_id(parent)}
         if tx.count(self.table, **within) >= self.count_max:
             raise TooMany("load balancer", self.count_max, f"of the kind {self.name}")
         return self.create(tx, {**body, **within, "project_id": parent["project_id"]})
 
     def change(self, tx: Transaction, old: ResourceT, new: Json) -> ResourceT:
-        """Change attributes and return the result."""
+        """Update a resource and return the new row."""
         _revise(tx, old)
         return super().change(tx, old, new)
 
     def remove(self, tx: Transaction, row: ResourceT) -> None:
-        """Delete it."""
+        """Delete a resource."""
         _revise(tx, row)
         self.delete(tx, row["id"])
 
@@ -70,7 +70,7 @@ RULES = Part("L7Rule", model.l7rules, count_max=5000)
 
 
 def balancer_id(row: Mapping[str, object]) -> str:
-    """Return the id of the load balancer that something is, or is a part of."""
+    """Return the id of a child's load balancer, or a load balancer's own id."""
     return str(row.get("loadbalancer_id") or row["id"])
 
 

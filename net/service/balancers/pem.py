@@ -1,7 +1,7 @@
-"""Reads keys, certificates and revocation lists as people save them, and writes plain PEM.
+"""Converts keys, certificates and revocation lists from common file formats to plain PEM.
 
-Each function raises `ValueError` with the reason why a file is not what it is to be. As a
-program, this module applies `bundle` to its standard input; it imports nothing of Atoll.
+Each function raises `ValueError` with the reason why a file is invalid. As a program, this module
+applies `bundle` to its standard input; it imports nothing of Atoll.
 """
 
 from __future__ import annotations
@@ -53,38 +53,38 @@ def bundle(data: bytes) -> str:
 
 
 def authorities(data: bytes) -> str:
-    """Return certificates, from PEM or DER."""
-    found = _load(data, "CERTIFICATE", x509.load_der_x509_certificate)
-    return "".join(one.public_bytes(_PEM).decode() for one in found)
+    """Convert CA certificates from PEM or DER to plain PEM."""
+    certificates = _load(data, "CERTIFICATE", x509.load_der_x509_certificate)
+    return "".join(one.public_bytes(_PEM).decode() for one in certificates)
 
 
 def revocations(data: bytes) -> str:
-    """Return revocation lists, from PEM or DER."""
-    found = _load(data, "CRL", x509.load_der_x509_crl)
-    return "".join(one.public_bytes(_PEM).decode() for one in found)
+    """Convert certificate revocation lists from PEM or DER to plain PEM."""
+    crls = _load(data, "CRL", x509.load_der_x509_crl)
+    return "".join(one.public_bytes(_PEM).decode() for one in crls)
 
 
 def _text(data: bytes) -> str:
-    """Return the text of PEM without any space, which mail and editors change; else nothing."""
+    """Return PEM text without whitespace, which editors alter; empty if the data is not PEM."""
     text = re.sub(rb"[^!-~]", b"", data).decode()  # this also reads UTF-16
     return text if "-----BEGIN" in text else ""
 
 
 def _load(data: bytes, label: str, load: Callable[[bytes], T]) -> list[T]:
-    """Return all blocks of a kind, and at least one. A damaged one is never passed over."""
+    """Parse all blocks with a PEM label; raise `ValueError` if any is damaged or there is none."""
     pattern = rf"BEGIN[A-Z0-9]{{0,9}}{label.replace(' ', '')}-----([^-]*)"
     try:
         blocks = [base64.b64decode(body) for body in re.findall(pattern, _text(data))]
-        found = [load(der) for der in (blocks if _text(data) else [data])]
+        parsed = [load(der) for der in (blocks if _text(data) else [data])]
     except _UNREADABLE as error:
         raise ValueError(f"its {label.lower()} is damaged, or of an unknown kind") from error
-    if not found:
+    if not parsed:
         raise ValueError(f"it has no {label.lower()}")
-    return found
+    return parsed
 
 
 def main(cpu_s: int) -> int:
-    """Write the bundle on standard input as PEM, or the reason why it is invalid."""
+    """Read a bundle from standard input, and print it as PEM or print why it is invalid."""
     resource.setrlimit(resource.RLIMIT_CPU, (cpu_s, cpu_s))
     resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     try:

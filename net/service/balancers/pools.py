@@ -1,4 +1,4 @@
-"""Pools, their members, and the health monitors that check these."""
+"""Load balancer pools, their members, and their health monitors."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from net.service.subnets import SUBNETS
 from net.service.transaction import Transaction
 
 READS_HTTP = ("HTTP", "TERMINATED_HTTPS")
-"""Protocols of listeners that see the requests."""
+"""The listener protocols for which HAProxy parses HTTP."""
 
 _PROXY = ("PROXY", "PROXYV2")
 _BEHIND = {
@@ -27,7 +27,7 @@ _BEHIND = {
     "UDP": ("UDP",),
 }
 _UNSAID = dict.fromkeys(("weight", "backup", "admin_state_up", "monitor_address", "monitor_port"))
-"""What a batch resets of a member, unless it says otherwise."""
+"""The attributes that a batch update resets if a member omits them."""
 _HTTP_CHECK = {
     "http_method": "GET",
     "url_path": "/",
@@ -38,7 +38,7 @@ _HTTP_CHECK = {
 
 
 def create(tx: Transaction, body: Json) -> PoolRow:
-    """Make a pool; for a listener, it becomes the default one."""
+    """Create a pool. With `listener_id`, it becomes that listener's default pool."""
     if not body.get("protocol") or not body.get("lb_algorithm"):
         raise BalancerInvalid("a pool needs protocol and lb_algorithm")
     if not body.get("listener_id") and not body.get("loadbalancer_id"):
@@ -62,7 +62,7 @@ def create(tx: Transaction, body: Json) -> PoolRow:
 
 
 def embedded(tx: Transaction, balancer_id: str, body: Json) -> str:
-    """Return the id of a pool within a larger request: a new one, or one that is only named."""
+    """Create a pool that is nested in another request, or find it by name; return its id."""
     if body.keys() == {"name"}:
         for row in tx.where(model.pools, loadbalancer_id=balancer_id, name=body["name"] or ""):
             return str(row["id"])
@@ -70,12 +70,12 @@ def embedded(tx: Transaction, balancer_id: str, body: Json) -> str:
 
 
 def change(tx: Transaction, row: PoolRow, changes: Json) -> PoolRow:
-    """Change a pool."""
+    """Update a pool."""
     return _checked(POOLS.change(tx, row, tls.checked(tx, row | changes)))
 
 
 def remove(tx: Transaction, row: PoolRow) -> None:
-    """Delete a pool that no policy leads to, with its members and monitor."""
+    """Delete a pool with its members and monitor, unless an L7 policy redirects to it."""
     for policy in tx.where(model.l7policies, redirect_pool_id=row["id"]):
         raise BalancerConflict(f"Pool {row['id']} is in use by L7 policy {policy['id']}")
     tx.revise(model.listeners, model.listeners.c.default_pool_id == row["id"], default_pool_id=None)
@@ -85,7 +85,7 @@ def remove(tx: Transaction, row: PoolRow) -> None:
 
 
 def check_behind(tx: Transaction, listener: ListenerRow | Json, pool_id: str) -> None:
-    """See that a listener can hand its connections to a pool."""
+    """Check that a pool is in a listener's load balancer and has a compatible protocol."""
     pool = POOLS.get_visible(tx, pool_id)
     if pool["loadbalancer_id"] != listener["loadbalancer_id"]:
         raise BalancerInvalid(f"pool {pool_id} belongs to another load balancer")
@@ -112,7 +112,7 @@ def create_member(tx: Transaction, body: Json) -> MemberRow:
 
 
 def change_member(tx: Transaction, row: MemberRow, changes: Json) -> MemberRow:
-    """Change a member."""
+    """Update a pool member."""
     return MEMBERS.change(tx, row, _addressed(changes))
 
 
@@ -136,7 +136,7 @@ def set_members(tx: Transaction, pool_id: str, bodies: Sequence[Json], *, only_a
 
 
 def create_monitor(tx: Transaction, body: Json) -> MonitorRow:
-    """Have the members of a pool checked."""
+    """Create a health monitor for a pool."""
     if not body.get("pool_id"):
         raise BalancerInvalid("a health monitor needs a pool_id")
     pool = POOLS.get_owned(tx, body["pool_id"])
@@ -148,7 +148,7 @@ def create_monitor(tx: Transaction, body: Json) -> MonitorRow:
 
 
 def change_monitor(tx: Transaction, row: MonitorRow, changes: Json) -> MonitorRow:
-    """Change a health monitor."""
+    """Update a health monitor."""
     return MONITORS.change(tx, row, _completed(row | changes))
 
 
@@ -165,21 +165,21 @@ def _checked(pool: PoolRow) -> PoolRow:
 
 
 def _addressed(member: Json) -> Json:
-    """Return a member whose addresses lead to servers, not into the balancer or to metadata."""
-    found = {
+    """Normalize a member's addresses. Reject those that reach the load balancer or metadata."""
+    parsed = {
         name: parse_address(member[name])
         for name in ("address", "monitor_address")
         if member.get(name) is not None
     }
-    for one in found.values():
+    for one in parsed.values():
         is_local = one.is_loopback or one.is_link_local or one.is_unspecified
         if is_local or one.is_multicast or one.is_reserved or getattr(one, "ipv4_mapped", None):
             raise BalancerInvalid(f"{one} is not a valid address for a member")
-    return member | {name: str(one) for name, one in found.items()}
+    return member | {name: str(one) for name, one in parsed.items()}
 
 
 def _completed(monitor: Json) -> Json:
-    """Return a monitor with the defaults of its type."""
+    """Validate a health monitor's HTTP options, and fill in their defaults."""
     if monitor["type"] not in ("HTTP", "HTTPS"):
         for name in filter(monitor.get, _HTTP_CHECK):
             raise BalancerInvalid(
@@ -188,4 +188,4 @@ def _completed(monitor: Json) -> Json:
         return monitor
     if monitor.get("domain_name") and monitor.get("http_version") != "1.1":
         raise BalancerInvalid("domain_name needs http_version 1.1")
-    return monitor | {name: monitor.get(name) or usual for name, usual in _HTTP_CHECK.items()}
+    return monitor | {name: monitor.get(name) or default for name, default in _HTTP_CHECK.items()}

@@ -1,4 +1,4 @@
-"""What listeners and pools choose of TLS."""
+"""The TLS options of listeners and pools."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ OF_LISTENERS = (
 
 
 def checked(tx: Transaction, part: Json) -> Json:
-    """Return a listener or pool as it is kept, with the certificates that it names."""
+    """Validate a listener's or pool's TLS options, and add its encrypted certificates."""
     for name, needed in _NEEDS.items():
         if part.get(name) and part.get(needed) in (None, ""):
             raise BalancerInvalid(f"{name} needs {needed}")
-    asks = part.get("client_authentication") not in (None, "NONE")
-    if asks and not part.get("client_ca_tls_container_ref"):
+    verifies_clients = part.get("client_authentication") not in (None, "NONE")
+    if verifies_clients and not part.get("client_ca_tls_container_ref"):
         raise BalancerInvalid("client_authentication needs client_ca_tls_container_ref")
     if older := _ciphers(part)[0]:
         try:
@@ -41,8 +41,8 @@ def checked(tx: Transaction, part: Json) -> Json:
     return {**part, "sealed_certificates": certificates.seal(tx, part)}
 
 
-def tls_of(part: Mapping[str, Any], kept: dict[str, str]) -> Tls:
-    """Return what a host is told of a listener or pool, given its unsealed certificates."""
+def tls_of(part: Mapping[str, Any], pems: dict[str, str]) -> Tls:
+    """Return the desired TLS state of a listener or pool, given its decrypted certificates."""
     ciphers, suites = _ciphers(part)
     prefix = "client_" if part.get("client_authentication") in ("OPTIONAL", "MANDATORY") else ""
     return Tls(
@@ -50,14 +50,14 @@ def tls_of(part: Mapping[str, Any], kept: dict[str, str]) -> Tls:
         suites=suites or None,
         versions=tuple(part["tls_versions"]),
         alpn=tuple(part["alpn_protocols"]),
-        authority=kept.get(f"{prefix}ca_tls_container_ref"),
-        revoked=kept.get(f"{prefix}crl_container_ref"),
+        authority=pems.get(f"{prefix}ca_tls_container_ref"),
+        revoked=pems.get(f"{prefix}crl_container_ref"),
         is_optional=part.get("client_authentication") == "OPTIONAL",
     )
 
 
 def _ciphers(part: Mapping[str, Any]) -> tuple[str, str]:
-    """Return the ciphers for TLS 1.2 and for 1.3, which Octavia has in one list."""
+    """Split Octavia's `tls_ciphers` into the lists for TLS 1.2 and for TLS 1.3."""
     names = [
         name.replace("TLS13", "TLS").replace("-", "_") if name.startswith("TLS13-") else name
         for name in (part.get("tls_ciphers") or "").split(":")

@@ -1,4 +1,4 @@
-"""Load balancers as Octavia shows them. Each status follows from the host's report."""
+"""API views of load balancers. Statuses are derived from the host's latest report."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _INTERNAL = frozenset(
 
 
 class Tree:
-    """A load balancer and its parts. Each public method returns what one of them shows."""
+    """A load balancer with all its children loaded. Each public method returns one API view."""
 
     def __init__(self, tx: Transaction, id_: str) -> None:
         def parts(table: TypedTable[PartT]) -> list[PartT]:
@@ -82,7 +82,7 @@ class Tree:
         }
 
     def pool(self, row: PoolRow) -> Json:
-        """Show a pool. Terraform takes its `listeners` for those whose default it is."""
+        """Show a pool. `listeners` has only those that use it by default, as Terraform expects."""
         members, persistence = self._members[row["id"]], row["session_persistence"]
         return self._base(row, _overall(map(self.member, members))) | {
             "loadbalancers": _ids([self._root]),
@@ -96,8 +96,8 @@ class Tree:
 
     def member(self, row: MemberRow) -> Json:
         """Show a member."""
-        unheard = "OFFLINE" if self._monitors[row["pool_id"]] else "NO_MONITOR"
-        return self._base(row, self._root["report"].get("members", {}).get(row["id"], unheard))
+        unreported = "OFFLINE" if self._monitors[row["pool_id"]] else "NO_MONITOR"
+        return self._base(row, self._root["report"].get("members", {}).get(row["id"], unreported))
 
     def monitor(self, row: MonitorRow) -> Json:
         """Show a health monitor."""
@@ -113,7 +113,7 @@ class Tree:
         return self._base(row)
 
     def statuses(self) -> Json:
-        """Show the states of all parts, one within the other."""
+        """Show the status tree of the load balancer and its children."""
 
         def pool(row: PoolRow) -> Json:
             members = [
@@ -164,18 +164,18 @@ class Tree:
 def show(
     view: Callable[[Tree, ResourceT], Json], tx: Transaction, rows: Sequence[ResourceT]
 ) -> list[Json]:
-    """Return parts of one kind, by the method of `Tree` for that kind."""
+    """Return API views of one resource type, using the `Tree` method for that type."""
     tree, tags = cache(partial(Tree, tx)), tags_of(tx, [row["id"] for row in rows])
     return [view(tree(balancer_id(row)), row) | {"tags": tags[row["id"]]} for row in rows]
 
 
 def statuses(tx: Transaction, row: BalancerRow, _body: Json) -> Json:
-    """Show the states of a load balancer and of its parts."""
+    """Show the status tree of a load balancer."""
     return {"statuses": {"loadbalancer": Tree(tx, row["id"]).statuses()}}
 
 
 def statistics(tx: Transaction, row: ResourceRow, _body: Json) -> Json:
-    """Show counters of connections and bytes."""
+    """Show connection and traffic statistics."""
     root = BALANCERS.get(tx, balancer_id(row))
     counted = [
         one
@@ -186,7 +186,7 @@ def statistics(tx: Transaction, row: ResourceRow, _body: Json) -> Json:
 
 
 def _provisioning(tx: Transaction, row: BalancerRow) -> tuple[str, str]:
-    """Return how far a load balancer's last change has come, and why it gets no further."""
+    """Return a load balancer's `provisioning_status`, and the fault message if it is ERROR."""
     pending = "PENDING_CREATE" if row["revision_number"] == 1 else "PENDING_UPDATE"
     if row["id"] in tx.touched:
         return pending, ""
@@ -214,5 +214,5 @@ def _ids(rows: Iterable[ResourceRow]) -> list[Json]:
     return [pick(row, "id") for row in rows]
 
 
-def _state(shown: Json, *more: str) -> Json:
-    return pick(shown, "id", "name", "provisioning_status", "operating_status", *more)
+def _state(view: Json, *more: str) -> Json:
+    return pick(view, "id", "name", "provisioning_status", "operating_status", *more)

@@ -1,4 +1,4 @@
-"""Address groups: named sets of ranges, for rules of security groups to admit."""
+"""Address groups: named sets of CIDRs that security group rules can refer to."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ADDRESSES_MAX = 5000
 
 
 def create(tx: Transaction, body: Json) -> AddressGroupRow:
-    """Make an address group."""
+    """Create an address group."""
     tx.check_quota("address_group", model.address_groups, body["project_id"])
     return ADDRESS_GROUPS.create(
         tx, {**body, "addresses": sorted(_ranges(body.get("addresses") or ()))}
@@ -26,7 +26,7 @@ def create(tx: Transaction, body: Json) -> AddressGroupRow:
 
 
 def remove(tx: Transaction, row: AddressGroupRow) -> None:
-    """Delete an address group that no rule names."""
+    """Delete an address group that no rule refers to."""
     if tx.count(model.rules, remote_address_group_id=row["id"]):
         raise AddressGroupInUse(row["id"])
     ADDRESS_GROUPS.delete(tx, row["id"])
@@ -34,17 +34,17 @@ def remove(tx: Transaction, row: AddressGroupRow) -> None:
 
 def add_addresses(tx: Transaction, row: AddressGroupRow, body: Json) -> Json:
     """Add addresses to an address group."""
-    if there := _ranges(body["addresses"]) & set(row["addresses"]):
-        raise AddressesExist(sorted(there), row["id"])
+    if duplicates := _ranges(body["addresses"]) & set(row["addresses"]):
+        raise AddressesExist(sorted(duplicates), row["id"])
     return _keep(tx, row, _ranges(row["addresses"] + body["addresses"]))
 
 
 def remove_addresses(tx: Transaction, row: AddressGroupRow, body: Json) -> Json:
-    """Take addresses from an address group."""
-    ended = _ranges(body["addresses"])
-    if missing := ended - set(row["addresses"]):
+    """Remove addresses from an address group."""
+    removed = _ranges(body["addresses"])
+    if missing := removed - set(row["addresses"]):
         raise AddressesNotFound(sorted(missing), row["id"])
-    return _keep(tx, row, set(row["addresses"]) - ended)
+    return _keep(tx, row, set(row["addresses"]) - removed)
 
 
 def _keep(tx: Transaction, row: AddressGroupRow, ranges: set[str]) -> Json:

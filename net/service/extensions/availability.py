@@ -1,4 +1,4 @@
-"""How many addresses networks have, and how many are used."""
+"""Network IP availability: the total and used addresses of each network."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Conntrack helpers: a router follows protocols that open a second connection through its NAT."""
+"""Conntrack helpers, which let protocols with a second connection (FTP, TFTP, SIP) pass NAT."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ _PROTOCOLS = {"ftp": ("tcp",), "tftp": ("udp",), "sip": ("tcp", "udp")}
 
 
 def create(tx: Transaction, body: Json) -> ConntrackHelperRow:
-    """Have a helper follow the connections to a port."""
+    """Add a conntrack helper to a router."""
     if tx.count(HELPERS.table, router_id=body["router_id"]) >= HELPERS_MAX:
         raise TooMany("router", HELPERS_MAX, "conntrack helpers")
     return _checked(tx, HELPERS.create(tx, body))
 
 
 def change(tx: Transaction, row: ConntrackHelperRow, changes: Json) -> ConntrackHelperRow:
-    """Change a helper."""
+    """Update a conntrack helper."""
     return _checked(tx, HELPERS.change(tx, row, changes))
 
 
 def remove(tx: Transaction, row: ConntrackHelperRow) -> None:
-    """Take a helper from its router."""
+    """Delete a conntrack helper."""
     HELPERS.remove(tx, row)
     tx.touch("router", row["router_id"])
 

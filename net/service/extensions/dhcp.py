@@ -1,4 +1,4 @@
-"""What a port is told besides its addresses: its name in DNS, and extra options of DHCP."""
+"""A port's DNS name and extra DHCP options."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ OPTIONS_MAX = 100
 
 
 def domain_of(network: NetworkRow) -> str:
-    """Return the domain of a network's ports, without the final dot."""
+    """Return a network's DNS domain, without the final dot."""
     return str(network["dns_domain"]).lower().rstrip(".") or USUAL_DOMAIN
 
 
 def label_of(text: str) -> str:
-    """Return the first label of a name, without what DNS cannot have; it may be empty."""
+    """Return a name's first label, reduced to valid DNS characters; it may be empty."""
     return re.sub(r"[^a-z0-9]", "-", text.lower().partition(".")[0])[:63].strip("-")
 
 
 def checked_name(network: NetworkRow, text: str) -> str:
-    """Return a port's `dns_name`: one label, alone or before the domain of its network."""
+    """Validate a port's `dns_name`: one label, optionally followed by the network's domain."""
     label, domain = label_of(text), domain_of(network)
     if not label or text.lower() not in (label, f"{label}.{domain}", f"{label}.{domain}."):
         raise InvalidInput(f"'{text}' is neither a DNS label nor a name in {domain}")
@@ -32,14 +32,14 @@ def checked_name(network: NetworkRow, text: str) -> str:
 
 
 def assignment(network: NetworkRow, port: PortRow, fixed_ips: Sequence[FixedIp]) -> list[Json]:
-    """Return under which name DNS has each address of a port."""
+    """Return a port's `dns_assignment`: the host name and FQDN of each fixed IP."""
     label = label_of(port["dns_name"])
     names = {"hostname": label, "fqdn": f"{label}.{domain_of(network)}."}
     return [{"ip_address": one["ip_address"], **names} for one in fixed_ips if label]
 
 
 def merged(old: Sequence[Json], changes: Sequence[Json]) -> list[Json]:
-    """Return a port's options after a change: others stay, and a value of null removes one."""
+    """Merge changes into a port's DHCP options; a null value removes an option."""
     options = [{"ip_version": 4, **one} for one in (*old, *changes)]
     latest = {(one["opt_name"], one["ip_version"]): one for one in options}
     kept = [one for one in latest.values() if one["opt_value"] is not None]

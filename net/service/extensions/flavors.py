@@ -1,4 +1,4 @@
-"""Flavors of routers. Their service profiles choose the driver, of which there is one."""
+"""Router flavors and their service profiles. A profile names a driver; there is only one."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ PROFILES = ResourceType("service profile", model.service_profiles, not_found=Pro
 
 
 def remove(tx: Transaction, row: FlavorRow) -> None:
-    """Delete a flavor that no router has."""
+    """Delete a flavor that no router uses."""
     if tx.count(model.routers, flavor_id=row["id"]):
         raise FlavorInUse(row["id"])
     FLAVORS.remove(tx, row)
 
 
 def remove_profile(tx: Transaction, row: ServiceProfileRow) -> None:
-    """Delete a service profile that no flavor has."""
+    """Delete a service profile that no flavor uses."""
     if any(row["id"] in one["service_profiles"] for one in tx.where(FLAVORS.table)):
         raise ProfileInUse(row["id"])
     PROFILES.remove(tx, row)
 
 
 def bind(tx: Transaction, flavor_id: str, profile_id: str) -> None:
-    """Give a flavor a service profile."""
+    """Associate a service profile with a flavor."""
     row, profile = FLAVORS.get_owned(tx, flavor_id), PROFILES.get_visible(tx, profile_id)
     if profile["id"] in row["service_profiles"]:
         raise AlreadyThere("binding of this flavor and service profile")
@@ -46,7 +46,7 @@ def bind(tx: Transaction, flavor_id: str, profile_id: str) -> None:
 
 
 def unbind(tx: Transaction, flavor_id: str, profile_id: str) -> None:
-    """Take a service profile from a flavor."""
+    """Disassociate a service profile from a flavor."""
     row = FLAVORS.get_owned(tx, flavor_id)
     kept = [one for one in row["service_profiles"] if one != profile_id]
     if kept == row["service_profiles"]:
@@ -55,7 +55,7 @@ def unbind(tx: Transaction, flavor_id: str, profile_id: str) -> None:
 
 
 def check_usable(tx: Transaction, flavor_id: str) -> None:
-    """See that a new router can have a flavor."""
+    """Check that a flavor is enabled and has an enabled service profile."""
     row = FLAVORS.get_visible(tx, flavor_id)
     profiles = tx.by_id(PROFILES.table, row["service_profiles"]).values()
     if not row["enabled"]:

@@ -1,4 +1,4 @@
-"""Port forwardings: single TCP or UDP ports of a floating IP that lead to guests."""
+"""Port forwardings, which map TCP or UDP ports of a floating IP to ports' fixed IPs."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ FORWARDINGS_MAX = 100
 
 
 def create(tx: Transaction, body: Json) -> ForwardingRow:
-    """Forward ports of a floating IP."""
+    """Create a port forwarding on a floating IP."""
     if tx.count(model.forwardings, floatingip_id=body["floatingip_id"]) >= FORWARDINGS_MAX:
         raise TooMany("floating IP", FORWARDINGS_MAX, "port forwardings")
     return FORWARDINGS.create(tx, _lead(tx, {**body, "id": tx.new_id()}))
 
 
 def change(tx: Transaction, row: ForwardingRow, changes: Json) -> ForwardingRow:
-    """Change a forwarding."""
+    """Update a port forwarding."""
     if changes.get("internal_port_id", row["internal_port_id"]) != row["internal_port_id"]:
         changes = {"internal_ip_address": None, **changes}
     return FORWARDINGS.change(tx, row, _lead(tx, row | changes))
 
 
 def remove(tx: Transaction, row: ForwardingRow) -> None:
-    """End a forwarding; with the last one, the floating IP leaves its router."""
+    """Delete a port forwarding. After the last one, the floating IP is detached from its router."""
     FORWARDINGS.delete(tx, row["id"])
     address = FLOATING_IPS.get(tx, row["floatingip_id"])
     tx.touch("router", address["router_id"])
@@ -39,7 +39,7 @@ def remove(tx: Transaction, row: ForwardingRow) -> None:
 
 
 def _lead(tx: Transaction, body: Json) -> Json:
-    """Put the floating IP on the router in front of a forwarding's port; return the forwarding."""
+    """Validate a forwarding, attach its floating IP to the right router, and return its columns."""
     address = FLOATING_IPS.get(tx, body["floatingip_id"])
     if address["port_id"]:
         raise FloatingInUse(address["id"], "is associated with a port")
@@ -70,7 +70,7 @@ def _lead(tx: Transaction, body: Json) -> Json:
 
 
 def _span(body: Json, side: str) -> Json:
-    """Return the first and last port of one side, from a port or from a range such as "80:90"."""
+    """Return the first and last "external" or "internal" port, from a number or "80:90"."""
     port, span = body.get(f"{side}_port"), body.get(f"{side}_port_range")
     if not port and not span and f"{side}_first" in body:
         return {}

@@ -1,4 +1,4 @@
-"""Local IPs: one address that leads each guest to a port on its own host, such as a cache."""
+"""Local IPs: an address that each guest reaches at a port on its own host, such as a cache."""
 
 from __future__ import annotations
 
@@ -33,23 +33,23 @@ ASSOCIATIONS = ResourceType(
 
 
 def create(tx: Transaction, body: Json) -> LocalIpRow:
-    """Make a local IP of a port's address, or of a new one in a network."""
+    """Create a local IP from an existing port's address, or with a new port on a network."""
     id_, named = tx.new_id(), body.get("local_ip_address")
     if body.get("local_port_id"):
         port = _guest_port(tx, body["local_port_id"])
         if body.get("network_id") not in (None, port["network_id"]):
             raise BadRequest("local_ip", f"Port {port['id']} is in another network")
     elif body.get("network_id"):
-        wanted = {"fixed_ips": [{"ip_address": named}] if named else None, "security_groups": []}
-        port = ports.create(tx, pick(body, "project_id", "network_id") | wanted)
+        port_body = {"fixed_ips": [{"ip_address": named}] if named else None, "security_groups": []}
+        port = ports.create(tx, pick(body, "project_id", "network_id") | port_body)
         ports.store(tx, port, {"device_owner": LOCAL, "device_id": id_})
     else:
         raise BadRequest("local_ip", "Either local_port_id or network_id must be specified")
-    place = {"local_port_id": port["id"], "local_ip_address": _address(tx, port, named)}
-    if tx.count(LOCAL_IPS.table, **place):
+    address = {"local_port_id": port["id"], "local_ip_address": _address(tx, port, named)}
+    if tx.count(LOCAL_IPS.table, **address):
         raise AlreadyThere("local IP for this address")
-    given = {"id": id_, "network_id": port["network_id"], **place}
-    return LOCAL_IPS.create(tx, {"ip_mode": "translate"} | body | given)
+    columns = {"id": id_, "network_id": port["network_id"], **address}
+    return LOCAL_IPS.create(tx, {"ip_mode": "translate"} | body | columns)
 
 
 def remove(tx: Transaction, row: LocalIpRow) -> None:
@@ -60,7 +60,7 @@ def remove(tx: Transaction, row: LocalIpRow) -> None:
 
 
 def remove_all(tx: Transaction, row: LocalIpRow) -> None:
-    """Delete a local IP and its associations. A port that it was given stays."""
+    """Delete a local IP and its associations. A port that the user supplied is kept."""
     for one in tx.where(ASSOCIATIONS.table, local_ip_id=row["id"]):
         dissociate(tx, one)
     LOCAL_IPS.remove(tx, row)
@@ -69,9 +69,9 @@ def remove_all(tx: Transaction, row: LocalIpRow) -> None:
 
 
 def associate(tx: Transaction, body: Json) -> LocalAssociationRow:
-    """Have a port get what its neighbours on the same host send to a local IP."""
+    """Associate a port, which then receives what guests on its host send to the local IP."""
     port = _guest_port(tx, body["fixed_port_id"])
-    NETWORKS.get_owned(tx, port["network_id"])  # else it would take the packets of other projects
+    NETWORKS.get_owned(tx, port["network_id"])  # or it could intercept other projects' packets
     others = tx.where(ASSOCIATIONS.table, fixed_port_id=port["id"])
     if any(one["local_ip_id"] == body["local_ip_id"] for one in others):
         raise AlreadyThere("local IP association for this port")
@@ -82,13 +82,13 @@ def associate(tx: Transaction, body: Json) -> LocalAssociationRow:
 
 
 def dissociate(tx: Transaction, row: LocalAssociationRow) -> None:
-    """End an association."""
+    """Delete a port association."""
     ASSOCIATIONS.remove(tx, row)
     tx.touch("network", PORTS.get(tx, row["fixed_port_id"])["network_id"])
 
 
 def show_associations(tx: Transaction, rows: Sequence[LocalAssociationRow]) -> list[Json]:
-    """Return associations as Neutron shows them; only administrators learn of hosts."""
+    """Return associations as Neutron shows them; only administrators see the host."""
     return [
         pick(row, "id", "local_ip_id", "fixed_port_id", "fixed_ip")
         | pick(LOCAL_IPS.get(tx, row["local_ip_id"]), "local_ip_address")
@@ -98,7 +98,7 @@ def show_associations(tx: Transaction, rows: Sequence[LocalAssociationRow]) -> l
 
 
 def local_ips_on(tx: Transaction, network_id: str, hosts: Collection[str]) -> tuple[LocalIp, ...]:
-    """Return where local IPs lead in a network, given the names of one host: the oldest wins."""
+    """Return a network's local IPs for ports bound to `hosts`; the oldest association wins."""
     table, port = ASSOCIATIONS.table, model.ports.c
     statement = (
         select(table, *LOCAL_IPS.table.c["local_ip_address", "ip_mode"])
@@ -131,10 +131,10 @@ def _guest_port(tx: Transaction, port_id: str) -> PortRow:
 
 
 def _address(tx: Transaction, port: PortRow, named: str | None) -> str:
-    """Return the IPv4 address of a port that is meant: the one that is named, or the only one."""
-    held: list[str] = [one["ip_address"] for one in addresses.of_port(tx, port["id"])]
-    found = [one for one in held if ":" not in one and named in (None, one)]
-    if len(found) != 1:
-        lack = "several IPv4 addresses; name one" if found else "no such IPv4 address"
-        raise BadRequest("local_ip", f"The port has {lack}")
-    return found[0]
+    """Return a port's requested IPv4 address, or its only one if none is requested."""
+    fixed_ips: list[str] = [one["ip_address"] for one in addresses.of_port(tx, port["id"])]
+    matches = [one for one in fixed_ips if ":" not in one and named in (None, one)]
+    if len(matches) != 1:
+        problem = "several IPv4 addresses; name one" if matches else "no such IPv4 address"
+        raise BadRequest("local_ip", f"The port has {problem}")
+    return matches[0]

@@ -1,4 +1,4 @@
-"""Metering labels: count what passes the gateways of a project's routers, or of all routers."""
+"""Metering labels, which count traffic through the gateways of one project's or all routers."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _PREFIXES = ("remote_ip_prefix", "source_ip_prefix", "destination_ip_prefix")
 
 
 def create(tx: Transaction, body: Json) -> MeteringLabelRow:
-    """Make a label; it counts nothing until it has rules."""
+    """Create a metering label; it counts nothing until it has rules."""
     alike = pick(body, "shared" if body.get("shared") else "project_id")
     if tx.count(LABELS.table, **alike) >= METERS_MAX:
         raise TooMany("project", METERS_MAX, "metering labels, and as many shared ones")
@@ -32,13 +32,13 @@ def create(tx: Transaction, body: Json) -> MeteringLabelRow:
 
 
 def remove(tx: Transaction, row: MeteringLabelRow) -> None:
-    """Delete a label and its rules."""
+    """Delete a metering label and its rules."""
     LABELS.remove(tx, row)
     _touch(tx, row)
 
 
 def create_rule(tx: Transaction, body: Json) -> MeteringRuleRow:
-    """Have a label count some traffic, or leave it out."""
+    """Add a rule that includes traffic in a metering label, or excludes it."""
     label = LABELS.get_owned(tx, body["metering_label_id"])
     ranges = {name: parse_range(body[name]) for name in _PREFIXES if body.get(name)}
     if not ranges or ("remote_ip_prefix" in ranges and len(ranges) > 1):
@@ -58,13 +58,13 @@ def create_rule(tx: Transaction, body: Json) -> MeteringRuleRow:
 
 
 def remove_rule(tx: Transaction, row: MeteringRuleRow) -> None:
-    """Take a rule from its label."""
+    """Delete a metering label rule."""
     RULES.remove(tx, row)
     _touch(tx, LABELS.get(tx, row["metering_label_id"]))
 
 
 def meters_of(tx: Transaction, router: RouterRow) -> Iterator[Meter]:
-    """Yield what a router is to count."""
+    """Yield the meters in a router's desired state."""
     table = LABELS.table
     for label in tx.where(table, table.c.shared | (table.c.project_id == router["project_id"])):
         rules = tx.where(RULES.table, metering_label_id=label["id"])
@@ -76,14 +76,14 @@ def meters_of(tx: Transaction, router: RouterRow) -> Iterator[Meter]:
 
 
 def record_counters(tx: Transaction, host: str, metered: Mapping[str, Mapping[str, int]]) -> None:
-    """Keep what a host has counted: router → label → bytes since the router came there."""
+    """Store a host's counters: router id → label id → bytes since the router moved there."""
     for id_, row in tx.by_id(model.routers, metered).items():
         if row["host"] == host and row["metered"] != metered[id_]:
             tx.execute(update(model.routers).filter_by(id=id_).values(metered=metered[id_]))
 
 
 def list_usage(tx: Transaction) -> list[Usage]:
-    """Return what each label has counted at each router."""
+    """Return the bytes that each label has counted on each router, for metering."""
     names = {row["id"]: row["name"] for row in tx.where(LABELS.table)}
     return [
         Usage(
@@ -101,7 +101,7 @@ def list_usage(tx: Transaction) -> list[Usage]:
 
 
 def _traffic(rule: MeteringRuleRow) -> Traffic:
-    """Return what a rule is about. As in Neutron, `remote_ip_prefix` names the guests' side."""
+    """Return the traffic that a rule matches. As in Neutron, `remote_ip_prefix` is the inside."""
     inner, source, target = (
         ip_network(prefix) if prefix else None for prefix in pick(rule, *_PREFIXES).values()
     )
@@ -111,5 +111,5 @@ def _traffic(rule: MeteringRuleRow) -> Traffic:
 
 
 def _touch(tx: Transaction, label: MeteringLabelRow) -> None:
-    whose = {} if label["shared"] else pick(label, "project_id")
-    tx.touch("router", *tx.column(select(model.routers.c.id).filter_by(**whose)))
+    scope = {} if label["shared"] else pick(label, "project_id")
+    tx.touch("router", *tx.column(select(model.routers.c.id).filter_by(**scope)))

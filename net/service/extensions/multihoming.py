@@ -1,4 +1,4 @@
-"""Several gateways of one router. Each is in another external network, which identifies it."""
+"""Multiple external gateways on one router; each is identified by its network."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from net.service.transaction import Transaction
 
 
 def add(tx: Transaction, row: RouterRow, body: Json) -> Json:
-    """Give a router more gateways."""
+    """Add external gateways to a router."""
     return _set(tx, row, [*_present(tx, row), *body["router"]["external_gateways"]])
 
 
 def update(tx: Transaction, row: RouterRow, body: Json) -> Json:
-    """Replace the gateways of a router; the first has the default route."""
+    """Replace the external gateways of a router; the first carries the default route."""
     return _set(tx, row, body["router"]["external_gateways"])
 
 
 def remove(tx: Transaction, row: RouterRow, body: Json) -> Json:
-    """Take some gateways from a router."""
+    """Remove external gateways from a router."""
     kept = {one["network_id"]: one for one in _present(tx, row)}
     for one in body["router"]["external_gateways"]:
         if not kept.pop(one["network_id"], None):

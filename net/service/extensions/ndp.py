@@ -42,13 +42,13 @@ def create(tx: Transaction, body: Json) -> NdpProxyRow:
 
 
 def remove(tx: Transaction, row: NdpProxyRow) -> None:
-    """Stop publishing an address."""
+    """Delete an NDP proxy."""
     PROXIES.remove(tx, row)
     tx.touch("router", row["router_id"])
 
 
 def _check(tx: Transaction, router: RouterRow, subnet: SubnetRow, address: str) -> None:
-    """See that a router can publish an address, and takes nobody else's by that."""
+    """Check that a router can publish an address without hijacking another project's."""
     if not router["enable_ndp_proxy"]:
         raise NdpProxyUnfit(router["id"], "enable_ndp_proxy is off")
     gateway = routers.first_gateway(tx, router["id"])
@@ -58,7 +58,7 @@ def _check(tx: Transaction, router: RouterRow, subnet: SubnetRow, address: str) 
         raise NdpProxyUnfit(router["id"], "it has no gateway in a network with IPv6")
     if addresses.subnet_with(outer, ip_address(address)):
         raise NdpProxyUnfit(router["id"], f"{address} belongs to the external network")
-    # Only a scope keeps projects from choosing each other's prefixes.
+    # Only an address scope stops projects from choosing each other's prefixes.
     scope = _scope(tx, subnet)
     is_vouched_for = scope or tx.owns(NETWORKS.get(tx, outer[0]["network_id"]))
     if scope != _scope(tx, outer[0]) or not is_vouched_for:

@@ -1,4 +1,4 @@
-"""QoS policies and their rules. A policy is applied only where all its rules can be held."""
+"""QoS policies and their rules. A policy is accepted only where all its rules can be enforced."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ TYPES: Mapping[str, tuple[str, ...]] = {
     "packet_rate_limit": ("max_kpps", "max_burst_kpps", "direction"),
     "minimum_packet_rate": ("min_kpps", "direction"),
 }
-"""Types of rules → their attributes."""
+"""Rule type → its attributes."""
 NEVER_HELD = "minimum_packet_rate"
 DSCP_MARKS = (0, *range(8, 41, 2), 44, 46, 48, 56)
 
@@ -41,23 +41,24 @@ _USERS = (
     (model.routers, "router", "id"),
     (model.floating_ips, "router", "router_id"),
 )
-"""What can have a policy: its table, the kind of its document, and the column that names that."""
+"""The resources that can have a policy: table, kind of desired state, and the column with its id.
+"""
 
 
 def create(tx: Transaction, body: Json) -> QosPolicyRow:
-    """Make a policy."""
+    """Create a QoS policy."""
     _check_default(tx, body)
     return POLICIES.create(tx, body)
 
 
 def change(tx: Transaction, row: QosPolicyRow, changes: Json) -> QosPolicyRow:
-    """Change a policy."""
+    """Update a QoS policy."""
     _check_default(tx, row | changes)
     return POLICIES.change(tx, row, changes)
 
 
 def remove(tx: Transaction, row: QosPolicyRow) -> None:
-    """Delete a policy that nothing has."""
+    """Delete a QoS policy that is not in use."""
     for table, _, _ in _USERS:
         for user in tx.where(table, qos_policy_id=row["id"]):
             raise QosPolicyInUse(row["id"], table.name, user["id"])
@@ -66,13 +67,13 @@ def remove(tx: Transaction, row: QosPolicyRow) -> None:
 
 def show(tx: Transaction, rows: Sequence[QosPolicyRow]) -> list[Json]:
     """Return policies as Neutron shows them, with their rules."""
-    found = tx.where(RULES.table, RULES.table.c.qos_policy_id.in_([row["id"] for row in rows]))
-    rules = group_by(show_rules(tx, found), "qos_policy_id")
-    return [{**shown, "rules": rules[shown["id"]]} for shown in POLICIES.show(tx, rows)]
+    rule_rows = tx.where(RULES.table, RULES.table.c.qos_policy_id.in_([row["id"] for row in rows]))
+    rules = group_by(show_rules(tx, rule_rows), "qos_policy_id")
+    return [{**view, "rules": rules[view["id"]]} for view in POLICIES.show(tx, rows)]
 
 
 def default_of(tx: Transaction, project_id: str) -> str | None:
-    """Return the policy that a project's new networks get."""
+    """Return the id of the QoS policy for a project's new networks, or None."""
     return next(
         (row["id"] for row in tx.where(POLICIES.table, project_id=project_id, is_default=True)),
         None,
@@ -80,31 +81,31 @@ def default_of(tx: Transaction, project_id: str) -> str | None:
 
 
 def check_usable(tx: Transaction, policy_id: str | None, network_id: str | None = None) -> None:
-    """See that the caller can apply a policy in a network, or else on a router."""
+    """Check that a policy is visible and enforceable on a network, or else on a router."""
     if not policy_id:
         return
     POLICIES.get_visible(tx, policy_id)
     for rule in tx.where(RULES.table, qos_policy_id=policy_id):
-        is_held = rule["type"] != NEVER_HELD
-        if rule["type"] == "minimum_bandwidth":  # it is a share of a physical interface
+        is_enforceable = rule["type"] != NEVER_HELD
+        if rule["type"] == "minimum_bandwidth":  # needs a physical interface to reserve it on
             is_flat = tx.count(model.segments, network_id=network_id, network_type="flat") > 0
-            is_held = is_flat and rule["direction"] == "egress"
-        if not is_held:
+            is_enforceable = is_flat and rule["direction"] == "egress"
+        if not is_enforceable:
             raise QosRuleNotSupported(rule["type"], policy_id)
 
 
 def create_rule(tx: Transaction, body: Json) -> QosRuleRow:
-    """Add a rule to a policy."""
+    """Add a rule to a QoS policy."""
     return _apply(tx, RULES.create(tx, {"direction": "egress", **body}))
 
 
 def change_rule(tx: Transaction, row: QosRuleRow, changes: Json) -> QosRuleRow:
-    """Change a rule."""
+    """Update a QoS rule."""
     return _apply(tx, RULES.change(tx, row, changes))
 
 
 def remove_rule(tx: Transaction, row: QosRuleRow) -> None:
-    """Take a rule from its policy."""
+    """Delete a QoS rule."""
     RULES.delete(tx, row["id"])
     _apply(tx, row)
 
@@ -115,7 +116,7 @@ def show_rules(_tx: Transaction, rows: Sequence[QosRuleRow]) -> list[Json]:
 
 
 def _apply(tx: Transaction, rule: QosRuleRow) -> QosRuleRow:
-    """Have a changed rule take effect, unless it contradicts another or cannot be held."""
+    """Resync the users of a rule's policy. Raise if the rule conflicts or cannot be enforced."""
     id_ = rule["qos_policy_id"]
     for other in tx.where(RULES.table, qos_policy_id=id_, direction=rule["direction"]):
         is_twin = other["type"] == rule["type"] and other["id"] != rule["id"]

@@ -1,4 +1,4 @@
-"""RBAC policies as resources; `net.service.sharing` has what follows from them."""
+"""RBAC policies as API resources; `net.service.sharing` applies them."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ _SHAREABLE: Mapping[str, ResourceType[Any]] = {
 
 
 def create(tx: Transaction, body: Json) -> RbacPolicyRow:
-    """Let another project use something."""
+    """Create an RBAC policy, which shares a resource with another project."""
     tx.check_quota("rbac_policy", model.rbac_policies, body["project_id"])
     return _grant(tx, body)
 
 
 def change(tx: Transaction, row: RbacPolicyRow, changes: Json) -> RbacPolicyRow:
-    """Have a policy name another project; the old one must not depend on it."""
+    """Change a policy's target project, unless the old one still uses the resource."""
     if changes["target_tenant"] == row["target_tenant"]:
         return row
     new = _grant(tx, {**row, **changes, "id": tx.new_id()})
@@ -49,7 +49,7 @@ def change(tx: Transaction, row: RbacPolicyRow, changes: Json) -> RbacPolicyRow:
 
 
 def remove(tx: Transaction, row: RbacPolicyRow) -> None:
-    """Delete a policy that nobody depends on."""
+    """Delete an RBAC policy, unless its target project still uses the resource."""
     shared = _SHAREABLE[row["object_type"]].get(tx, row["object_id"])
     withdraw(tx, row["object_type"], shared, row["action"], POLICIES.table.c.id == row["id"])
     _set_flag(tx, row)
@@ -79,7 +79,7 @@ def _grant(tx: Transaction, body: Json) -> RbacPolicyRow:
 
 
 def _set_flag(tx: Transaction, policy: RbacPolicyRow) -> None:
-    """Have `shared` or `router:external` of a resource agree with its changed policies."""
+    """Update a resource's `shared` or `router:external` after its RBAC policies changed."""
     table, id_ = _SHAREABLE[policy["object_type"]].table, policy["object_id"]
     left = tx.where(model.rbac_policies, object_id=id_, action=policy["action"])
     if policy["action"] == EXTERNAL:

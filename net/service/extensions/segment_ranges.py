@@ -1,7 +1,7 @@
-"""Segment ranges: the VNIs and VLAN tags that networks get when they name none.
+"""Network segment ranges: the VNIs and VLAN tags from which segmentation ids are allocated.
 
-A project draws from its own ranges, then from the shared ones. Until an operator has made a shared
-range for a medium, all ids that no project has reserved are shared.
+A project allocates from its own ranges first, then from the shared ones. While a network type and
+physical network have no shared range, every id that no project has reserved is available.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from net.service.transaction import Transaction
 RANGES = ResourceType("network segment range", model.segment_ranges, not_found=RangeNotFound)
 ID_MAX = {"vlan": 4094, "vxlan": 2**24 - 1}
 SIZE_MAX = 65_536
-"""Of one range, as it is shown with each id that is available."""
+"""The maximum size of a range, since its API view lists every available id."""
 
 _MEDIUM = ("network_type", "physical_network")
 
 
 def create(tx: Transaction, body: Json) -> SegmentRangeRow:
-    """Set ids aside, for all projects or for one."""
+    """Create a segment range, shared or reserved for one project."""
     if (body["network_type"] == "vlan") != bool(body.get("physical_network")):
         raise InvalidInput("a range has a physical_network if, and only if, it is of VLANs")
     owner = "" if body.get("shared", True) else body["project_id"]
@@ -34,7 +34,7 @@ def create(tx: Transaction, body: Json) -> SegmentRangeRow:
 
 
 def change(tx: Transaction, row: SegmentRangeRow, changes: Json) -> SegmentRangeRow:
-    """Change a range; it keeps the ids that are in use."""
+    """Update a segment range; it must still contain the ids in use."""
     changed = _checked(tx, RANGES.change(tx, row, changes))
     if any(number not in _ids(changed) for number in _used(tx, row)):
         raise RangeInUse(row["id"])
@@ -42,7 +42,7 @@ def change(tx: Transaction, row: SegmentRangeRow, changes: Json) -> SegmentRange
 
 
 def remove(tx: Transaction, row: SegmentRangeRow) -> None:
-    """Delete a range that no network has an id of."""
+    """Delete a segment range that no network uses."""
     if _used(tx, row):
         raise RangeInUse(row["id"])
     RANGES.remove(tx, row)
@@ -50,17 +50,17 @@ def remove(tx: Transaction, row: SegmentRangeRow) -> None:
 
 def show(tx: Transaction, rows: Sequence[SegmentRangeRow]) -> list[Json]:
     """Return ranges as Neutron shows them."""
-    shown = RANGES.show(tx, rows)
-    for row, one in zip(rows, shown, strict=True):
+    views = RANGES.show(tx, rows)
+    for row, view in zip(rows, views, strict=True):
         used = _used(tx, row)
-        one |= {"default": False, "shared": not one["project_id"]}
-        one["used"] = {str(number): project for number, project in used.items()}
-        one["available"] = [number for number in _ids(row) if number not in used]
-    return shown
+        view |= {"default": False, "shared": not view["project_id"]}
+        view["used"] = {str(number): project for number, project in used.items()}
+        view["available"] = [number for number in _ids(row) if number not in used]
+    return views
 
 
 def free_id(tx: Transaction, medium: Json, project_id: str) -> int:
-    """Return an id for a project's network."""
+    """Return a free segmentation id for a project's network."""
     rows = tx.rows(select(RANGES.table).filter_by(**medium), SegmentRangeRow)
     own, shared = (
         [_ids(row) for row in rows if row["project_id"] == one] for one in (project_id, "")
@@ -75,7 +75,7 @@ def free_id(tx: Transaction, medium: Json, project_id: str) -> int:
 
 
 def _rotated(tx: Transaction, ids: range) -> Iterator[int]:
-    """Yield ids from a random place: a host that lags may still use the one freed last."""
+    """Yield ids from a random start, since a lagging host may still use the one freed last."""
     start = int.from_bytes(tx.random.randbytes(3)) % len(ids)
     yield from ids[start:]
     yield from ids[:start]
@@ -86,12 +86,12 @@ def _ids(row: SegmentRangeRow) -> range:
 
 
 def _used(tx: Transaction, row: SegmentRangeRow) -> dict[int, str]:
-    """Return the ids of a range that networks have, and whose these are."""
+    """Return segmentation id → project id, for the ids of a range that are in use."""
     number = model.segments.c.segmentation_id
     statement = select(number).filter_by(**pick(row, *_MEDIUM)).join(model.networks)
     within = statement.where(number.between(row["minimum"], row["maximum"]))
-    found = tx.rows(within.add_columns(model.networks.c.project_id))
-    return {one["segmentation_id"]: one["project_id"] for one in found}
+    rows = tx.rows(within.add_columns(model.networks.c.project_id))
+    return {one["segmentation_id"]: one["project_id"] for one in rows}
 
 
 def _checked(tx: Transaction, row: SegmentRangeRow) -> SegmentRangeRow:

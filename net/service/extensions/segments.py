@@ -1,7 +1,7 @@
-"""Segments: what carries a network's frames between hosts (provider attributes).
+"""Network segments and provider attributes: how a network's frames travel between hosts.
 
-A host uses the first segment of a network that it can reach. Where there are several, the operator
-bridges them outside the cloud.
+A host uses the first segment of a network that it can reach. If there are several, the operator
+must bridge them outside the cloud.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ PHYSICAL = ("flat", "vlan")
 
 
 def requested_by(network: Json) -> list[Json]:
-    """Return the segments of a new network."""
+    """Return the segments that a network's request body asks for; by default one VXLAN segment."""
     single = {name: network[name] for name in ATTRIBUTES if network.get(name)}
     if single and network.get("segments"):
         raise InvalidInput("Segments and provider values cannot both be set")
-    wanted: list[Json] = network.get("segments") or [single or {"network_type": "vxlan"}]
-    if not all(one.get("network_type") for one in wanted):
+    requested: list[Json] = network.get("segments") or [single or {"network_type": "vxlan"}]
+    if not all(one.get("network_type") for one in requested):
         raise InvalidInput("network_type required")
-    return wanted
+    return requested
 
 
 def create(tx: Transaction, body: Json) -> SegmentRow:
@@ -46,13 +46,13 @@ def create(tx: Transaction, body: Json) -> SegmentRow:
     if not tx.count(model.networks, id=body["network_id"]):
         raise NetworkNotFound(body["network_id"])
     others = of_network(tx, body["network_id"])
-    place = {"project_id": "", "ordinal": others[-1]["ordinal"] + 1 if others else 0}
+    columns = {"project_id": "", "ordinal": others[-1]["ordinal"] + 1 if others else 0}
     tx.touch("network", body["network_id"])
-    return SEGMENTS.create(tx, body | place | _checked(tx, body))
+    return SEGMENTS.create(tx, body | columns | _checked(tx, body))
 
 
 def remove(tx: Transaction, row: SegmentRow) -> None:
-    """Take a segment from a network that nobody is in."""
+    """Delete a segment, unless its network has ports other than the DHCP port."""
     ports = model.ports
     if tx.exists(ports.c.network_id == row["network_id"], ports.c.device_owner != DHCP):
         raise SegmentInUse(row["id"])
@@ -61,16 +61,16 @@ def remove(tx: Transaction, row: SegmentRow) -> None:
 
 
 def change_of_network(tx: Transaction, network_id: str, changes: Json) -> None:
-    """Follow changes of a network's provider attributes, if there are any."""
-    said = {name: changes[name] for name in ATTRIBUTES if changes.get(name)}
-    if not said:
+    """Apply changed provider attributes to a network's only segment."""
+    provider = {name: changes[name] for name in ATTRIBUTES if changes.get(name)}
+    if not provider:
         return
     tx.check_admin("update_network:provider")
-    found = of_network(tx, network_id)
-    if len(found) != 1:
+    existing = of_network(tx, network_id)
+    if len(existing) != 1:
         raise InvalidInput("only a network with one segment has provider attributes")
-    if found[0] | said != found[0]:
-        SEGMENTS.change(tx, found[0], _checked(tx, found[0] | said))
+    if existing[0] | provider != existing[0]:
+        SEGMENTS.change(tx, existing[0], _checked(tx, existing[0] | provider))
 
 
 def of_network(tx: Transaction, network_id: str) -> list[SegmentRow]:
@@ -80,12 +80,12 @@ def of_network(tx: Transaction, network_id: str) -> list[SegmentRow]:
 
 def of_networks(tx: Transaction, ids: Sequence[str]) -> dict[str, Json]:
     """Return the provider attributes of networks."""
-    table, found = model.segments, {}
+    table, by_network = model.segments, {}
     rows = tx.rows(select(table).where(table.c.network_id.in_(ids)).order_by(table.c.ordinal))
     for id_, own in group_by(rows, "network_id").items():
-        shown = [{f"provider:{name}": one[name] for name in ATTRIBUTES} for one in own]
-        found[id_] = shown[0] if len(shown) == 1 else {"segments": shown}
-    return found
+        views = [{f"provider:{name}": one[name] for name in ATTRIBUTES} for one in own]
+        by_network[id_] = views[0] if len(views) == 1 else {"segments": views}
+    return by_network
 
 
 def show(tx: Transaction, rows: Sequence[SegmentRow]) -> list[Json]:
@@ -94,7 +94,7 @@ def show(tx: Transaction, rows: Sequence[SegmentRow]) -> list[Json]:
 
 
 def _checked(tx: Transaction, body: Json) -> Json:
-    """Return a segment that no other network has."""
+    """Validate a segment, and allocate its segmentation id or check that it is free."""
     type_, physical, number = (
         body["network_type"],
         body.get("physical_network") or None,

@@ -1,4 +1,4 @@
-"""Whether new security groups are stateful unless they say so: in one project, or in all."""
+"""The default of `stateful` for new security groups, per project or for the whole cloud."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ DEFAULTS = ResourceType(
 
 
 def create(tx: Transaction, body: Json) -> StatefulnessRow:
-    """Set the default of a project, or without one that of the cloud."""
-    whose = {"project_id": body.get("of_project") or ""}
-    if tx.count(DEFAULTS.table, **whose):
-        raise AlreadyThere(f"default statefulness for {whose['project_id'] or 'all projects'}")
-    return DEFAULTS.create(tx, body | whose)
+    """Set the default for a project, or for the cloud if no project is given."""
+    scope = {"project_id": body.get("of_project") or ""}
+    if tx.count(DEFAULTS.table, **scope):
+        raise AlreadyThere(f"default statefulness for {scope['project_id'] or 'all projects'}")
+    return DEFAULTS.create(tx, body | scope)
 
 
 def show(_tx: Transaction, rows: Sequence[StatefulnessRow]) -> list[Json]:
@@ -33,6 +33,6 @@ def show(_tx: Transaction, rows: Sequence[StatefulnessRow]) -> list[Json]:
 
 
 def is_stateful(tx: Transaction, project_id: str) -> bool:
-    """Return the default that holds in a project."""
+    """Return the default for a project: its own, else the cloud's, else true."""
     rows = (row for one in (project_id, "") for row in tx.where(DEFAULTS.table, project_id=one))
     return next((row["stateful"] for row in rows), True)

@@ -1,4 +1,4 @@
-"""The auto-allocated topology: a network that leads outside, made when a project first asks."""
+"""The auto-allocated topology: a network, subnets and a router, created on a project's request."""
 
 from __future__ import annotations
 
@@ -14,23 +14,19 @@ from net.service.pools import POOLS
 from net.service.transaction import Transaction
 
 USUAL_RANGE = "10.65.0.0/24"
-"""Where the operator has made no default subnet pool."""
+"""The subnet's CIDR if there is no default subnet pool."""
 
 
 def way_out(tx: Transaction) -> NetworkRow:
-    """Return the default external network.
-
-    Raises:
-        AutoAllocationFailure: there is none.
-    """
-    found = NETWORKS.list(tx, model.networks.c.is_external, model.networks.c.is_default)
-    if not found:
+    """Return the default external network, or raise `AutoAllocationFailure`."""
+    defaults = NETWORKS.list(tx, model.networks.c.is_external, model.networks.c.is_default)
+    if not defaults:
         raise AutoAllocationFailure("No default router:external network")
-    return found[0]
+    return defaults[0]
 
 
 def allocate(tx: Transaction, project_id: str) -> str:
-    """Return the id of a project's automatic network."""
+    """Return the id of a project's auto-allocated network, creating the topology on first use."""
     for row in tx.where(model.topologies, project_id=project_id):
         return str(row["network_id"])
     own, gateway = {"project_id": project_id}, {"network_id": way_out(tx)["id"]}
@@ -53,7 +49,7 @@ def allocate(tx: Transaction, project_id: str) -> str:
 
 
 def remove(tx: Transaction, project_id: str) -> None:
-    """Delete a project's automatic network and router, if nothing else uses them."""
+    """Delete a project's auto-allocated network and router; fails while they are in use."""
     for row in tx.where(model.topologies, project_id=project_id):
         for router in tx.where(model.routers, id=row["router_id"]):
             for leg in routers.legs(tx, router["id"], INTERFACE):

@@ -1,4 +1,4 @@
-"""Trunks: one interface of a guest that carries the frames of several ports, told apart by VLAN."""
+"""Trunks: a guest's interface that also carries the frames of subports, tagged by VLAN."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ TRUNKS = ResourceType("trunk", model.trunks, not_found=TrunkNotFound)
 
 
 def create(tx: Transaction, body: Json) -> TrunkRow:
-    """Make a trunk of a port."""
+    """Create a trunk on a parent port."""
     tx.check_quota("trunk", model.trunks, body["project_id"])
     parent = PORTS.get_owned(tx, body["port_id"])
     ports.check_no_trunk(tx, parent)
@@ -41,7 +41,7 @@ def create(tx: Transaction, body: Json) -> TrunkRow:
 
 
 def remove(tx: Transaction, row: TrunkRow) -> None:
-    """Delete a trunk; its ports stay."""
+    """Delete a trunk; its ports are kept."""
     for subport in tx.where(model.subports, trunk_id=row["id"]):
         release(tx, row, subport["port_id"])
     TRUNKS.delete(tx, row["id"])
@@ -56,7 +56,7 @@ def add_subports(tx: Transaction, row: TrunkRow, body: Json) -> Json:
 
 
 def remove_subports(tx: Transaction, row: TrunkRow, body: Json) -> Json:
-    """Take subports from a trunk."""
+    """Remove subports from a trunk."""
     _check_enabled(row)
     for subport in body["sub_ports"]:
         release(tx, row, subport["port_id"])
@@ -69,7 +69,7 @@ def get_subports(tx: Transaction, row: TrunkRow, _body: Json) -> Json:
 
 
 def release(tx: Transaction, row: TrunkRow, port_id: str) -> None:
-    """Make a subport a port like any other."""
+    """Remove a subport from its trunk, and unbind it."""
     if not tx.execute(
         delete(model.subports).filter_by(trunk_id=row["id"], port_id=port_id)
     ).rowcount:
@@ -94,11 +94,11 @@ def show(tx: Transaction, rows: Sequence[TrunkRow]) -> list[Json]:
     degraded = {port["device_id"]: "DEGRADED" for port in failed}
     return [
         {
-            **shown,
-            "status": degraded.get(shown["id"], parents[shown["port_id"]]["status"]),
-            "sub_ports": [pick(child, *names) for child in children[shown["id"]]],
+            **view,
+            "status": degraded.get(view["id"], parents[view["port_id"]]["status"]),
+            "sub_ports": [pick(child, *names) for child in children[view["id"]]],
         }
-        for shown in standard_view(tx, rows, "port_id", "admin_state_up")
+        for view in standard_view(tx, rows, "port_id", "admin_state_up")
     ]
 
 
@@ -118,8 +118,8 @@ def _add(tx: Transaction, row: TrunkRow, subport: Json) -> None:
         raise InvalidInput(f"the MTU {inner} of subport {port['id']} exceeds the trunk's, {outer}")
     vlan = subport.get("segmentation_id")
     if subport.get("segmentation_type") == "inherit":
-        found = tx.where(model.segments, network_id=port["network_id"], network_type="vlan")
-        vlan = found[0]["segmentation_id"] if found else None
+        vlans = tx.where(model.segments, network_id=port["network_id"], network_type="vlan")
+        vlan = vlans[0]["segmentation_id"] if vlans else None
     if vlan is None:
         raise InvalidInput(f"subport {port['id']} needs a segmentation_id, or a VLAN to inherit")
     tag = {"trunk_id": row["id"], "segmentation_type": "vlan", "segmentation_id": vlan}

@@ -1,1 +1,1 @@
-"""Firewalls (FWaaS v2): a group applies policies, which are lists of rules, to routers."""
+"""Firewalls (FWaaS v2): groups apply policies, which are ordered rules, to router interfaces."""

@@ -1,4 +1,4 @@
-"""Firewall groups: a policy for each direction, on interfaces of routers."""
+"""Firewall groups, which apply an ingress and an egress policy to router interfaces."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ _GUARDED = model.firewall_ports
 
 
 def create(tx: Transaction, body: Json) -> FirewallGroupRow:
-    """Make a group."""
+    """Create a firewall group."""
     return _apply(tx, GROUPS.create(tx, body), body)
 
 
 def change(tx: Transaction, row: FirewallGroupRow, changes: Json) -> FirewallGroupRow:
-    """Change a group."""
+    """Update a firewall group."""
     touch(tx, row)
     return _apply(tx, GROUPS.change(tx, row, changes), changes)
 
 
 def remove(tx: Transaction, row: FirewallGroupRow) -> None:
-    """Delete a group that guards nothing."""
+    """Delete a firewall group that has no ports."""
     if tx.count(_GUARDED, group_id=row["id"]):
         raise FirewallGroupInUse(row["id"])
     GROUPS.remove(tx, row)
@@ -41,16 +41,16 @@ def remove(tx: Transaction, row: FirewallGroupRow) -> None:
 
 def show(tx: Transaction, rows: Sequence[FirewallGroupRow]) -> list[Json]:
     """Return groups as Neutron shows them."""
-    shown = GROUPS.show(tx, rows)
-    for one in shown:
-        one["ports"] = sorted(at["port_id"] for at in tx.where(_GUARDED, group_id=one["id"]))
-        working = "ACTIVE" if one["admin_state_up"] else "DOWN"
-        one["status"] = working if one["ports"] else "INACTIVE"
-    return shown
+    views = GROUPS.show(tx, rows)
+    for view in views:
+        view["ports"] = sorted(link["port_id"] for link in tx.where(_GUARDED, group_id=view["id"]))
+        working = "ACTIVE" if view["admin_state_up"] else "DOWN"
+        view["status"] = working if view["ports"] else "INACTIVE"
+    return views
 
 
 def firewalls_of(tx: Transaction, port_ids: Collection[str]) -> Iterator[Firewall]:
-    """Yield what guards the interfaces of a router. A disabled group lets nothing through."""
+    """Yield the desired firewalls of router interfaces. A disabled group drops everything."""
     guarded = group_by(tx.where(_GUARDED, _GUARDED.c.port_id.in_(port_ids)), "group_id")
     for id_, group in tx.by_id(GROUPS.table, guarded).items():
         ingress, egress = (

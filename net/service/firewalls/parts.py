@@ -1,4 +1,4 @@
-"""What groups, policies and rules share: quotas, `shared`, and the routers that they concern."""
+"""The resource types of firewall groups, policies and rules, with their quotas and sharing."""
 
 from __future__ import annotations
 
@@ -26,25 +26,25 @@ class _Shareable(ResourceRow):
 
 
 class Part(ResourceType[ResourceT]):
-    """A group, policy or rule. Administrators can share one with all projects."""
+    """A firewall resource type. Administrators can share its resources with all projects."""
 
     def visible(self, tx: Transaction) -> ColumnElement[bool]:
-        """Return the condition of what the caller sees."""
+        """Return the SQL condition for the rows that the caller may see, including shared ones."""
         return super().visible(tx) | self.table.c.shared
 
     def create(self, tx: Transaction, body: Json) -> ResourceT:
-        """Keep a new one, if the project may have it."""
+        """Create a resource, within the project's quota. Only administrators may set `shared`."""
         tx.check_admin_fields(f"create_{self.table.name}", {}, body, "shared")
         tx.check_quota(self.table.name, self.table, body["project_id"])
         return super().create(tx, body)
 
     def change(self, tx: Transaction, old: ResourceT, new: Json) -> ResourceT:
-        """Change attributes and return the result."""
+        """Update a resource. Only administrators may change `shared`."""
         tx.check_admin_fields(f"update_{self.table.name}", old, new, "shared")
         return super().change(tx, old, new)
 
     def check_shared(self, row: _Shareable, user: _Shareable) -> None:
-        """See that a policy may use this rule, or a group this policy."""
+        """Check that `user`, a policy or group, may refer to `row`, a rule or policy."""
         is_public = self.table.name == RULES.table.name and user["shared"]
         if not row["shared"] and (is_public or user["project_id"] != row["project_id"]):
             raise FirewallSharing(self.name, row["id"], user["id"])
@@ -56,13 +56,13 @@ RULES = Part("firewall rule", model.firewall_rules, not_found=FirewallRuleNotFou
 
 
 def groups_with(tx: Transaction, policy_ids: Collection[str]) -> list[FirewallGroupRow]:
-    """Return the groups that apply one of some policies."""
+    """Return the firewall groups that use any of the policies."""
     ways = (GROUPS.table.c[name].in_(policy_ids) for name in POLICY_COLUMNS.values())
     return tx.where(GROUPS.table, or_(*ways))
 
 
 def touch(tx: Transaction, *groups: FirewallGroupRow) -> None:
-    """Have hosts look again at the routers that some groups guard."""
+    """Resync the routers that the firewall groups are applied to."""
     guarded = model.firewall_ports
     routers = select(model.ports.c.device_id).join(guarded)
     is_meant = guarded.c.group_id.in_([one["id"] for one in groups])

@@ -1,4 +1,4 @@
-"""Firewall policies: lists of rules, of which the first that matches decides."""
+"""Firewall policies: ordered lists of rules, in which the first match decides."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ _ENTRIES = model.firewall_entries
 
 
 def create(tx: Transaction, body: Json) -> FirewallPolicyRow:
-    """Make a policy."""
+    """Create a firewall policy."""
     row = POLICIES.create(tx, body)
     _set_rules(tx, row, body.get("firewall_rules") or [])
     return row
 
 
 def change(tx: Transaction, row: FirewallPolicyRow, changes: Json) -> FirewallPolicyRow:
-    """Change a policy; it no longer counts as audited, unless the change says so."""
+    """Update a firewall policy, and reset `audited` unless the request sets it."""
     row = POLICIES.change(tx, row, {"audited": False, **changes})
     _set_rules(tx, row, changes.get("firewall_rules", _rule_ids(tx, row)) or [])
     groups = groups_with(tx, [row["id"]])
@@ -36,14 +36,14 @@ def change(tx: Transaction, row: FirewallPolicyRow, changes: Json) -> FirewallPo
 
 
 def remove(tx: Transaction, row: FirewallPolicyRow) -> None:
-    """Delete a policy that no group applies; its rules stay."""
+    """Delete a firewall policy that no group uses; its rules are kept."""
     if groups_with(tx, [row["id"]]):
         raise FirewallPolicyInUse(row["id"])
     POLICIES.remove(tx, row)
 
 
 def insert_rule(tx: Transaction, row: FirewallPolicyRow, body: Json) -> Json:
-    """Put a rule into a policy: before another, after another, or else first."""
+    """Insert a rule into a firewall policy: before or after another, by default first."""
     ids, position = _rule_ids(tx, row), 0
     if body.get("insert_before"):
         position = _position(row, ids, body["insert_before"])
@@ -54,7 +54,7 @@ def insert_rule(tx: Transaction, row: FirewallPolicyRow, body: Json) -> Json:
 
 
 def remove_rule(tx: Transaction, row: FirewallPolicyRow, body: Json) -> Json:
-    """Take a rule out of a policy."""
+    """Remove a rule from a firewall policy."""
     ids = _rule_ids(tx, row)
     del ids[_position(row, ids, body["firewall_rule_id"])]
     return show(tx, [change(tx, row, {"firewall_rules": ids})])[0]

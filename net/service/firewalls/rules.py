@@ -1,4 +1,4 @@
-"""Firewall rules: which connections are meant, and what becomes of them."""
+"""Firewall rules, which match connections and allow, deny or reject them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ENTRIES = model.firewall_entries
 
 
 def create(tx: Transaction, body: Json) -> FirewallRuleRow:
-    """Make a rule, maybe as the first of a policy."""
+    """Create a firewall rule; with `firewall_policy_id`, insert it first in that policy."""
     row = RULES.create(tx, {"action": "deny", **body})
     parse(row)
     if policy_id := body.get("firewall_policy_id"):
@@ -29,7 +29,7 @@ def create(tx: Transaction, body: Json) -> FirewallRuleRow:
 
 
 def change(tx: Transaction, row: FirewallRuleRow, changes: Json) -> FirewallRuleRow:
-    """Change a rule; its policies no longer count as audited."""
+    """Update a firewall rule, and reset `audited` on its policies."""
     row = RULES.change(tx, row, changes)
     parse(row)
     ids = [one["policy_id"] for one in tx.where(_ENTRIES, rule_id=row["id"])]
@@ -41,29 +41,25 @@ def change(tx: Transaction, row: FirewallRuleRow, changes: Json) -> FirewallRule
 
 
 def remove(tx: Transaction, row: FirewallRuleRow) -> None:
-    """Delete a rule that no policy has."""
+    """Delete a firewall rule that is in no policy."""
     if tx.count(_ENTRIES, rule_id=row["id"]):
         raise FirewallRuleInUse(row["id"])
     RULES.remove(tx, row)
 
 
 def show(tx: Transaction, rows: Sequence[FirewallRuleRow]) -> list[Json]:
-    """Return rules, each with those of its policies that the caller sees."""
+    """Return API views of firewall rules, each with its policies that the caller may see."""
     is_meant = _ENTRIES.c.rule_id.in_([row["id"] for row in rows])
     statement = _ENTRIES.select().join(POLICIES.table).where(is_meant, POLICIES.visible(tx))
     entries = group_by(tx.rows(statement), "rule_id")
     return [
-        shown | {"firewall_policy_id": sorted(one["policy_id"] for one in entries[shown["id"]])}
-        for shown in RULES.show(tx, rows)
+        view | {"firewall_policy_id": sorted(one["policy_id"] for one in entries[view["id"]])}
+        for view in RULES.show(tx, rows)
     ]
 
 
 def parse(row: FirewallRuleRow) -> FirewallRule:
-    """Return a rule as hosts are told of it.
-
-    Raises:
-        InvalidInput: its attributes do not go together.
-    """
+    """Convert a rule to its desired state; raise `InvalidInput` if its attributes conflict."""
     version = row["ip_version"]
     protocol = protocol_number(row["protocol"], f"IPv{version}")
     source, target = (

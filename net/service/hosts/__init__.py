@@ -1,1 +1,1 @@
-"""Hosts: what is placed on each, what their agents are told, and what they report."""
+"""Network hosts: scheduling, their desired state, and their agents' reports."""

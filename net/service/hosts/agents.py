@@ -1,7 +1,7 @@
-"""The agents of hosts: joining, reporting, failing and leaving.
+"""Network agents: registration, reports, failure and removal.
 
-Nothing is made on a host, and nothing of the machine's own is changed, before somebody plugs
-something into a network.
+A host gets no desired state, so its network configuration is left untouched, until somebody first
+plugs a port or router into a network.
 """
 
 from __future__ import annotations
@@ -28,25 +28,25 @@ _TYPES = {"ovs": "Open vSwitch agent", "openvswitch": "Open vSwitch agent"}
 
 
 def enrol(tx: Transaction, name: str) -> None:
-    """Give a host its place after all others, unless it has one."""
+    """Add a host to the table, last in the joining order, unless it is already there."""
     if not tx.count(HOSTS, name=name):
         ordinal = max(tx.column(select(HOSTS.c.ordinal)), default=0) + 1
         times = {"created_at": tx.now(), "started_at": tx.now()}
         tx.execute(insert(HOSTS), [{"id": tx.new_id(), "name": name, "ordinal": ordinal, **times}])
 
 
-def register(tx: Transaction, name: str, about: Mapping[str, Any]) -> list[str]:
-    """Take note that a host asks; return the addresses of the hosts that it is to watch."""
-    facts: Json = {
-        "address": about.get("address") or "",
-        "zone": about.get("zone") or ZONE,
-        "plugin": about.get("plugin") or "",
-        "physical_networks": sorted(about.get("physical_networks") or ()),
+def register(tx: Transaction, name: str, config: Mapping[str, Any]) -> list[str]:
+    """Record an agent's sync request and configuration; return the peer addresses to monitor."""
+    columns: Json = {
+        "address": config.get("address") or "",
+        "zone": config.get("zone") or ZONE,
+        "plugin": config.get("plugin") or "",
+        "physical_networks": sorted(config.get("physical_networks") or ()),
         "is_failed": False,
     }
     row = _record_heartbeat(tx, name)
-    if row | facts != row:
-        change(tx, row, facts)
+    if row | columns != row:
+        change(tx, row, columns)
     if not row["is_used"] and _is_anything_plugged(tx):
         _store(tx, row, {"is_used": True})
     ring = [
@@ -54,42 +54,42 @@ def register(tx: Transaction, name: str, about: Mapping[str, Any]) -> list[str]:
         for one in scheduling.all_hosts(tx).values()
         if one["address"] and not one["is_failed"]
     ]
-    if not facts["address"]:
+    if not columns["address"]:
         return []
-    at = ring.index(facts["address"])
-    return (ring[at + 1 :] + ring[:at])[:WATCHED_MAX]
+    index = ring.index(columns["address"])
+    return (ring[index + 1 :] + ring[:index])[:WATCHED_MAX]
 
 
 def handle_report(tx: Transaction, name: str, report: Mapping[str, Any]) -> None:
-    """Take note of how things stand on a host."""
-    told = {key: report.get(key) or [] for key in ("problems", "unknown")}
+    """Record an agent's report: applied revisions, problems, leases, counters and member health."""
+    summary = {key: report.get(key) or [] for key in ("problems", "unknown")}
     host = _record_heartbeat(tx, name)
-    _store(tx, host, {"report": told, "leases": report.get("leases") or {}})
+    _store(tx, host, {"report": summary, "leases": report.get("leases") or {}})
     if report.get("epoch") == tx.epoch:
         delivery.acknowledge(tx, name, report.get("done") or {})
-    _update_port_status(tx, name, set(host["report"].get("problems", ())), set(told["problems"]))
+    _update_port_status(tx, name, set(host["report"].get("problems", ())), set(summary["problems"]))
     metering.record_counters(tx, name, report.get("metered") or {})
     for row in tx.where(model.balancers, host=name):
-        news = (report.get("balancers") or {}).get(row["id"], {})
-        if news != row["report"]:
-            tx.execute(update(model.balancers).filter_by(id=row["id"]).values(report=news))
+        status = (report.get("balancers") or {}).get(row["id"], {})
+        if status != row["report"]:
+            tx.execute(update(model.balancers).filter_by(id=row["id"]).values(report=status))
 
 
 def fail(tx: Transaction, name: str) -> None:
-    """Have other hosts take over from one that is off, until it is heard of again."""
+    """Mark a host as failed until its agent syncs again; other hosts take over its routers."""
     for row in tx.where(HOSTS, name=name, is_failed=False):
         change(tx, row, {"is_failed": True})
 
 
 def get(tx: Transaction, agent_id: str) -> HostRow:
-    """Return the host of an agent."""
+    """Return the host of an agent id, or raise `AgentNotFound`."""
     for row in tx.where(HOSTS, id=agent_id):
         return row
     raise AgentNotFound(agent_id)
 
 
 def change(tx: Transaction, row: HostRow, changes: Json) -> HostRow:
-    """Change a host, and place anew what that may concern."""
+    """Update a host, and reschedule the routers, load balancers and networks that it affects."""
     first = scheduling.first_host(tx)
     _store(tx, row, changes)
     _reconsider(tx, row["name"], is_first=row["name"] in (first, scheduling.first_host(tx)))
@@ -97,7 +97,7 @@ def change(tx: Transaction, row: HostRow, changes: Json) -> HostRow:
 
 
 def remove(tx: Transaction, row: HostRow) -> None:
-    """Forget a host; should it come back, tombstones tell it what has moved."""
+    """Delete a host. If it returns, tombstones make it remove what has moved elsewhere."""
     _reconsider(tx, row["name"], is_first=row["name"] == scheduling.first_host(tx))
     for table in (model.routers, model.balancers):
         tx.execute(update(table).filter_by(host=row["name"]).values(host=""))
@@ -105,7 +105,7 @@ def remove(tx: Transaction, row: HostRow) -> None:
 
 
 def hosting(tx: Transaction, id_: str) -> list[HostRow]:
-    """Return the hosts that have a network or router."""
+    """Return the hosts that a network or router is scheduled on."""
     names = select(model.deliveries.c.host).filter_by(id=id_, is_gone=False)
     return tx.where(HOSTS, HOSTS.c.name.in_(names))
 
@@ -118,7 +118,7 @@ def add_router(tx: Transaction, host: HostRow, router: RouterRow) -> None:
 
 
 def remove_router(tx: Transaction, host: HostRow, router: RouterRow) -> None:
-    """Move a router from a host to the best of the others."""
+    """Move a router from a host to the least busy other candidate."""
     if router["host"] != host["name"]:
         raise NotSchedulable("router", router["id"], "is not hosted by", host["id"])
     others = [one for one in _candidates(tx, router).values() if one["id"] != host["id"]]
@@ -128,12 +128,12 @@ def remove_router(tx: Transaction, host: HostRow, router: RouterRow) -> None:
 
 
 def add_network(tx: Transaction, host: HostRow, network: NetworkRow) -> None:
-    """Keep a network and its DHCP server on a host, even while it has no port there."""
+    """Pin a network and its DHCP server to a host, even while it has no ports there."""
     _pin(tx, network, {*network["dhcp_hosts"], host["name"]})
 
 
 def remove_network(tx: Transaction, host: HostRow, network: NetworkRow) -> None:
-    """Take a network from a host that does not need it."""
+    """Unpin a network from a host, unless the host still needs it."""
     if host["name"] in scheduling.place_network(tx, {**network, "dhcp_hosts": []}):
         raise NotSchedulable("network", network["id"], "is needed by", host["id"])
     if host["name"] not in network["dhcp_hosts"]:
@@ -142,9 +142,9 @@ def remove_network(tx: Transaction, host: HostRow, network: NetworkRow) -> None:
 
 
 def show(tx: Transaction, row: HostRow) -> Json:
-    """Return the agent of a host; it does what several of Neutron's do."""
-    heard = datetime.fromtimestamp(row["heard_s"], UTC)
-    facts = {"tunneling_ip": row["address"], "physical_networks": row["physical_networks"]}
+    """Return the API view of a host's agent, which combines Neutron's L2, L3 and DHCP agents."""
+    heartbeat = datetime.fromtimestamp(row["heard_s"], UTC)
+    config = {"tunneling_ip": row["address"], "physical_networks": row["physical_networks"]}
     return {
         "id": row["id"],
         "agent_type": _TYPES.get(row["plugin"], "Linux bridge agent"),
@@ -156,15 +156,15 @@ def show(tx: Transaction, row: HostRow) -> Json:
         "availability_zone": row["zone"],
         "created_at": _spaced(row["created_at"]),
         "started_at": _spaced(row["started_at"]),
-        "heartbeat_timestamp": f"{heard:%Y-%m-%d %H:%M:%S}",
+        "heartbeat_timestamp": f"{heartbeat:%Y-%m-%d %H:%M:%S}",
         "description": row["description"] or None,
         "resources_synced": None,
-        "configurations": row["report"] | {name: fact for name, fact in facts.items() if fact},
+        "configurations": row["report"] | {name: fact for name, fact in config.items() if fact},
     }
 
 
 def _update_port_status(tx: Transaction, name: str, before: set[str], now: set[str]) -> None:
-    """Show ports in ERROR for as long as their host names them among its problems."""
+    """Set ports to ERROR while their host reports a problem with them, and to ACTIVE after."""
     for ids, old, new in ((now, "ACTIVE", "ERROR"), (before - now, "ERROR", "ACTIVE")):
         if ids:
             named = update(model.ports).where(model.ports.c.id.in_(ids))
@@ -172,7 +172,7 @@ def _update_port_status(tx: Transaction, name: str, before: set[str], now: set[s
 
 
 def _record_heartbeat(tx: Transaction, name: str) -> HostRow:
-    """Return a host that was just heard of, maybe for the first time."""
+    """Record a host's heartbeat and return its row, adding the host if it is new."""
     enrol(tx, name)
     (row,) = tx.where(HOSTS, name=name)
     if abs(tx.now_s - row["heard_s"]) >= liveness.NET.record_s:
@@ -186,7 +186,7 @@ def _store(tx: Transaction, row: HostRow, changes: Json) -> None:
 
 
 def _reconsider(tx: Transaction, name: str, *, is_first: bool) -> None:
-    """Touch what a host has, what it should have, and what has no working host."""
+    """Reschedule what is on a host or bound to it, and everything without a working host."""
     hosts, ports = scheduling.all_hosts(tx), model.ports
     out = [key for key, one in hosts.items() if one["is_failed"] or not one["admin_state_up"]]
     for kind, table in (("router", model.routers), ("balancer", model.balancers)):
@@ -199,11 +199,11 @@ def _reconsider(tx: Transaction, name: str, *, is_first: bool) -> None:
         is_here |= (ports.c.host == "") & ports.c.device_owner.not_in(SERVICE_OWNERS)
         tx.touch("network", *tx.column(select(model.networks.c.id).filter_by(is_external=True)))
     tx.touch("network", *tx.column(select(ports.c.network_id).where(is_here).distinct()))
-    tx.woken.update(hosts)  # whom they watch changes
+    tx.woken.update(hosts)  # the ring of monitored peers has changed
 
 
 def _is_anything_plugged(tx: Transaction) -> bool:
-    """Return whether there are ports besides those that a cloud begins with."""
+    """Return whether any port exists besides those of the default networks."""
     ports = model.ports
     first = tx.column(select(ports.c.network_id).filter_by(device_owner=AWAITED))
     is_routed = (ports.c.device_owner == INTERFACE) & ports.c.network_id.not_in(first)
@@ -226,5 +226,5 @@ def _pin(tx: Transaction, network: NetworkRow, hosts: set[str]) -> None:
 
 
 def _spaced(time: str) -> str:
-    """Return a time as agents have it, other than all resources."""
+    """Convert a timestamp to the format that Neutron uses for agents only."""
     return time.replace("T", " ").removesuffix("Z")

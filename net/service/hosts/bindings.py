@@ -1,4 +1,4 @@
-"""Bindings of a port: the host where its guest runs, and one that it moves to or has just left."""
+"""Port bindings: the active host, and during a migration a second, inactive one."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ def add(tx: Transaction, port: PortRow, host: str) -> PortRow:
 
 
 def activate(tx: Transaction, port: PortRow, host: str) -> PortRow:
-    """Make a host the active one; the one before stays bound."""
+    """Activate a port's binding on a host; the previous binding becomes inactive."""
     if host == port["host"]:
         return port
     return ports.change(tx, port, {"host": host, "inactive_host": port["host"]})
 
 
 def drop(tx: Transaction, port: PortRow, host: str) -> None:
-    """End the binding to a host, if there is one."""
+    """Delete a port's binding on a host, if it has one."""
     for column in ("host", "inactive_host"):
         if port[column] == host:
             ports.change(tx, port, {column: ""})

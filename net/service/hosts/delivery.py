@@ -1,8 +1,8 @@
-"""Gets changes to the hosts that they concern, and to no others.
+"""Tracks which desired-state documents each host needs, and at which revision.
 
-A transaction only notes which documents of which hosts are stale. They are computed when a host
-asks, so many changes cost one document. A host that no longer needs something gets a tombstone,
-which is kept until it reports that as done.
+A document describes one network, router or load balancer. A transaction only marks documents as
+stale; they are computed when an agent syncs, so many changes cost one document. A host that no
+longer needs a document gets a tombstone, which is kept until the host acknowledges it.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ _PLACING: Mapping[str, tuple[Table, Callable[[Transaction, Any], set[str]]]] = {
 
 
 def commit_changes(tx: Transaction) -> None:
-    """Give what changed for hosts a revision; the last thing in a transaction."""
+    """Schedule the touched resources and give each a new revision. Runs just before the commit."""
     if not tx.touched:
         return
     first = tx.next_revision()
-    # Each document has a revision of its own, so that an answer can end after any of them.
+    # Each document has its own revision, so that a response can be cut off after any of them.
     for revision, (id_, hosts) in enumerate(_place(tx).items(), first):
         tx.woken.update(_deliver(tx, id_, hosts, revision))
     for id_, network_id in tx.gone_ports.items():
         if tx.count(_DELIVERIES, id=network_id, is_gone=False):
-            tx.execute(delete(model.gone_ports).filter_by(id=id_))  # an id may have come back
+            tx.execute(delete(model.gone_ports).filter_by(id=id_))  # a port id can be reused
             tx.execute(
                 insert(model.gone_ports),
                 [{"id": id_, "network_id": network_id, "revision": first}],
@@ -51,32 +51,24 @@ def commit_changes(tx: Transaction) -> None:
 
 
 def changes_since(tx: Transaction, cloud: str, host: str, epoch: int, revision: int) -> Json:
-    """Return the documents that changed since a host asked last, oldest first.
-
-    Args:
-        tx: the transaction.
-        cloud: its id.
-        host: who asks.
-        epoch: that it knows.
-        revision: up to which it knows all.
-    """
+    """Return a host's documents that changed after the agent's epoch and revision, oldest first."""
     since = Version(epoch, revision).resume_after(tx.epoch, start=0)
-    answer: Json = {"epoch": tx.epoch, "revision": since, "documents": [], "more": False}
-    found = tx.where(model.hosts, name=host, is_used=True)
-    if not found:
-        return answer
-    if 0 <= epoch < tx.epoch:  # restored tables do not know which routers have moved here since
+    response: Json = {"epoch": tx.epoch, "revision": since, "documents": [], "more": False}
+    hosts = tx.where(model.hosts, name=host, is_used=True)
+    if not hosts:
+        return response
+    if 0 <= epoch < tx.epoch:  # after a restore, routers may have moved here unrecorded
         for id_ in tx.column(
             select(_DELIVERIES.c.id).where(
                 _DELIVERIES.c.kind != "network", _DELIVERIES.c.host != host, ~_DELIVERIES.c.is_gone
             )
         ):
-            answer["documents"].append(
+            response["documents"].append(
                 dump(Document(cloud=cloud, epoch=tx.epoch, revision=0, id=id_, thing=None))
             )
 
     def render(row: DeliveryRow) -> Body:
-        thing = None if row["is_gone"] else desired_state_of(tx, row["kind"], row["id"], found[0])
+        thing = None if row["is_gone"] else desired_state_of(tx, row["kind"], row["id"], hosts[0])
         return dump(
             Document(
                 cloud=cloud, epoch=tx.epoch, revision=row["revision"], id=row["id"], thing=thing
@@ -89,12 +81,12 @@ def changes_since(tx: Transaction, cloud: str, host: str, epoch: int, revision: 
         for row in tx.rows(newer.order_by(_DELIVERIES.c.revision), DeliveryRow)
     ]
     page = fill_page(changes, render, since=since, latest=tx.next_revision() - 1)
-    answer["documents"] += page.documents
-    return answer | {"revision": page.revision, "more": page.has_more}
+    response["documents"] += page.documents
+    return response | {"revision": page.revision, "more": page.has_more}
 
 
 def acknowledge(tx: Transaction, host: str, done: Mapping[str, int]) -> None:
-    """Take note of what a host has carried out: ids of documents → revisions."""
+    """Record the revisions that a host has applied, by document id, and activate its ports."""
     ports, gone = model.ports, model.gone_ports
     for id_, revision in done.items():
         is_it = (_DELIVERIES.c.id == id_) & (_DELIVERIES.c.host == host)
@@ -120,34 +112,34 @@ def acknowledge(tx: Transaction, host: str, done: Mapping[str, int]) -> None:
 
 
 def is_pending(tx: Transaction, id_: str) -> bool:
-    """Return whether a working host has yet to carry out a change of a document."""
+    """Return whether a working host has not yet applied the latest revision of a document."""
     working = select(model.hosts.c.name).filter_by(is_used=True, is_failed=False)
     is_behind = _DELIVERIES.c.done_revision < _DELIVERIES.c.revision
     return bool(tx.where(_DELIVERIES, is_behind, _DELIVERIES.c.host.in_(working), id=id_))
 
 
 def _place(tx: Transaction) -> dict[str, set[str]]:
-    """Return the hosts of all that was touched.
+    """Schedule every touched resource, and return the hosts of each.
 
     Routers and load balancers touch each other, hence the two rounds; both touch networks.
     """
     placed = {}
     rounds = ("router", "balancer") * (2 if "balancer" in tx.touched.values() else 1)
     for kind in (*rounds, "network"):
-        table, place = _PLACING[kind]
+        table, schedule = _PLACING[kind]
         for id_ in [id_ for id_, one in tx.touched.items() if one == kind]:
-            found = tx.where(table, id=id_)
-            placed[id_] = place(tx, found[0]) if found else set()
+            rows = tx.where(table, id=id_)
+            placed[id_] = schedule(tx, rows[0]) if rows else set()
     return placed
 
 
-def _deliver(tx: Transaction, id_: str, wanted: set[str], revision: int) -> set[str]:
-    """Have a document be on some hosts, and on no others; return who has to hear of that."""
+def _deliver(tx: Transaction, id_: str, hosts: set[str], revision: int) -> set[str]:
+    """Assign a document to exactly the given hosts; return the hosts to notify."""
     old = {row["host"]: row["is_gone"] for row in tx.where(_DELIVERIES, id=id_)}
-    woken = {host for host, is_gone in old.items() if host in wanted or not is_gone}
+    woken = {host for host, is_gone in old.items() if host in hosts or not is_gone}
     stale = update(_DELIVERIES).where(_DELIVERIES.c.id == id_, _DELIVERIES.c.host.in_(woken))
-    tx.execute(stale.values(revision=revision, is_gone=_DELIVERIES.c.host.not_in(wanted)))
-    for host in wanted - old.keys() - {""}:
+    tx.execute(stale.values(revision=revision, is_gone=_DELIVERIES.c.host.not_in(hosts)))
+    for host in hosts - old.keys() - {""}:
         if tx.count(model.hosts, name=host):  # else it gets its documents when it joins
             tx.execute(
                 insert(_DELIVERIES),

@@ -62,7 +62,7 @@ class _FloatingForwarding(ForwardingRow):
 
 
 def desired_state_of(tx: Transaction, kind: str, id_: str, host: HostRow) -> Thing:
-    """Return what should be of a network, router or load balancer on a host."""
+    """Return the desired state of a network, router or load balancer on a host."""
     if kind == "network":
         return _network(tx, NETWORKS.get(tx, id_), host)
     if kind == "router":
@@ -71,7 +71,7 @@ def desired_state_of(tx: Transaction, kind: str, id_: str, host: HostRow) -> Thi
 
 
 def router_of(tx: Transaction, row: RouterRow) -> Router:
-    """Return what should be of a router; an interface without any address is none yet."""
+    """Return the desired state of a router. Interfaces without an address are left out."""
     subnets = connected(tx, row["id"])
     legs = {id_: _leg(tx, id_, own) for id_, own in group_by(subnets, "port_id").items()}
     gateway, *extra = [legs.pop(port["id"], None) for port in gateways(tx, row)] or [None]
@@ -132,14 +132,14 @@ def _published(tx: Transaction, router: RouterRow) -> tuple[IPv6Address, ...]:
 
 def _network(tx: Transaction, row: NetworkRow, host: HostRow) -> Network:
     subnets, first = subnets_of(tx, row["id"]), scheduling.first_host(tx)
-    ports, carriers = (
+    ports, network_segments = (
         tuple(_ports(tx, row, host["name"], first)),
         segments.of_network(tx, row["id"]),
     )
-    is_way_out = (
+    has_uplink = (
         row["is_external"]
         and host["name"] == first
-        and not any(one["physical_network"] for one in carriers)
+        and not any(one["physical_network"] for one in network_segments)
     )
     gone = (
         select(model.gone_ports.c.id)
@@ -155,27 +155,29 @@ def _network(tx: Transaction, row: NetworkRow, host: HostRow) -> Network:
         uplinks=tuple(
             _interface(one, one["gateway_ip"])
             for one in subnets
-            if is_way_out and one["gateway_ip"]
+            if has_uplink and one["gateway_ip"]
         ),
-        segment=_segment(tx, host, carriers),
+        segment=_segment(tx, host, network_segments),
         domain=dhcp.domain_of(row),
         local_ips=local_ips_on(tx, row["id"], scheduling.bindings_on(host["name"], first)),
     )
 
 
-def _segment(tx: Transaction, host: HostRow, carriers: Sequence[SegmentRow]) -> Segment | None:
-    """Return what carries a network on a host. One that it cannot reach, its agent will report."""
-    row = scheduling.segment_for(host, carriers) or next(iter(carriers), None)
+def _segment(
+    tx: Transaction, host: HostRow, network_segments: Sequence[SegmentRow]
+) -> Segment | None:
+    """Return a network's segment for a host. If none is reachable, the agent reports the first."""
+    row = scheduling.segment_for(host, network_segments) or next(iter(network_segments), None)
     if row is None or row["network_type"] == "local":
         return None
     peers = []
     if row["network_type"] == "vxlan" and host["address"]:
         hosts = model.hosts
         there = select(model.deliveries.c.host).filter_by(id=row["network_id"], is_gone=False)
-        found = tx.column(
+        addresses_ = tx.column(
             select(hosts.c.address).where(hosts.c.name.in_(there), ~hosts.c.is_failed)
         )
-        peers = sorted(set(found) - {"", host["address"]})
+        peers = sorted(set(addresses_) - {"", host["address"]})
     return Segment(
         kind=row["network_type"],
         number=row["segmentation_id"] or 0,
@@ -255,7 +257,7 @@ def _ports(tx: Transaction, network: NetworkRow, host: str, first: str) -> Itera
 
 
 def _parents(tx: Transaction, port_ids: Sequence[str]) -> dict[str, Parent]:
-    """Return the parents of those among some ports that are subports."""
+    """Return the trunk parent of each of the ports that is a subport."""
     children, trunks, ports = model.subports, model.trunks, model.ports
     statement = (
         select(children, *ports.c["id", "network_id"])
@@ -279,13 +281,13 @@ def _qos(tx: Transaction, policy_id: str | None) -> Qos | None:
     def limit(direction: str) -> Limit | None:
         bits = rules.get(("bandwidth_limit", direction))
         packets = rules.get(("packet_rate_limit", direction))
-        found = Limit(
+        rates = Limit(
             kbps=(bits["max_kbps"] or None) if bits else None,
             burst_kbits=bits["max_burst_kbps"] if bits else 0,
             kpps=(packets["max_kpps"] or None) if packets else None,
             burst_kpackets=packets["max_burst_kpps"] if packets else 0,
         )
-        return found if found.kbps or found.kpps else None
+        return rates if rates.kbps or rates.kpps else None
 
     marking = rules.get(("dscp_marking", "egress"))
     minimum = rules.get(("minimum_bandwidth", "egress"))
@@ -298,7 +300,7 @@ def _qos(tx: Transaction, policy_id: str | None) -> Qos | None:
 
 
 def _lone_balancer(tx: Transaction, row: BalancerRow) -> Router:
-    """Return a router that only carries a load balancer, whose subnet has no other."""
+    """Return a router that carries only a load balancer, for one that no real router carries."""
     subnet: RouterSubnet = {
         **SUBNETS.get(tx, row["vip_subnet_id"] or ""),
         "port_id": row["vip_port_id"],

@@ -1,7 +1,7 @@
-"""Answers the agents on the bus, and finds out from their heartbeats which host has failed.
+"""Handles agents' messages on the bus, and detects failed hosts from their heartbeats.
 
-A host has failed when its agent is silent and its kernel does not answer another host. Silence
-alone is not enough: the routers of a killed agent go on forwarding, and would be there twice.
+A host has failed when its agent is silent and another host cannot reach its kernel. Silence alone
+is not enough: a killed agent's routers keep forwarding, so failover would duplicate them.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ log = get_logger()
 
 
 async def answer(net: Net, message: Message) -> Body | None:
-    """Answer the agent of a host: what is wanted there, that it was heard, or a guest of it."""
+    """Handle an agent's message: a metadata request, a heartbeat, a report, or a sync request."""
     body = message.body
     host = str(body["host"])
     net.heard[host] = trio.current_time()

@@ -1,7 +1,7 @@
-"""Which host has which router, load balancer and network.
+"""Schedules routers, load balancers and networks onto hosts.
 
-A router stays where it is until its host fails or cannot reach its networks. A network is wherever
-it has ports. The first host has what belongs nowhere else: unbound ports, and the way outside.
+A router stays on its host until that fails or cannot reach the router's networks. A network is on
+every host where it has ports. The first host also gets unbound ports and the external uplink.
 """
 
 from __future__ import annotations
@@ -41,19 +41,19 @@ def all_hosts(tx: Transaction) -> dict[str, HostSummary]:
 
 
 def first_host(tx: Transaction) -> str:
-    """Return the name of the oldest host that works; empty without any host."""
+    """Return the name of the oldest host, preferring working ones; empty if there is none."""
     table = model.hosts
     order = (table.c.is_failed, table.c.admin_state_up.desc(), *_JOINED)
     return tx.connection.scalar(select(table.c.name).order_by(*order).limit(1)) or ""
 
 
 def bindings_on(host: str, first: str) -> tuple[str, ...]:
-    """Return what the ports on a host are bound to: the first has the unbound ones too."""
+    """Return the `binding:host_id` values of a host's ports; the first host has unbound ones too."""
     return (first, "") if host in (first, "") else (host,)
 
 
 def is_alive(tx: Transaction, host: HostSummary) -> bool:
-    """Return whether the agent of a host is heard of."""
+    """Return whether a host has not failed and its agent has sent a recent heartbeat."""
     return not host["is_failed"] and tx.now_s - host["heard_s"] <= liveness.NET.down_s
 
 
@@ -63,18 +63,20 @@ def zones(tx: Transaction) -> set[str]:
 
 
 def check_zones(tx: Transaction, body: Json) -> None:
-    """See that the zones exist which something new asks for."""
+    """Raise `ZoneNotFound` if a request's `availability_zone_hints` names an unknown zone."""
     for zone in body.get("availability_zone_hints") or ():
         if zone not in zones(tx):
             raise ZoneNotFound(zone)
 
 
 def zones_of(tx: Transaction, rows: Sequence[ResourceRow]) -> dict[str, list[str]]:
-    """Return the zones in which hosts have some networks or routers."""
-    sent, hosts, ids = model.deliveries, model.hosts, [row["id"] for row in rows]
-    statement = select(sent.c.id, hosts.c.zone).join(hosts, hosts.c.name == sent.c.host)
-    found = group_by(tx.rows(statement.where(sent.c.id.in_(ids), ~sent.c.is_gone).distinct()), "id")
-    return {id_: sorted(one["zone"] for one in found[id_]) for id_ in ids}
+    """Return the availability zones of the hosts that each network or router is scheduled on."""
+    deliveries, hosts, ids = model.deliveries, model.hosts, [row["id"] for row in rows]
+    statement = select(deliveries.c.id, hosts.c.zone).join(hosts, hosts.c.name == deliveries.c.host)
+    by_id = group_by(
+        tx.rows(statement.where(deliveries.c.id.in_(ids), ~deliveries.c.is_gone).distinct()), "id"
+    )
+    return {id_: sorted(one["zone"] for one in by_id[id_]) for id_ in ids}
 
 
 def segment_for(host: HostSummary, of_network: Sequence[SegmentRow]) -> SegmentRow | None:
@@ -86,7 +88,7 @@ def segment_for(host: HostSummary, of_network: Sequence[SegmentRow]) -> SegmentR
 def candidates(
     tx: Transaction, ports: Sequence[PortRow], hints: Sequence[str] = ()
 ) -> dict[str, HostSummary]:
-    """Return the hosts that could have a device with some ports, in one of some zones."""
+    """Return the enabled, working hosts in the hinted zones that reach all the ports' networks."""
     needed = [segments.of_network(tx, port["network_id"]) for port in ports]
     return {
         name: host
@@ -99,7 +101,7 @@ def candidates(
 
 
 def least_busy(tx: Transaction, hosts: Sequence[HostSummary]) -> str:
-    """Return the best of some hosts: alive, with a tunnel, and with the fewest routers."""
+    """Return the name of the best host: alive, with a tunnel address, with the fewest routers."""
 
     def burden(host: HostSummary) -> tuple[bool, bool, int]:
         routers = tx.count(model.routers, host=host["name"]) if host["address"] else 0
@@ -109,12 +111,12 @@ def least_busy(tx: Transaction, hosts: Sequence[HostSummary]) -> str:
 
 
 def ports_of_router(tx: Transaction, router_id: str) -> list[PortRow]:
-    """Return the interfaces of a router, and its gateway."""
+    """Return a router's interface and gateway ports."""
     return tx.where(model.ports, model.ports.c.device_owner.in_(ROUTER_OWNERS), device_id=router_id)
 
 
 def place_router(tx: Transaction, row: RouterRow) -> set[str]:
-    """Return the host of a router, to which its ports and load balancers follow it."""
+    """Schedule a router, move its ports and load balancers with it, and return its host."""
     ports, table = ports_of_router(tx, row["id"]), model.balancers
     is_pinned = row["host"] and not row["ha"]
     host = row["host"] if is_pinned else _choose(tx, row, ports, row["availability_zone_hints"])
@@ -129,7 +131,7 @@ def place_router(tx: Transaction, row: RouterRow) -> set[str]:
 
 
 def place_balancer(tx: Transaction, row: BalancerRow) -> set[str]:
-    """Put a load balancer on the router of its subnet; return its own host where there is none."""
+    """Schedule a load balancer on its subnet's router, or else return a host of its own."""
     ports, router = tx.where(model.ports, id=row["vip_port_id"]), _router_of(tx, row)
     host = router["host"] if router else _choose(tx, row, ports)
     router_id = router["id"] if router else None
@@ -148,13 +150,16 @@ def place_network(tx: Transaction, row: NetworkRow) -> set[str]:
     statement = select(*ports.c["host", "inactive_host", "device_owner"]).filter_by(
         network_id=row["id"]
     )
-    found = tx.execute(statement.distinct()).all()
-    hosts = {*row["dhcp_hosts"], *(name for one in found for name in (one.host, one.inactive_host))}
+    bindings = tx.execute(statement.distinct()).all()
+    hosts = {
+        *row["dhcp_hosts"],
+        *(name for one in bindings for name in (one.host, one.inactive_host)),
+    }
     if row["is_external"] or any(
-        not one.host and one.device_owner not in SERVICE_OWNERS for one in found
+        not one.host and one.device_owner not in SERVICE_OWNERS for one in bindings
     ):
         hosts.add(first_host(tx))
-    for zone in row["availability_zone_hints"]:  # it is ready there before any guest comes
+    for zone in row["availability_zone_hints"]:  # ready in the zone before the first guest
         hosts.update(
             tx.column(select(model.hosts.c.name).filter_by(zone=zone).order_by(*_JOINED).limit(1))
         )
@@ -184,7 +189,7 @@ def _move(
 
 
 def _router_of(tx: Transaction, balancer: BalancerRow) -> RouterRow | None:
-    """Return the gateway of a load balancer's subnet, if that is a router that may carry it."""
+    """Return the gateway router of a load balancer's subnet, if it may carry the load balancer."""
     (subnet,) = tx.where(model.subnets, model.subnets.c.id == balancer["vip_subnet_id"])
     router = addresses.router_at_gateway(tx, subnet)
     if not router or router["project_id"] != balancer["project_id"]:

@@ -1,4 +1,4 @@
-"""Security groups as hosts are told of them."""
+"""Builds the desired state of security groups."""
 
 from __future__ import annotations
 
@@ -17,11 +17,14 @@ from net.service.transaction import Transaction
 
 
 def security_groups(tx: Transaction, ids: Collection[str]) -> Iterator[Group]:
-    """Yield security groups, and the groups whose members they admit."""
+    """Yield security groups, and the remote groups and address groups that their rules name."""
     rows = tx.where(model.rules, model.rules.c.security_group_id.in_(ids))
-    rules, asked = group_by(rows, "security_group_id"), {row["remote_group_id"] for row in rows}
-    for id_, group in tx.by_id(model.groups, {*ids, *asked}).items():
-        members = tuple(_members(tx, id_)) if id_ in asked else ()
+    rules, remote_ids = (
+        group_by(rows, "security_group_id"),
+        {row["remote_group_id"] for row in rows},
+    )
+    for id_, group in tx.by_id(model.groups, {*ids, *remote_ids}).items():
+        members = tuple(_members(tx, id_)) if id_ in remote_ids else ()
         yield Group(
             id=id_,
             rules=tuple(map(_rule, rules[id_])),
@@ -36,9 +39,9 @@ def security_groups(tx: Transaction, ids: Collection[str]) -> Iterator[Group]:
 
 def _members(tx: Transaction, group_id: str) -> list[Range]:
     """Return the addresses of all ports in a group, in whatever network they are."""
-    held, ports = model.fixed_ips, model.ports
+    fixed_ips, ports = model.fixed_ips, model.ports
     within = select(model.port_groups.c.port_id).filter_by(security_group_id=group_id)
-    texts = set(tx.column(select(held.c.ip_address).where(held.c.port_id.in_(within))))
+    texts = set(tx.column(select(fixed_ips.c.ip_address).where(fixed_ips.c.port_id.in_(within))))
     for pairs in tx.column(select(ports.c.allowed_address_pairs).where(ports.c.id.in_(within))):
         texts.update(one["ip_address"] for one in pairs)
     return [ip_network(text, strict=False) for text in sorted(texts)]

@@ -1,1 +1,1 @@
-"""Can A reach B? `walk` follows a packet and its reply through the tables; `remedies` mend."""
+"""Reachability checks: `walk` traces a packet through the tables; `remedies` suggests fixes."""

@@ -1,4 +1,4 @@
-"""A packet, what stops it, and what would help."""
+"""The values of a reachability check: the packet, the obstacle that stops it, and the remedy."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from net.protocol.networks import ICMP, ICMP6, TCP, UDP
 from net.protocol.values import Address
 
 CLIENT_PORTS = (32_768, 60_999)
-"""The lowest and highest port that Linux gives a client."""
+"""Linux's default range of ephemeral ports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +19,7 @@ class Packet:
 
     Attributes:
         protocol: "tcp", "udp", or "icmp" for a ping.
-        port: of the server, in both directions.
+        port: the server's port, also in a reply.
     """
 
     source: Address
@@ -30,16 +30,16 @@ class Packet:
 
     @property
     def protocol_number(self) -> int:
-        """Its protocol, as IP has it."""
+        """The IP protocol number."""
         ping = ICMP if self.target.version == 4 else ICMP6
         return {"tcp": TCP, "udp": UDP}.get(self.protocol, ping)
 
     def reply(self) -> Packet:
-        """Return the answer to this one."""
+        """Return the reply to this packet."""
         return replace(self, source=self.target, target=self.source, is_reply=True)
 
     def numbers(self) -> tuple[int, ...]:
-        """Return what rules compare: the ends of the range of its target's port, or ICMP's type."""
+        """Return the values that rules must match: the possible destination ports, or ICMP type."""
         if self.port is None:
             return ({4: (8, 0), 6: (128, 129)}[self.target.version][self.is_reply],)
         return CLIENT_PORTS if self.is_reply else (self.port,)
@@ -54,8 +54,8 @@ class Remedy:
     """A change that removes an obstacle.
 
     Attributes:
-        command: that makes it; it has ids and addresses, never a user's text.
-        request: `method`, `path` and `body` for this API; None where the change is not in it.
+        command: a shell command that applies it. It contains ids and addresses, never user text.
+        request: `method`, `path` and `body` of the equivalent Neutron request, if there is one.
     """
 
     description: str
@@ -65,13 +65,13 @@ class Remedy:
 
 @dataclass(eq=False)
 class Obstacle(Exception):
-    """What stops a packet.
+    """Raised where a packet is stopped.
 
     Attributes:
-        kind: of the obstacle, for programs.
-        type: of the resource where it is.
-        row: that resource.
-        predicate: what is said of it, such as "is disabled".
+        kind: a machine-readable cause, such as "no_route".
+        type: the resource type of `row`.
+        row: the resource that stops the packet.
+        predicate: completes a sentence about that resource, such as "is disabled".
     """
 
     kind: str

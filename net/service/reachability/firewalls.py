@@ -1,4 +1,4 @@
-"""What the firewall groups of a router say of a packet."""
+"""Evaluates a router's firewall groups for a packet."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from net.service.transaction import Transaction
 
 
 def check(tx: Transaction, router: Router, entry_id: str, packet: Packet) -> None:
-    """See that a packet, after DNAT, passes a router that it enters by some interface."""
+    """Raise `Obstacle` if a firewall stops a packet (after DNAT) entering at port `entry_id`."""
     for one in [*_to_members(router, packet)] or [packet]:
         way = routing.route(router, one.target)
         if way is None or way[0].id == entry_id:
@@ -27,17 +27,17 @@ def check(tx: Transaction, router: Router, entry_id: str, packet: Packet) -> Non
 
 
 def _to_members(router: Router, packet: Packet) -> Iterator[Packet]:
-    """Yield what a listener of UDP makes of a packet: firewalls see it after that NAT too."""
-    asked = packet.protocol, packet.target, packet.port
+    """Yield a packet as a UDP listener translates it for each member, as firewalls see it."""
+    destination = packet.protocol, packet.target, packet.port
     for balancer in router.balancers:
         for listener in balancer.udp_listeners:
-            if asked == ("udp", balancer.address, listener.port):
+            if destination == ("udp", balancer.address, listener.port):
                 for member in balancer.pool_of(listener).members:
                     yield replace(packet, target=member.address, port=member.port)
 
 
 def _matches(rule: FirewallRule, packet: Packet) -> bool:
-    """Return whether a rule is about a packet, whichever port its client has."""
+    """Return whether a rule matches a packet for every possible client port."""
     ports = (CLIENT_PORTS, (packet.port or 0, packet.port or 0))[:: -1 if packet.is_reply else 1]
     return (
         rule.version == packet.target.version

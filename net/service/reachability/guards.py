@@ -1,4 +1,4 @@
-"""What a port lets out and in. Security groups are judged by the code that agents use."""
+"""Checks at a port, each of which raises `Obstacle`. Security groups use the agent's evaluator."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from net.service.transaction import Transaction
 
 
 def check_up(tx: Transaction, port: PortRow) -> None:
-    """See that frames pass a port at all."""
+    """Check that a port and its network are enabled, and that its host has not failed."""
     check_enabled("network", NETWORKS.get(tx, port["network_id"]))
     check_enabled("port", port)
     if tx.count(model.hosts, name=port["host"], is_failed=True):
@@ -29,7 +29,7 @@ def check_up(tx: Transaction, port: PortRow) -> None:
 
 
 def check_enabled(type_: str, row: NetworkRow | PortRow | RouterRow) -> None:
-    """See that a port, network or router is not switched off."""
+    """Check that a port, network or router is administratively up."""
     if not row["admin_state_up"]:
         raise Obstacle(f"{type_}_down", type_, row, "is disabled", remedies.enable(type_, row))
 
@@ -43,7 +43,7 @@ def has_pair(port: PortRow, address: Address) -> bool:
 
 
 def check_source(tx: Transaction, port: PortRow, address: Address) -> None:
-    """See that anti-spoofing lets a port send from an address."""
+    """Check that anti-spoofing lets a port send from an address."""
     own = [one["ip_address"] for one in addresses.of_port(tx, port["id"])]
     if port["port_security_enabled"] and str(address) not in own and not has_pair(port, address):
         raise Obstacle(
@@ -56,7 +56,7 @@ def check_source(tx: Transaction, port: PortRow, address: Address) -> None:
 
 
 def check_groups(tx: Transaction, port: PortRow, direction: str, packet: Packet) -> None:
-    """See that the security groups of a port let a packet pass, as "ingress" or "egress"."""
+    """Check that a port's security groups allow a packet, as "ingress" or "egress"."""
     groups = tx.by_id(model.groups, groups_of(tx, [port["id"]])[port["id"]])
     is_known = packet.is_reply and all(one["stateful"] for one in groups.values())
     is_balancers = port["device_owner"] == VIP and (direction == "egress" or packet.port is None)
@@ -87,7 +87,7 @@ def check_groups(tx: Transaction, port: PortRow, direction: str, packet: Packet)
 
 
 def check_listener(tx: Transaction, port: PortRow, packet: Packet) -> None:
-    """See that the load balancer with a port takes a packet."""
+    """Check that the load balancer on a VIP port has a listener that accepts a packet."""
     (row,) = tx.where(model.balancers, vip_port_id=port["id"])
     if packet.port is None:
         return

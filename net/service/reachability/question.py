@@ -1,4 +1,4 @@
-"""From the question to the verdict: which packet is meant, its walk, and a probe of the guest."""
+"""Runs a reachability check: chooses the packet, traces it, and probes the receiving guest."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ UNHEARD = "agent_down"
 
 @dataclass(frozen=True, slots=True)
 class Trace:
-    """What the tables say: how far a packet comes, and what stops it or who receives it."""
+    """The result of tracing a packet: its hops, and either an obstacle or the receiving port."""
 
     packet: Packet
     hops: list[Hop]
@@ -40,45 +40,51 @@ class Trace:
     receiver: PortRow | None = None
 
 
-async def ask(net: Net, caller: Caller, question: Json) -> Json:
-    """Return the verdict as the API shows it. On cancel: nothing happens."""
-    found = await net.read(caller, trace, question)
-    obstacle, port = found.obstacle, found.receiver
+async def ask(net: Net, caller: Caller, body: Json) -> Json:
+    """Run a check and return the verdict as the API shows it. On cancel: nothing happens."""
+    result = await net.read(caller, trace, body)
+    obstacle, port = result.obstacle, result.receiver
     if port and port is not OUTSIDE and port["device_owner"] not in SERVICE_OWNERS:
-        obstacle = await _probe(net, caller, port, found.packet.target.version)
-    verdict = {"hops": [_show(caller, hop) for hop in found.hops], "obstacle": None, "remedy": None}
+        obstacle = await _probe(net, caller, port, result.packet.target.version)
+    verdict = {
+        "hops": [_show(caller, hop) for hop in result.hops],
+        "obstacle": None,
+        "remedy": None,
+    }
     if obstacle is None:
         return {
             **verdict,
             "reachable": True,
-            "summary": f"Nothing in the cloud stops {found.packet}.",
+            "summary": f"Nothing in the cloud stops {result.packet}.",
         }
-    shown = _show(caller, obstacle)
+    view = _show(caller, obstacle)
     return {
         **verdict,
         "reachable": None if obstacle.kind in (NOT_VISIBLE, UNHEARD) else False,
-        "summary": shown["description"],
-        "obstacle": {"kind": obstacle.kind, **shown},
-        "remedy": asdict(obstacle.remedy) if obstacle.remedy and shown["id"] else None,
+        "summary": view["description"],
+        "obstacle": {"kind": obstacle.kind, **view},
+        "remedy": asdict(obstacle.remedy) if obstacle.remedy and view["id"] else None,
     }
 
 
-def trace(tx: Transaction, question: Json) -> Trace:
-    """Walk the packet that a question means: to a port's own address, or else its floating IP."""
+def trace(tx: Transaction, body: Json) -> Trace:
+    """Trace the requested packet to a port's fixed IP or, without a route, to its floating IP."""
     (source, sources), (goal, targets) = (
-        _end(tx, question[name]) for name in ("source", "destination")
+        _end(tx, body[name]) for name in ("source", "destination")
     )
     pairs = [(one, other) for one in sources for other in targets if one.version == other.version]
     if not pairs:
         raise InvalidInput("source and destination have no addresses of the same IP version")
-    packet = Packet(*pairs[0], question["protocol"], question["port"])
+    packet = Packet(*pairs[0], body["protocol"], body["port"])
     if (packet.port is None) != (packet.protocol == "icmp"):
         raise InvalidInput("tcp and udp need a port, and icmp has none")
     if source["device_owner"] in SERVICE_OWNERS or (source is not OUTSIDE and source == goal):
         raise InvalidInput("the source must be the port of another guest, or an address outside")
     direct = _walk(tx, source, goal, packet)
     is_lost = direct.obstacle is not None and direct.obstacle.kind == "no_route"
-    if goal is OUTSIDE:  # a packet for one's own port must not count as having reached the outside
+    if (
+        goal is OUTSIDE
+    ):  # a packet for a port of the same project must not count as delivered outside
         meant = (
             _own_port_at(tx, source, packet.target)
             if is_lost or direct.receiver is OUTSIDE
@@ -115,7 +121,7 @@ def _walk(tx: Transaction, source: PortRow, goal: PortRow, packet: Packet) -> Tr
 
 
 def _end(tx: Transaction, end: Json) -> tuple[PortRow, list[Address]]:
-    """Return the port at one end, and the addresses that may be meant."""
+    """Return the port of a source or destination, and its candidate addresses."""
     port = PORTS.get_owned(tx, end["port_id"]) if end["port_id"] else OUTSIDE
     if not end["ip_address"]:
         if port is OUTSIDE:
@@ -136,12 +142,12 @@ def _end(tx: Transaction, end: Json) -> tuple[PortRow, list[Address]]:
 def _own_port_at(tx: Transaction, source: PortRow, address: Address) -> PortRow | None:
     """Return the port of the sender's project that has an address, if it is the only one."""
     holders = select(model.fixed_ips.c.port_id).filter_by(ip_address=str(address))
-    found = tx.where(model.ports, model.ports.c.id.in_(holders), project_id=source["project_id"])
-    return found[0] if len(found) == 1 and source is not OUTSIDE else None
+    ports = tx.where(model.ports, model.ports.c.id.in_(holders), project_id=source["project_id"])
+    return ports[0] if len(ports) == 1 and source is not OUTSIDE else None
 
 
 def _from_outside(tx: Transaction, port: PortRow, packet: Packet) -> Packet | None:
-    """Return the packet that a floating IP or a port forwarding turns into this one."""
+    """Return the packet as sent to a port's floating IP or port forwarding, if it has one."""
     if packet.target.version != 4:
         return None
     for floating in tx.where(model.floating_ips, port_id=port["id"]):
@@ -155,27 +161,29 @@ def _from_outside(tx: Transaction, port: PortRow, packet: Packet) -> Packet | No
 
 
 async def _probe(net: Net, caller: Caller, port: PortRow, version: int) -> Obstacle | None:
-    """Have the host of a port ask its guest by ARP or ND; return what is wrong."""
+    """Probe a port's guest by ARP or neighbour discovery; return an obstacle if it is silent."""
 
     def find(tx: Transaction) -> tuple[list[HostRow], list[FixedIp]]:
         hosts = tx.where(model.hosts, name=port["host"] or first_host(tx))
         return [one for one in hosts if is_alive(tx, one)], addresses.of_port(tx, port["id"])
 
-    hosts, held = await net.read(caller, find)
-    own = [one["ip_address"] for one in held if ip_address(one["ip_address"]).version == version]
-    unheard = Obstacle(
+    hosts, fixed_ips = await net.read(caller, find)
+    own = [
+        one["ip_address"] for one in fixed_ips if ip_address(one["ip_address"]).version == version
+    ]
+    agent_down = Obstacle(
         UNHEARD, "port", port, "may receive it, but no network agent answers for its host"
     )
     if not hosts or not own:
-        return unheard if own else None
-    asked = {"probe": {"network": port["network_id"], "port": port["id"], "address": own[0]}}
+        return agent_down if own else None
+    request = {"probe": {"network": port["network_id"], "port": port["id"], "address": own[0]}}
     try:
-        told = await net.bus.call(f"net.{hosts[0]['name']}", asked, deadline_s=PROBE_DEADLINE_S)
+        reply = await net.bus.call(f"net.{hosts[0]['name']}", request, deadline_s=PROBE_DEADLINE_S)
     except UnavailableError:
-        return unheard
-    if told["answers"]:
+        return agent_down
+    if reply["answers"]:
         return None
-    if not told["is_attached"]:
+    if not reply["is_attached"]:
         is_server = port["device_owner"].startswith("compute:") and port["device_id"]
         start = Remedy(
             "Start the server.", f"openstack server start {shlex.quote(port['device_id'])}"
@@ -194,8 +202,8 @@ async def _probe(net: Net, caller: Caller, port: PortRow, version: int) -> Obsta
     )
 
 
-def _show(caller: Caller, place: Hop | Obstacle) -> Json:
-    row, noun = place.row, place.type.replace("_", " ")
+def _show(caller: Caller, step: Hop | Obstacle) -> Json:
+    row, noun = step.row, step.type.replace("_", " ")
     if row is OUTSIDE:
         subject = "The outside"
     elif caller.is_admin or row["project_id"] == caller.project_id:
@@ -203,8 +211,8 @@ def _show(caller: Caller, place: Hop | Obstacle) -> Json:
     else:
         row, subject = OUTSIDE, f"A {noun} of another project"
     return {
-        "type": place.type,
+        "type": step.type,
         "id": row["id"] or None,
         "name": row["name"],
-        "description": f"{subject} {place.predicate}.",
+        "description": f"{subject} {step.predicate}.",
     }

@@ -1,4 +1,4 @@
-"""The narrowest change that lets a packet pass an obstacle."""
+"""Builds the smallest change that lets a packet pass each kind of obstacle."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ from net.service.transaction import Transaction
 
 
 def enable(type_: str, row: ResourceRow) -> Remedy:
-    """Switch on a port, network or router."""
+    """Suggest enabling a port, network or router."""
     return _set(f"Enable the {type_}.", type_, row, "--enable", admin_state_up=True)
 
 
 def allow_address(port: PortRow, address: Address) -> Remedy:
-    """Let a port send from one more address."""
+    """Suggest adding an allowed address pair to a port."""
     pairs = [*port["allowed_address_pairs"], {"ip_address": str(address)}]
     return _set(
         f"Add {address} to the port's allowed address pairs.",
@@ -50,16 +50,16 @@ def admit(
     direction: str,
     packet: Packet,
 ) -> Remedy | None:
-    """Add a rule for this packet alone, to the group of a port that has the fewest others."""
+    """Suggest a rule for only this packet, in the port's security group with the fewest ports."""
     own = [group for group in groups if tx.owns(group)]
     if not own:
-        for usual in tx.where(model.groups, project_id=port["project_id"], name="default"):
-            ids = [one["id"] for one in (*groups, usual)]
+        for default in tx.where(model.groups, project_id=port["project_id"], name="default"):
+            ids = [one["id"] for one in (*groups, default)]
             return _set(
                 "Put the port into the default security group.",
                 "port",
                 port,
-                f"--security-group {usual['id']}",
+                f"--security-group {default['id']}",
                 security_groups=ids,
             )
         return None
@@ -87,7 +87,7 @@ def admit(
 
 
 def enable_firewall(group: FirewallGroupRow) -> Remedy:
-    """Switch on a firewall group."""
+    """Suggest enabling a firewall group."""
     return Remedy(
         "Enable the firewall group.",
         f"openstack firewall group set --enable {group['id']}",
@@ -98,7 +98,7 @@ def enable_firewall(group: FirewallGroupRow) -> Remedy:
 
 
 def allow_first(policy: FirewallPolicyRow, packet: Packet) -> Remedy:
-    """Put a rule for this packet alone at the top of a firewall policy."""
+    """Suggest a rule for only this packet at the top of a firewall policy."""
     rule: Json = {
         "action": "allow",
         "protocol": packet.protocol,
@@ -109,17 +109,17 @@ def allow_first(policy: FirewallPolicyRow, packet: Packet) -> Remedy:
     if packet.port:
         rule["source_port" if packet.is_reply else "destination_port"] = packet.port
     flags = " ".join(f"--{name.replace('_', '-')} {value}" for name, value in rule.items())
-    place = {"project_id": policy["project_id"], "firewall_policy_id": policy["id"]}
+    owner = {"project_id": policy["project_id"], "firewall_policy_id": policy["id"]}
     return Remedy(
         f"Allow {packet} at the top of firewall policy {policy['name'] or policy['id']}.",
         f"openstack firewall group policy add rule {policy['id']} "
         f'"$(openstack firewall group rule create {flags} -f value -c ID)"',
-        _request("POST", "fwaas/firewall_rules", firewall_rule=rule | place),
+        _request("POST", "fwaas/firewall_rules", firewall_rule=rule | owner),
     )
 
 
 def publish(router: RouterRow, port: PortRow, address: Address) -> Remedy:
-    """Give an address an NDP proxy."""
+    """Suggest an NDP proxy for an address."""
     body = {"router_id": router["id"], "port_id": port["id"], "ip_address": str(address)}
     return Remedy(
         f"Publish {address} by an NDP proxy.",
@@ -130,7 +130,7 @@ def publish(router: RouterRow, port: PortRow, address: Address) -> Remedy:
 
 
 def way_out(tx: Transaction, router: RouterRow) -> Remedy | None:
-    """Give a router a gateway with SNAT."""
+    """Suggest an external gateway with SNAT for a router."""
     outer = [port["network_id"] for port in routers.gateways(tx, router)]
     external = sorted(
         NETWORKS.list(tx, model.networks.c.is_external),
@@ -149,7 +149,7 @@ def way_out(tx: Transaction, router: RouterRow) -> Remedy | None:
 
 
 def way_in(tx: Transaction, port: PortRow, subnet: SubnetRow, address: Address) -> Remedy | None:
-    """Give a port a floating IP, or first the router that this needs."""
+    """Suggest a floating IP for a port, or first the router and gateway that it needs."""
     router = addresses.router_at_gateway(tx, subnet)
     if router is None:
         return attach(tx, subnet, None)
@@ -170,7 +170,7 @@ def way_in(tx: Transaction, port: PortRow, subnet: SubnetRow, address: Address) 
 
 
 def attach(tx: Transaction, subnet: SubnetRow, goal: SubnetRow | None) -> Remedy | None:
-    """Give a subnet the router of the one that it is to reach, or else one that leads outside."""
+    """Suggest attaching a subnet to the destination's router, or else to one with a gateway."""
     own = tx.where(model.routers, project_id=subnet["project_id"])
     own.sort(key=lambda one: not routers.legs(tx, one["id"], GATEWAY))
     router = (goal and addresses.router_at_gateway(tx, goal)) or next(iter(own), None)
@@ -190,13 +190,12 @@ def reroute(
     goal: SubnetRow,
     target: Address,
 ) -> Remedy | None:
-    """Correct the last router on a packet's path that did not send it towards a subnet.
+    """Suggest a route or interface for the last router that misdirected a packet.
 
     Args:
-        tx: the transaction.
-        path: the routers, each with the next hop that it chose.
-        goal: the subnet.
-        target: the packet's address there.
+        path: the routers that the packet passed, each with the next hop that it chose.
+        goal: the destination subnet.
+        target: the destination address.
     """
     hops = _hops_towards(tx, goal)
     for router, via in reversed(path):
@@ -206,7 +205,7 @@ def reroute(
 
 
 def _hops_towards(tx: Transaction, goal: SubnetRow) -> dict[str, Address | None]:
-    """Return the next hop of each router on its shortest way to a subnet; None for those in it."""
+    """Return each router's next hop on its shortest path to a subnet; None if it is attached."""
     hops: dict[str, Address | None] = {}
     queue: deque[tuple[SubnetRow, Address | None]] = deque([(goal, None)])
     while queue:

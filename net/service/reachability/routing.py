@@ -1,4 +1,4 @@
-"""What a router does with a packet, by its document: next hop and NAT. No tables, no kernel."""
+"""Computes a router's next hop and NAT for a packet, from the desired state alone."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ def next_hop(
     routes: Iterable[tuple[Range, Address]],
     gateway: Address | None,
 ) -> Address | None:
-    """Return whom a packet is handed to: the longest prefix wins, and of equal ones the nearest."""
+    """Return the next hop by longest prefix match; a connected subnet wins a tie."""
     ways = [way for way in (*((range_, target) for range_ in near), *routes) if target in way[0]]
     return max(ways, key=lambda way: way[0].prefixlen)[1] if ways else gateway
 
 
 def legs(router: Router) -> tuple[Leg, ...]:
-    """Return all interfaces of a router."""
+    """Return a router's interfaces and gateways."""
     return (*router.legs, *router.gateways)
 
 
 def route(router: Router, target: Address) -> tuple[Leg, Address] | None:
-    """Return by which interface a router sends a packet, and to whom."""
+    """Return the outgoing interface and the next hop for a destination, or None."""
     near = {one.network: leg for leg in legs(router) for one in leg.addresses}
     gateway = router.next_hop if target.version == 4 else router.next_hop_v6
     via = next_hop(target, near, ((one.to, one.via) for one in router.routes), gateway)
@@ -41,7 +41,7 @@ def is_own(router: Router, address: Address) -> bool:
 
 
 def dnat(router: Router, packet: Packet) -> Packet:
-    """Return a packet with the target that a floating IP or a port forwarding stands for."""
+    """Translate a packet's destination by the router's floating IPs and port forwardings."""
     for floating in router.floating:
         if floating.outside == packet.target:
             return replace(packet, target=floating.inside)
@@ -54,7 +54,7 @@ def dnat(router: Router, packet: Packet) -> Packet:
 
 
 def snat(router: Router, out: Leg, packet: Packet, *, is_hairpin: bool) -> Packet:
-    """Return a packet with the source that it has outside, or after a turn at a floating IP."""
+    """Translate the source of a packet that leaves by a gateway or hairpins at a floating IP."""
     if out in router.extra_gateways:
         own = [one.ip for one in out.addresses if one.version == packet.source.version == 4]
         return replace(packet, source=own[0]) if own and router.hides else packet

@@ -1,7 +1,7 @@
-"""Follows a packet from port to port, and then its reply, until something stops one of them.
+"""Traces a packet from port to port, and then its reply, until an obstacle stops either.
 
-Guests are taken to be configured as DHCP tells them. Nobody learns the rules of another project:
-the walk ends at its guests, and at the outside of its routers.
+Guests are assumed to use the configuration from DHCP. To keep other projects' rules private, the
+trace ends at their guests and at the external side of their routers.
 """
 
 from __future__ import annotations
@@ -50,13 +50,13 @@ OUTSIDE = PortRow(
     profile={},
     status="",
 )
-"""Stands for a port where a packet is beyond the cloud."""
+"""A placeholder port for everything outside the cloud. Compare with it by identity."""
 NOT_VISIBLE = "not_visible"
 
 
 @dataclass(frozen=True, slots=True)
 class Hop:
-    """A place that a packet passes, and what happens there."""
+    """A resource that a packet passes; `predicate` says what happens there."""
 
     type: str
     row: ResourceRow
@@ -64,11 +64,7 @@ class Hop:
 
 
 class Walk:
-    """The way of one connection.
-
-    Attributes:
-        hops: that the first packet has passed.
-    """
+    """Traces one connection, and collects the hops of its first packet in `hops`."""
 
     def __init__(self, tx: Transaction) -> None:
         self.hops: list[Hop] = []
@@ -77,18 +73,17 @@ class Walk:
         self._path: list[
             tuple[RouterRow, Address | None]
         ] = []  # routers, with the next hop of each
-        self._tracked: dict[tuple[str, Packet], Packet] = {}  # how routers translate replies
+        self._tracked: dict[tuple[str, Packet], Packet] = {}  # connection tracking, for replies
 
     def connect(self, source: PortRow, goal: PortRow, packet: Packet) -> PortRow:
-        """Return the port at which a packet arrives.
+        """Trace a packet and its reply, and return the receiving port.
 
         Args:
-            source: the port that sends it, or `OUTSIDE`.
-            goal: the port that it is meant for; `OUTSIDE` where only its address is known.
-            packet: as it is sent.
+            source: the sending port, or `OUTSIDE`.
+            goal: the intended port, or `OUTSIDE` if only its address is known.
 
         Raises:
-            Obstacle: it does not arrive, or the reply does not.
+            Obstacle: the packet or its reply does not arrive.
         """
         if local := self._local_ip(source, packet):
             receiver, arrived = self._cut_short(source, local, packet)
@@ -107,7 +102,7 @@ class Walk:
         return receiver
 
     def _local_ip(self, source: PortRow, packet: Packet) -> LocalIp | None:
-        """Return the local IP that takes a packet on its sender's host."""
+        """Return the local IP that intercepts a packet on its sender's host, or None."""
         if source is not OUTSIDE:
             hosts = bindings_on(source["host"], first_host(self._tx))
             for one in local_ips_on(self._tx, source["network_id"], hosts):
@@ -167,7 +162,7 @@ class Walk:
         raise Obstacle("no_route", "outside", OUTSIDE, f"has no known route to {packet.target}")
 
     def _send(self, port: PortRow, packet: Packet) -> PortRow:
-        """Return the port that a guest hands a packet to."""
+        """Check a packet that a guest sends, and return the port of its next hop."""
         tx, network_id = self._tx, port["network_id"]
         self._note("port", port, packet, f"sends {packet}")
         guards.check_up(tx, port)
@@ -195,7 +190,7 @@ class Walk:
         return neighbour
 
     def _forward(self, leg: PortRow, packet: Packet) -> tuple[PortRow | None, Packet]:
-        """Return whom a router hands a packet to, and as what; nobody if it is for the router."""
+        """Route a packet: return the next port, or None for the router itself, and the new packet."""
         tx, row = self._tx, ROUTERS.get(self._tx, leg["device_id"])
         is_inbound = leg["device_owner"] == GATEWAY
         if is_inbound and self._goal is OUTSIDE:
@@ -247,7 +242,7 @@ class Walk:
     def _neighbour(
         self, sender: PortRow, network_id: str, address: Address, packet: Packet
     ) -> PortRow:
-        """Return the port that answers for an address in a network."""
+        """Return the port that would answer ARP or neighbour discovery for an address."""
         tx, port = self._tx, addresses.port_at(self._tx, network_id, address)
         if port and port["device_owner"] == FLOATING:
             (floating,) = tx.where(model.floating_ips, id=port["device_id"])
@@ -285,7 +280,7 @@ class Walk:
     def _leads_out(
         self, network_id: str, packet: Packet, via: Address, *, is_gateway: bool
     ) -> bool:
-        """Return whether something beyond the cloud takes a packet that no port does."""
+        """Return whether a packet that no port accepts leaves the cloud from this network."""
         network = NETWORKS.get(self._tx, network_id)
         if self._is_physical(network):
             return True
@@ -320,7 +315,7 @@ class Walk:
         self._note("port", port, packet, f"receives {packet}")
 
     def _lost(self, sender: PortRow, packet: Packet, predicate: str) -> Obstacle:
-        """Return the obstacle of a packet that has gone astray, at the last who had it."""
+        """Return a "no_route" obstacle at the last router on the path, or else at the sender."""
         if not self._path:
             return Obstacle(
                 "no_route", "outside" if sender is OUTSIDE else "port", sender, predicate
