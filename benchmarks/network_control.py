@@ -28,7 +28,7 @@ from net import model
 from net.service import cascade, groups, networks, ports, routers, subnets
 from net.service.hosts import agents, delivery
 from net.service.quotas import DEFAULTS
-from net.service.reachability.question import trace
+from net.service.reachability.check import trace
 from net.service.transaction import Transaction
 
 PORTS, PORTS_OF_PROJECT = 100_000, 100

@@ -71,12 +71,12 @@ async def get_version(_net: Net, call: Call[None]) -> ResponseBody:
     """List the resources of this API version."""
     resources = [
         {
-            "name": one.name,
-            "collection": one.plural,
-            "links": [{"rel": "self", "href": call.url(one.path)}],
+            "name": collection.name,
+            "collection": collection.plural,
+            "links": [{"rel": "self", "href": call.url(collection.path)}],
         }
-        for one in collections.ALL
-        if one.parent is None
+        for collection in collections.ALL
+        if collection.parent is None
     ]
     return {"resources": resources}
 

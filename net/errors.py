@@ -58,7 +58,7 @@ RbacPolicyNotFound = define_failure(_M, "RbacPolicyNotFound", "RBAC policy of ID
 QosPolicyNotFound = define_failure(_M, "QosPolicyNotFound", "QoS policy {} could not be found.")
 QosRuleNotFound = define_failure(_M, "QosRuleNotFound", "QoS rule {} could not be found.")
 TrunkNotFound = define_failure(_M, "TrunkNotFound", "Trunk {} could not be found.")
-SubportNotFound = define_failure(_M, "SubPortNotFound", "Port {} is no subport of trunk {}.")
+SubportNotFound = define_failure(_M, "SubPortNotFound", "Port {} is not a subport of trunk {}.")
 SegmentNotFound = define_failure(_M, "SegmentNotFound", "Segment {} could not be found.")
 LabelNotFound = define_failure(_M, "MeteringLabelNotFound", "Metering label {} does not exist.")
 LabelRuleNotFound = define_failure(
@@ -312,7 +312,7 @@ MixedGroups = define_failure(
     _C, "SecurityGroupConflict", "A port cannot have both stateful and stateless security groups."
 )
 PortBound = define_failure(
-    _C, "PortBound", "Port {} is bound to a host, so it keeps its MAC address."
+    _C, "PortBound", "Port {} is bound to a host; unbind it to change its MAC address."
 )
 PortInTrunk = define_failure(_C, "TrunkPortInUse", "Port {} is currently {} of trunk {}.")
 TrunkDisabled = define_failure(_C, "TrunkDisabled", "Trunk {} is currently disabled.")
@@ -327,12 +327,12 @@ SegmentInUse = define_failure(
     _C, "SegmentInUse", "Segment {} cannot be deleted: its network has ports."
 )
 RangeInUse = define_failure(
-    _C, "NetworkSegmentRangeReferencedByProject", "Networks use ids of range {}."
+    _C, "NetworkSegmentRangeReferencedByProject", "Segment range {} has segmentation ids in use."
 )
 RangesOverlap = define_failure(
     _C, "NetworkSegmentRangeOverlaps", "The range overlaps with range {}."
 )
-AlreadyThere = define_failure(_C, "Conflict", "There is a {} already.")
+AlreadyThere = define_failure(_C, "Conflict", "A {} already exists.")
 NoSegmentLeft = define_failure(
     _C, "NoNetworkAvailable", "Unable to create the network. No segmentation id is left."
 )
@@ -344,7 +344,9 @@ QosRulesConflict = define_failure(
     _C, "QoSRulesConflict", "Rule {} conflicts with rule {} of QoS policy {}."
 )
 QosRuleNotSupported = define_failure(
-    _C, "QosRuleNotSupported", "Rule {} of QoS policy {} cannot be held there."
+    _C,
+    "QosRuleNotSupported",
+    "Rule {} of QoS policy {} cannot be enforced on this network or router.",
 )
 BindingExists = define_failure(
     _C, "PortBindingAlreadyExists", "Binding for port {} on host {} already exists."
@@ -354,7 +356,7 @@ BindingActive = define_failure(
 )
 NotSchedulable = define_failure(_C, "AgentSchedulingConflict", "The {} {} {} agent {}.")
 NetworkHeld = define_failure(
-    _C, "NetworkInUse", "Network {} cannot be deleted with what hangs on it: {}."
+    _C, "NetworkInUse", "Network {} and its dependent resources cannot be deleted: {}."
 )
 FlavorInUse = define_failure(_C, "FlavorInUse", "Flavor {} is used by a router.")
 ProfileInUse = define_failure(_C, "ServiceProfileInUse", "Service Profile {} is used by a flavor.")
@@ -373,7 +375,7 @@ FirewallPortInvalid = define_failure(_C, "FirewallGroupPortInvalid", "Port {} {}
 FirewallSharing = define_failure(
     _C, "FirewallPolicySharingConflict", "The {} {} must be shared for {} to use it."
 )
-TooMany = define_failure(_C, "OverQuota", "A {} has at most {} {}.")
+TooMany = define_failure(_C, "OverQuota", "A {} can have at most {} {}.")
 OverQuota = define_failure(_C, "OverQuota", "Quota exceeded for resources: {}.")
 
 NotYours = define_failure(ForbiddenError, "PolicyNotAuthorized", "{} is disallowed by policy")

@@ -17,16 +17,16 @@ def parse_physical(text: str) -> tuple[str, str, int]:
     return name, interface, int(speed[0]) if speed else 0
 
 
-def _physical_complaint(texts: tuple[str, ...]) -> str | None:
+def _check_physical(texts: tuple[str, ...]) -> str | None:
     if not all(map(_PHYSICAL.fullmatch, texts)):
         return 'must each be "name:interface" or "name:interface:mbps"'
     parsed = [parse_physical(text) for text in texts]
     if any(len({one[part] for one in parsed}) < len(parsed) for part in (0, 1)):
-        return "must name no network and no interface twice"
+        return "must not repeat a network or an interface"
     return None
 
 
-def _controller_complaint(text: str) -> str | None:
+def _check_controller(text: str) -> str | None:
     return 'must be "host:port"' if text and not _CONTROLLER.fullmatch(text) else None
 
 
@@ -36,26 +36,26 @@ class NetSettings:
 
     check_interval_s: float = setting(
         30.0,
-        "How often an agent compares the whole host with what is wanted; changes come at once.",
+        "How often an agent checks its host against the desired state. Changes apply at once.",
         low=0.1,
         high=3600,
     )
     plugin: str = setting(
         "linuxbridge",
-        "What carries frames on this host: `linuxbridge`, `openvswitch`, or an installed plug-in.",
+        "This host's layer 2 backend: `linuxbridge`, `openvswitch`, or an installed plug-in.",
     )
     physical_networks: tuple[str, ...] = setting(
         (),
         "This host's interfaces for flat and VLAN networks, as `name:interface`. A minimum "
         "bandwidth needs the speed too: `name:interface:mbps`.",
-        check=_physical_complaint,
+        check=_check_physical,
     )
     openflow_controller: str = setting(
         "",
         "With `openvswitch`: `host:port` of an OpenFlow controller that sets the networks' flows.",
-        check=_controller_complaint,
+        check=_check_controller,
     )
     zone: str = setting("nova", "The availability zone of this host's routers.")
     connections_max: int = setting(
-        16_384, "Connections that one address may have opened in a network.", low=16, high=2**24
+        16_384, "The maximum of open connections from one address in a network.", low=16, high=2**24
     )

@@ -37,7 +37,7 @@ _FILTERS = dict.fromkeys(
 
 
 class AgentChanges(Body):
-    """What can be changed of an agent."""
+    """The attributes that can be updated on an agent."""
 
     admin_state_up: bool = True
     description: Text = ""

@@ -49,7 +49,7 @@ async def create_binding(net: Net, call: Call[BindingBody]) -> ResponseBody:
     def run(tx: Transaction) -> Json:
         port = _port(tx, call)
         if not port["device_owner"].startswith("compute:"):
-            raise BadRequest("port", f"Invalid port {port['id']}: it is no server's")
+            raise BadRequest("port", f"Invalid port {port['id']}: it is not attached to a server")
         if host == port["host"] or port["inactive_host"]:
             raise BindingExists(port["id"], port["inactive_host"] or host)
         return bindings.show(bindings.add(tx, port, host))[host]

@@ -1,4 +1,4 @@
-"""Request bodies of Neutron's core resources. As in Neutron, numbers and booleans may be strings."""
+"""Request bodies of Neutron's core resources. Numbers and booleans may also be strings."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ class Provider(Body):
 
 
 class NetworkChanges(Changes, Provider):
-    """What can be changed of a network."""
+    """The attributes that can be updated on a network."""
 
     admin_state_up: bool = True
     shared: bool = False
@@ -125,7 +125,7 @@ class HostRoute(Body):
 
 
 class SubnetChanges(Changes):
-    """What can be changed of a subnet."""
+    """The attributes that can be updated on a subnet."""
 
     enable_dhcp: bool = True
     gateway_ip: str | None = None
@@ -173,7 +173,7 @@ class DhcpOption(Body):
 
 
 class PortChanges(Changes):
-    """What can be changed of a port."""
+    """The attributes that can be updated on a port."""
 
     admin_state_up: bool = True
     fixed_ips: Annotated[list[FixedIp], Field(max_length=50)] | None = None
@@ -208,7 +208,7 @@ class Gateway(Body):
 
 
 class RouterChanges(Changes):
-    """What can be changed of a router."""
+    """The attributes that can be updated on a router."""
 
     admin_state_up: bool = True
     external_gateway_info: Gateway | None = None
@@ -245,7 +245,7 @@ class Interface(Body):
 
 
 class FloatingIpChanges(Body):
-    """What can be changed of a floating IP."""
+    """The attributes that can be updated on a floating IP."""
 
     description: Text = ""
     port_id: OptionalId = None
@@ -265,7 +265,7 @@ class NewFloatingIp(FloatingIpChanges, Owned):
 
 
 class GroupChanges(Changes):
-    """What can be changed of a security group."""
+    """The attributes that can be updated on a security group."""
 
     stateful: bool = True
 
@@ -302,7 +302,7 @@ class NewDefaultRule(Match):
 
 
 class SubnetPoolChanges(Changes):
-    """What can be changed of a subnet pool."""
+    """The attributes that can be updated on a subnet pool."""
 
     prefixes: Annotated[list[str], Field(min_length=1, max_length=100)] = []
     address_scope_id: OptionalId = None

@@ -28,7 +28,7 @@ from atoll.web import (
     attributes,
     caller_of,
 )
-from atoll.web.resource import NOBODY, Work
+from atoll.web.resource import NOBODY
 from net.api import queries
 from net.api.bodies import Body
 from net.facade import Net
@@ -68,7 +68,7 @@ class Collection(Resource, Generic[ResourceT]):
         readers: the rule for list and show.
         writers: the rule for create, update and delete.
         prepare: runs before the transaction of a listing or a change, and may add attributes.
-        settle: runs between an update and its response, given the row before the update.
+        after_update: runs between an update and its response, given the row before the update.
     """
 
     UPDATE_METHOD: ClassVar[str] = "PUT"
@@ -89,7 +89,7 @@ class Collection(Resource, Generic[ResourceT]):
     readers: str = READER
     writers: str = MEMBER
     prepare: Callable[[Net, Caller, Json], Awaitable[None]] | None = None
-    settle: Callable[[Net, ResourceT], Awaitable[None]] | None = None
+    after_update: Callable[[Net, ResourceT], Awaitable[None]] | None = None
 
     # These follow from `kind` and the fields above.
     owner: Owner = field(init=False, default=NOBODY)
@@ -133,12 +133,12 @@ class Collection(Resource, Generic[ResourceT]):
         """Return the response for one resource, with the requested fields."""
         return {self.name: call.query.select_fields(ref)}
 
-    async def handle_list(self, _find: Work, net: Net, call: Call[None]) -> ResponseBody:
+    async def handle_list(self, _find: object, net: Net, call: Call[None]) -> ResponseBody:
         """List a page, forwards or backwards, with links to the adjacent pages."""
         await self._prepare(net, caller_of(call), {})
 
         def run(tx: Transaction) -> ResponseBody:
-            scope, kind = self._place(tx, call), self.kind
+            scope, kind = self._scope(tx, call), self.kind
             conditions = [kind.table.c[name] == value for name, value in scope.items()]
             conditions += [] if self.parent else [kind.visible(tx)]
             conditions += queries.conditions(tx, call, kind.table, self.narrow)
@@ -151,7 +151,9 @@ class Collection(Resource, Generic[ResourceT]):
 
         return await self.transact(net, call, run)
 
-    async def handle_create(self, create: Work, net: Net, call: Call[Any]) -> ResponseBody:
+    async def handle_create(
+        self, create: Callable[[Transaction, Json], ResourceT], net: Net, call: Call[Any]
+    ) -> ResponseBody:
         """Create one resource, or many in one transaction, within their projects' quotas."""
         caller = caller_of(call)
         single, many = getattr(call.body, self.name), getattr(call.body, self.plural)
@@ -160,23 +162,25 @@ class Collection(Resource, Generic[ResourceT]):
         bodies = [_owned(one.model_dump(exclude_unset=True), caller) for one in many or [single]]
         quotas = {
             owner: await net.identity.quotas(self.service, owner)
-            for owner in {ref["project_id"] for ref in bodies}
+            for owner in {body["project_id"] for body in bodies}
         }
-        for ref in bodies:
-            await self._prepare(net, caller, ref)
+        for body in bodies:
+            await self._prepare(net, caller, body)
 
         def run(tx: Transaction) -> Sequence[Json]:
-            scope, rows = self._place(tx, call), []
-            for ref in bodies:
-                if not tx.owns(ref):
+            scope, rows = self._scope(tx, call), []
+            for body in bodies:
+                if not tx.owns(body):
                     tx.check_admin(f"create_{self.name}:project_id")
-                rows.append(create(tx.with_caller(quotas=quotas[ref["project_id"]]), ref | scope))
+                rows.append(create(tx.with_caller(quotas=quotas[body["project_id"]]), body | scope))
             return self.view(tx, rows)
 
         views = await net.write(caller, run)
         return {self.plural: views} if single is None else {self.name: views[0]}
 
-    async def handle_update(self, change: Work, net: Net, call: Call[Any]) -> ResponseBody:
+    async def handle_update(
+        self, change: Callable[[Transaction, ResourceT, Json], ResourceT], net: Net, call: Call[Any]
+    ) -> ResponseBody:
         """Change a resource."""
         changes = attributes(call)
         await self._prepare(net, caller_of(call), changes)
@@ -186,11 +190,13 @@ class Collection(Resource, Generic[ResourceT]):
             return old, self.view(tx, [change(tx, old, changes)])[0]
 
         old, view = await self.transact(net, call, run)
-        if self.settle:
-            await self.settle(net, old)
+        if self.after_update:
+            await self.after_update(net, old)
         return {self.name: view}
 
-    async def handle_delete(self, delete: Work, net: Net, call: Call[Any]) -> ResponseBody:
+    async def handle_delete(
+        self, delete: Callable[[Transaction, ResourceT], None], net: Net, call: Call[Any]
+    ) -> ResponseBody:
         """Delete a resource, and with `?cascade=true` its dependents."""
         if self.delete_cascade and call.query.flag("cascade"):
             delete = self.delete_cascade
@@ -201,7 +207,7 @@ class Collection(Resource, Generic[ResourceT]):
         if self.prepare:
             await self.prepare(net, caller, ref)
 
-    def _place(self, tx: Transaction, call: Call[Any]) -> Json:
+    def _scope(self, tx: Transaction, call: Call[Any]) -> Json:
         """Return the column values that restrict the table to this collection and its parent."""
         if self.parent is None:
             return dict(self.fixed)
@@ -210,7 +216,7 @@ class Collection(Resource, Generic[ResourceT]):
 
     def admitted(self, tx: Transaction, call: Call[Any]) -> ResourceT:
         """Return the resource that the path names, after checking access and `If-Match`."""
-        id_, scope = call.path[f"{self.name}_id"], self._place(tx, call)
+        id_, scope = call.path[f"{self.name}_id"], self._scope(tx, call)
         if self.parent is None:
             row = accessed(tx, call, self.kind, id_)
         elif rows := tx.where(self.kind.table, **scope, **{self.key: id_}):
@@ -236,12 +242,12 @@ def accessed(
     return (kind.get_visible if call.is_read else kind.get_owned)(tx, id_)
 
 
-def _owned(ref: Json, caller: Caller) -> Json:
+def _owned(body: Json, caller: Caller) -> Json:
     """Set a new resource's `project_id`: from the body or its `tenant_id`, else the caller's."""
-    named = {ref.pop(name, None) for name in ("project_id", "tenant_id")} - {None, ""}
+    named = {body.pop(name, None) for name in ("project_id", "tenant_id")} - {None, ""}
     if len(named) > 1:
         raise InvalidError("'project_id' and 'tenant_id' do not match.")
-    return {**ref, "project_id": named.pop() if named else caller.project_id}
+    return {**body, "project_id": named.pop() if named else caller.project_id}
 
 
 def _body(name: str, fields: Mapping[str, Any]) -> type[BaseModel]:

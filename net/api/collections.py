@@ -116,7 +116,7 @@ FLOATING_IPS = Collection(
     change=floating_ips.change,
     delete=floating_ips.remove,
     # Otherwise a client that connects right after the response could reach the old server.
-    settle=lambda net, old: net.wait_for_hosts(old["router_id"] or ""),
+    after_update=lambda net, old: net.wait_for_hosts(old["router_id"] or ""),
     filters=("router_id",),
     narrow={"status": None},
 )

@@ -30,7 +30,7 @@ Transport = Annotated[Literal["tcp", "udp"], BeforeValidator(lowered)]
 
 
 class ForwardingChanges(Body):
-    """What can be changed of a port forwarding."""
+    """The attributes that can be updated on a port forwarding."""
 
     description: Text = ""
     protocol: Protocol = "tcp"
@@ -74,7 +74,7 @@ class OfNetwork(Body):
 
 
 class AddressScopeChanges(Changes):
-    """What can be changed of an address scope."""
+    """The attributes that can be updated on an address scope."""
 
     shared: bool = False
 
@@ -86,7 +86,7 @@ class NewAddressScope(New, AddressScopeChanges):
 
 
 class RbacPolicyChanges(Body):
-    """What can be changed of an RBAC policy."""
+    """The attributes that can be updated on an RBAC policy."""
 
     target_tenant: Annotated[ProjectId, Field(min_length=1)]
 
@@ -116,7 +116,7 @@ class Subports(Body):
 
 
 class TrunkChanges(Changes):
-    """What can be changed of a trunk."""
+    """The attributes that can be updated on a trunk."""
 
     admin_state_up: bool = True
 
@@ -138,7 +138,7 @@ class NewSegment(Changes):
 
 
 class SegmentRangeChanges(Changes):
-    """What can be changed of a segment range."""
+    """The attributes that can be updated on a segment range."""
 
     minimum: Amount = 0
     maximum: Amount = 0
@@ -172,7 +172,7 @@ class NewMeteringRule(Owned):
 
 
 class HelperChanges(Body):
-    """What can be changed of a conntrack helper."""
+    """The attributes that can be updated on a conntrack helper."""
 
     helper: HelperKind = "ftp"
     protocol: Transport = "tcp"
@@ -244,7 +244,7 @@ class ExternalGateways(Body):
 
 
 class QosPolicyChanges(Changes):
-    """What can be changed of a QoS policy."""
+    """The attributes that can be updated on a QoS policy."""
 
     shared: bool = False
     is_default: bool = False
@@ -259,7 +259,7 @@ def qos_rule(type_: str, *, is_new: bool) -> type[BaseModel]:
     names = qos.TYPES[type_]
     directions = (
         Literal["egress", "ingress", "any"]
-        if type_ == qos.NEVER_HELD
+        if type_ == qos.UNSUPPORTED_TYPE
         else Literal["egress", "ingress"]
     )
     types = {

@@ -51,7 +51,7 @@ EXTENSIONS = {
     "multi-provider": "Multi Provider Network",
     "net-mtu": "Network MTU",
     "net-mtu-writable": "Network MTU (writable)",
-    "network-cascade-delete": "Deleting a network with what hangs on it",
+    "network-cascade-delete": "Deleting a network with its dependent resources",
     "network-ip-availability": "Network IP Availability",
     "network-segment-range": "Network Segment Range",
     "network_availability_zone": "Network Availability Zone",
@@ -156,14 +156,14 @@ async def list_floatingip_pools(net: Net, call: Call[None]) -> ResponseBody:
 async def list_rule_types(_net: Net, call: Call[None]) -> ResponseBody:
     """List the supported types of QoS rules."""
     call.allow()
-    return {"rule_types": [{"type": one} for one in qos.TYPES if one != qos.NEVER_HELD]}
+    return {"rule_types": [{"type": one} for one in qos.TYPES if one != qos.UNSUPPORTED_TYPE]}
 
 
 async def get_rule_type(_net: Net, call: Call[None]) -> ResponseBody:
     """Show the parameters of a type of QoS rule, and their allowed values."""
     call.allow()
     type_ = call.path["rule_type"]
-    if type_ not in qos.TYPES or type_ == qos.NEVER_HELD:
+    if type_ not in qos.TYPES or type_ == qos.UNSUPPORTED_TYPE:
         raise NotFoundError("QoS rule type", type_[:50])
     directions = ("egress",) if type_ == "minimum_bandwidth" else ("egress", "ingress")
     choices = {"direction": directions, "dscp_mark": qos.DSCP_MARKS}

@@ -64,7 +64,7 @@ def by_addresses(_tx: Transaction, texts: Sequence[str]) -> ColumnElement[bool]:
         elif name == "ip_address_substr":
             condition = fixed_ips.c.ip_address.contains(value, autoescape=True)
         else:
-            raise InvalidInput(f"'{text[:50]}' is no filter of fixed_ips")
+            raise InvalidInput(f"'{text[:50]}' is not a valid fixed_ips filter")
         by_key.setdefault(name, []).append(condition)
     return model.ports.c.id.in_(
         select(fixed_ips.c.port_id).where(*(or_(*one) for one in by_key.values()))

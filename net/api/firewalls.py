@@ -38,7 +38,7 @@ Prefix = Annotated[Annotated[str, Field(max_length=64)] | None, BeforeValidator(
 
 
 class FirewallRuleChanges(Changes):
-    """What can be changed of a firewall rule."""
+    """The attributes that can be updated on a firewall rule."""
 
     shared: bool = False
     enabled: bool = True
@@ -60,7 +60,7 @@ class NewFirewallRule(FirewallRuleChanges, Owned):
 
 
 class FirewallPolicyChanges(Changes):
-    """What can be changed of a firewall policy."""
+    """The attributes that can be updated on a firewall policy."""
 
     shared: bool = False
     audited: bool = False
@@ -85,7 +85,7 @@ class NewFirewallEntry(FirewallEntry):
 
 
 class FirewallGroupChanges(Changes):
-    """What can be changed of a firewall group."""
+    """The attributes that can be updated on a firewall group."""
 
     shared: bool = False
     admin_state_up: bool = True

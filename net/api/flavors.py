@@ -13,7 +13,7 @@ from net.service.extensions.flavors import FLAVORS, PROFILES
 
 
 class FlavorChanges(Changes):
-    """What can be changed of a flavor."""
+    """The attributes that can be updated on a flavor."""
 
     enabled: bool = True
 
@@ -25,7 +25,7 @@ class NewFlavor(FlavorChanges, Owned):
 
 
 class ServiceProfileChanges(FlavorChanges):
-    """What can be changed of a service profile."""
+    """The attributes that can be updated on a service profile."""
 
     driver: Literal["atoll", ""] = ""
     metainfo: Text = ""

@@ -8,7 +8,7 @@ from atoll.web import Call, ResponseBody, Route, caller_of
 from net.api.bodies import Body, OptionalId
 from net.facade import Net
 from net.protocol.values import PortNumber
-from net.service.reachability.question import ask
+from net.service.reachability import check
 
 
 class End(Body):
@@ -35,7 +35,9 @@ class QuestionBody(Body):
 
 async def check_reachability(net: Net, call: Call[QuestionBody]) -> ResponseBody:
     """Check whether a packet and its reply arrive; if not, show the obstacle and a remedy."""
-    return {"reachability": await ask(net, caller_of(call), call.body.reachability.model_dump())}
+    return {
+        "reachability": await check.run(net, caller_of(call), call.body.reachability.model_dump())
+    }
 
 
 ROUTE = Route(

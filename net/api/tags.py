@@ -66,7 +66,7 @@ async def _change(
     net: Net, call: Call[Any], change: Callable[[list[str]], list[str]]
 ) -> ResponseBody:
     def run(tx: Transaction) -> ResponseBody:
-        (kind, id_), tags = _meant(call), sorted(set(change(_tags(tx, call))))
+        (kind, id_), tags = _resource(call), sorted(set(change(_tags(tx, call))))
         if len(tags) > TAGS_MAX or any(len(tag) > 255 for tag in tags):
             raise InvalidInput(f"a resource has at most {TAGS_MAX} tags of 255 characters")
         kind.change(tx, kind.get(tx, id_), {"tags": tags})
@@ -76,7 +76,7 @@ async def _change(
 
 
 def _tags(tx: Transaction, call: Call[Any]) -> list[str]:
-    id_ = accessed(tx, call, *_meant(call))["id"]
+    id_ = accessed(tx, call, *_resource(call))["id"]
     return tags_of(tx, [id_])[id_]
 
 
@@ -86,7 +86,7 @@ def _without(tags: list[str], tag: str) -> list[str]:
     return [one for one in tags if one != tag]
 
 
-def _meant(call: Call[Any]) -> tuple[ResourceType[Any], str]:
+def _resource(call: Call[Any]) -> tuple[ResourceType[Any], str]:
     """Return the resource type and id that the path names."""
     plural = call.path.get("resource_type", QOS_POLICIES.plural).replace("-", "_")
     if plural not in _KINDS:

@@ -15,10 +15,10 @@ _PORT = click.IntRange(1, 65_535)
 @click.command()
 @click.argument("source")
 @click.argument("destination")
-@click.option("--tcp", type=_PORT, metavar="PORT", help="Ask about a TCP port instead of ping.")
-@click.option("--udp", type=_PORT, metavar="PORT", help="Ask about a UDP port instead of ping.")
+@click.option("--tcp", type=_PORT, metavar="PORT", help="Check a TCP port instead of ping.")
+@click.option("--udp", type=_PORT, metavar="PORT", help="Check a UDP port instead of ping.")
 @click.option("--as", "address", metavar="ADDRESS", help="The address that SOURCE sends from.")
-@click.option("--json", "as_json", is_flag=True, help="Print the answer of the API.")
+@click.option("--json", "as_json", is_flag=True, help="Print the API's response.")
 def reach(
     source: str,
     destination: str,
@@ -40,13 +40,13 @@ def reach(
     if tcp and udp:
         raise click.UsageError("give --tcp or --udp, not both")
 
-    async def ask() -> Any:
+    async def check() -> Any:
         client = Client(os.environ, real_world())
         await client.log_in()
         packet = {"protocol": "tcp" if tcp else "udp" if udp else "icmp", "port": tcp or udp}
         return await client.check(source, destination, packet, address)
 
-    verdict = trio.run(ask)
+    verdict = trio.run(check)
     click.echo(json.dumps(verdict, indent=2) if as_json else _text(verdict))
     if not verdict["reachable"]:
         raise SystemExit(EXIT_UNREACHABLE)

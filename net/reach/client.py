@@ -28,7 +28,7 @@ class Client:
     async def check(
         self, source: str, destination: str, packet: Mapping[str, object], address: str | None
     ) -> Any:
-        """Check every pair of source and destination ports; return the verdict that gets furthest."""
+        """Check each pair of source and destination ports; return the most successful verdict."""
         if _is_address(source):
             project_id = self._session.project_id
             own = await self._ports(fixed_ips=f"ip_address={source}", project_id=project_id)
@@ -68,7 +68,7 @@ class Client:
             matches = await self._ports(device_id=name)
         matches = matches or _unique(name, await self._ports(name=name))
         if not matches:
-            raise OperatorError(f"there is no port {name!r}, and no such server with a port")
+            raise OperatorError(f"{name!r} is neither a port nor a server that has a port")
         return matches
 
     async def _attached(self, server_id: str) -> list[dict[str, str]]:
@@ -88,7 +88,7 @@ class Client:
 
 def _unique(name: str, matches: list[dict[str, str]]) -> list[dict[str, str]]:
     if len(matches) > 1:
-        raise OperatorError(f"{name!r} stands for {len(matches)} servers or ports; give an id")
+        raise OperatorError(f"{name!r} matches {len(matches)} servers or ports; use an id")
     return matches
 
 

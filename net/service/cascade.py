@@ -61,7 +61,7 @@ def remove_all(tx: Transaction, network: NetworkRow) -> None:
     """
     steps = list(plan(tx, network))
     blockers = [
-        f"{one.type} {one.row['id']} {why}" for one in steps if (why := _hold(network, one))
+        f"{step.type} {step.row['id']} {why}" for step in steps if (why := _blocker(network, step))
     ]
     if blockers:
         raise NetworkHeld(network["id"], "; ".join(blockers[:10]))
@@ -101,7 +101,7 @@ def plan(tx: Transaction, network: NetworkRow) -> Iterator[Step[Any]]:
         yield Step("loadbalancer", BALANCERS, balancer, "delete", balancers.remove_all)
     for port in within:
         if port["device_owner"] in ROUTER_OWNERS:
-            yield from _unplugging(tx, port)
+            yield from _detach_steps(tx, port)
         elif port["device_owner"] == SUBPORT:
             yield Step(
                 "trunk",
@@ -131,13 +131,13 @@ def _proxies(tx: Transaction, within: Sequence[PortRow]) -> list[NdpProxyRow]:
     return tx.where(table, table.c.port_id.in_(ids) | table.c.router_id.in_(publishers))
 
 
-def _unplugging(tx: Transaction, port: PortRow) -> Iterator[Step[Any]]:
+def _detach_steps(tx: Transaction, port: PortRow) -> Iterator[Step[Any]]:
     """Yield the steps that detach a router port, after removing the routes through it."""
     kind, router = routers.ROUTERS, routers.ROUTERS.get(tx, port["device_id"])
     near = [
-        ip_network(one["cidr"])
-        for one in routers.connected(tx, router["id"])
-        if one["port_id"] == port["id"]
+        ip_network(subnet["cidr"])
+        for subnet in routers.connected(tx, router["id"])
+        if subnet["port_id"] == port["id"]
     ]
     for route in router["routes"]:
         if any(ip_address(route["nexthop"]) in one for one in near):
@@ -167,7 +167,7 @@ def _unplugging(tx: Transaction, port: PortRow) -> Iterator[Step[Any]]:
         )
 
 
-def _hold(network: NetworkRow, step: Step[Any]) -> str:
+def _blocker(network: NetworkRow, step: Step[Any]) -> str:
     """Return why a step blocks the deletion, or an empty string."""
     if step.row["project_id"] != network["project_id"]:
         return "belongs to another project"
@@ -177,7 +177,7 @@ def _hold(network: NetworkRow, step: Step[Any]) -> str:
 
 
 def _show(tx: Transaction, network: NetworkRow, step: Step[Any]) -> Json:
-    row, reason = step.row, _hold(network, step)
+    row, reason = step.row, _blocker(network, step)
     name = row["name"] or row.get("floating_ip_address") or row.get("cidr", "")
     return {
         "type": step.type,

@@ -60,7 +60,7 @@ def create(tx: Transaction, body: Json) -> FloatingIpRow:
         },
     )
     tell_usage(tx.connection, usage_of(row))
-    return _lead(tx, row, target) if any(target.values()) else row
+    return _associate(tx, row, target) if any(target.values()) else row
 
 
 def change(tx: Transaction, row: FloatingIpRow, changes: Json) -> FloatingIpRow:
@@ -70,7 +70,7 @@ def change(tx: Transaction, row: FloatingIpRow, changes: Json) -> FloatingIpRow:
         row = FLOATING_IPS.change(tx, row, pick(changes, *others))
         tx.touch("router", row["router_id"])
     if "port_id" in changes or changes.get("fixed_ip_address"):
-        return _lead(tx, row, {name: changes.get(name) for name in _TARGET})
+        return _associate(tx, row, {name: changes.get(name) for name in _TARGET})
     return row
 
 
@@ -136,7 +136,7 @@ def show_forwardings(_tx: Transaction, rows: Sequence[ForwardingRow]) -> list[Js
     return [pick(row, *names) | _span(row, "internal") | _span(row, "external") for row in rows]
 
 
-def way_in(
+def resolve_target(
     tx: Transaction, row: FloatingIpRow, port_id: str, address: str | None
 ) -> tuple[str, str]:
     """Return the fixed IP to translate to, and the id of the router that would translate it."""
@@ -169,7 +169,7 @@ def _details(port: PortRow | None) -> Json | None:
     return None if port is None else pick(port, *names)
 
 
-def _lead(tx: Transaction, row: FloatingIpRow, target: Json) -> FloatingIpRow:
+def _associate(tx: Transaction, row: FloatingIpRow, target: Json) -> FloatingIpRow:
     """Associate a floating IP with a port's fixed IP, or disassociate it if there is no port."""
     port_id, address, router_id = target["port_id"], target["fixed_ip_address"] or None, None
     if address and not port_id:
@@ -179,7 +179,7 @@ def _lead(tx: Transaction, row: FloatingIpRow, target: Json) -> FloatingIpRow:
             raise FloatingInUse(row["id"], "has port forwardings")
         return row
     if port_id:
-        address, router_id = way_in(tx, row, port_id, address)
+        address, router_id = resolve_target(tx, row, port_id, address)
         network_id = row["floating_network_id"]
         for other in tx.where(model.floating_ips, port_id=port_id, fixed_ip_address=address):
             if other["id"] != row["id"] and other["floating_network_id"] == network_id:
@@ -218,10 +218,10 @@ def _router_between(tx: Transaction, network_id: str, subnet_id: str) -> str | N
     """Return a router between an external network and a subnet, preferring the subnet's gateway."""
     (subnet,) = tx.where(model.subnets, id=subnet_id)
     router_ids = {
-        one["ip_address"]: leg["device_id"]
+        fixed["ip_address"]: leg["device_id"]
         for leg in tx.where(model.ports, network_id=subnet["network_id"], device_owner=INTERFACE)
         if (gateway := first_gateway(tx, leg["device_id"])) and gateway["network_id"] == network_id
-        for one in addresses.of_port(tx, leg["id"])
-        if one["subnet_id"] == subnet_id
+        for fixed in addresses.of_port(tx, leg["id"])
+        if fixed["subnet_id"] == subnet_id
     }
     return router_ids.get(subnet["gateway_ip"]) or next(iter(router_ids.values()), None)

@@ -121,7 +121,7 @@ def find_default(tx: Transaction, project_id: str) -> str | None:
 def ensure_default(tx: Transaction, project_id: str) -> str:
     """Return the id of a project's default security group, creating the group on first use."""
     body = {"project_id": project_id, "name": DEFAULT, "description": "Default security group"}
-    return find_default(tx, project_id) or _make(tx, body, used_in_default_sg=True)["id"]
+    return find_default(tx, project_id) or _create(tx, body, used_in_default_sg=True)["id"]
 
 
 def create(tx: Transaction, body: Json) -> SecurityGroupRow:
@@ -131,7 +131,7 @@ def create(tx: Transaction, body: Json) -> SecurityGroupRow:
     if body.get("name") == DEFAULT:
         raise DefaultGroupExists
     tx.check_quota("security_group", model.groups, body["project_id"])
-    return _make(tx, body, used_in_non_default_sg=True)
+    return _create(tx, body, used_in_non_default_sg=True)
 
 
 def change(tx: Transaction, row: SecurityGroupRow, changes: Json) -> SecurityGroupRow:
@@ -185,7 +185,7 @@ def create_default_rule(tx: Transaction, body: Json) -> DefaultRuleRow:
     """Create a default rule, which is copied into new security groups."""
     body = {**body, "project_id": "", **_checked(body)}
     if body.get("remote_group_id") not in (None, PARENT) or body.get("remote_address_group_id"):
-        raise InvalidInput(f"a default rule is for all projects, so it names no group but {PARENT}")
+        raise InvalidInput(f"the only remote group of a default rule is {PARENT}")
     others = tx.where(model.default_rules)
     _check_new(body, others)
     return DEFAULT_RULES.create(tx, body)
@@ -252,13 +252,13 @@ def _check_empty(tx: Transaction, row: SecurityGroupRow) -> None:
 def _check_new(rule: Json, others: Sequence[MatchRow]) -> None:
     if len(others) >= RULES_MAX:
         raise TooMany("security group", RULES_MAX, "rules")
-    meaning = _meaning(rule)
+    meaning = _normalized(rule)
     for other in others:
-        if _meaning(other) == meaning:
+        if _normalized(other) == meaning:
             raise RuleExists(other["id"])
 
 
-def _meaning(rule: MatchRow | Json) -> Json:
+def _normalized(rule: MatchRow | Json) -> Json:
     """Return a rule in a normalized form, for detecting duplicates."""
     fields = {name: rule.get(name) for name in RULE_ATTRIBUTES}
     fields["protocol"] = protocol_number(rule["protocol"], rule["ethertype"])
@@ -266,7 +266,7 @@ def _meaning(rule: MatchRow | Json) -> Json:
     return {**fields, "remote_ip_prefix": None} if is_open else fields
 
 
-def _make(tx: Transaction, body: Json, **flags: bool) -> SecurityGroupRow:
+def _create(tx: Transaction, body: Json, **flags: bool) -> SecurityGroupRow:
     """Create a security group with the default rules that have the given flags."""
     row = GROUPS.create(tx, {"stateful": is_stateful(tx, body["project_id"]), **body})
     for template in tx.where(model.default_rules, **flags):

@@ -20,10 +20,10 @@ from net.service.ip import parse_address
 
 COMPUTE = "compute.metadata"
 DEADLINE_S = 8.0
-_UNKNOWN = b"Nobody is known at this address.\n"
+_UNKNOWN = b"No port has this address.\n"
 
 
-class Question(TypedDict):
+class MetadataRequest(TypedDict):
     """A guest's HTTP request to the metadata service.
 
     Attributes:
@@ -50,7 +50,7 @@ async def forward_request(net: Net, message: Mapping[str, Any]) -> Body:
     if port is None:
         body = base64.b64encode(_UNKNOWN).decode()
         return {"status": 404, "kind": "text/plain", "body": body}
-    request = Question(
+    request = MetadataRequest(
         port=port["id"],
         project=port["project_id"],
         address=address,

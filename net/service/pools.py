@@ -170,7 +170,8 @@ def _first_free(prefix: Range, length: int, used: Sequence[Range]) -> Range | No
 
 def _used(tx: Transaction, pool: SubnetPoolRow, **more: str) -> list[Range]:
     return [
-        ip_network(one["cidr"]) for one in tx.where(model.subnets, subnetpool_id=pool["id"], **more)
+        ip_network(subnet["cidr"])
+        for subnet in tx.where(model.subnets, subnetpool_id=pool["id"], **more)
     ]
 
 
@@ -198,7 +199,7 @@ def _checked(tx: Transaction, body: Json) -> Json:
         raise InvalidInput("A default subnetpool for this IP family has already been set")
     if scope_id := body.get("address_scope_id"):
         if SCOPES.get_visible(tx, scope_id)["ip_version"] != version:
-            raise InvalidInput(f"address scope {scope_id} is not of IPv{version}")
+            raise InvalidInput(f"address scope {scope_id} is not an IPv{version} scope")
         for other in tx.where(table, others, address_scope_id=scope_id):
             for prefix in prefixes:
                 if any(prefix.overlaps(one) for one in _prefixes(other)):

@@ -67,7 +67,7 @@ def create(tx: Transaction, body: Json) -> PortRow:
     defaults = {"port_security_enabled": network["port_security_enabled"]}
     _check_rights(tx, "create_port", network, defaults, body)
     tx.check_quota("port", model.ports, body["project_id"])
-    port = _make(tx, defaults | body)
+    port = _insert(tx, defaults | body)
     subnets, groups = subnets_of(tx, network["id"]), body.get("security_groups")
     if body.get("fixed_ips") is None:
         addresses.assign_default(tx, port, subnets)
@@ -77,7 +77,7 @@ def create(tx: Transaction, body: Json) -> PortRow:
         groups = [ensure_default(tx, body["project_id"])]
     if groups and not port["port_security_enabled"]:
         raise GroupsNeedSecurity
-    _join(tx, port["id"], [], groups or [])
+    _set_groups(tx, port["id"], [], groups or [])
     return port
 
 
@@ -94,7 +94,7 @@ def make_service_port(
 ) -> PortRow:
     """Create a port without fixed IPs for a router, DHCP server or floating IP."""
     device = {"device_owner": owner, "device_id": device_id, "port_security_enabled": False}
-    return _make(tx, {"network_id": network_id, "project_id": project_id, **device})
+    return _insert(tx, {"network_id": network_id, "project_id": project_id, **device})
 
 
 def change(tx: Transaction, row: PortRow, changes: Json) -> PortRow:
@@ -108,12 +108,12 @@ def change(tx: Transaction, row: PortRow, changes: Json) -> PortRow:
         tx.check_admin("update_port:mac_address")
         if row["host"]:
             raise PortBound(row["id"])
-    _readdress(tx, row, changed, changes.get("fixed_ips"))
+    _update_fixed_ips(tx, row, changed, changes.get("fixed_ips"))
     old = groups_of(tx, [row["id"]])[row["id"]]
     groups = changes.get("security_groups", old) or []
     if groups and not changed["port_security_enabled"]:
         raise GuardedGroups
-    _join(tx, row["id"], old, groups)
+    _set_groups(tx, row["id"], old, groups)
     return changed
 
 
@@ -153,7 +153,7 @@ def check_no_trunk(tx: Transaction, row: PortRow) -> None:
 
 def discard(tx: Transaction, row: PortRow) -> None:
     """Delete a port, whatever its device owner."""
-    _lead_elsewhere(tx, row["id"], ())
+    _drop_stale_nat(tx, row["id"], ())
     touch_members(tx, groups_of(tx, [row["id"]])[row["id"]])
     _touch(tx, row)
     PORTS.delete(tx, row["id"])
@@ -197,7 +197,7 @@ def groups_of(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[str]]:
     return by_port
 
 
-def _make(tx: Transaction, body: Json) -> PortRow:
+def _insert(tx: Transaction, body: Json) -> PortRow:
     if tx.count(model.ports, network_id=body["network_id"]) >= PORTS_MAX:
         raise TooMany("network", PORTS_MAX, "ports")
     blank = {"network_id": body["network_id"], "mac_address": "", "extra_dhcp_opts": []}
@@ -236,7 +236,7 @@ def _check_rights(
     for owner in {old.get("device_owner"), new.get("device_owner")} & {*SERVICE_OWNERS, SUBPORT}:
         for name in fixed:
             if name in new and (new[name] or None) != (old.get(name) or None):
-                raise InvalidInput(f"{name} of a port for {owner} is set by the cloud")
+                raise InvalidInput(f"{name} of a port for {owner} is managed by the cloud")
     if (new.get("device_owner") or "").startswith("network:") and not tx.owns(network):
         tx.check_admin_fields(action, old, new, "device_owner")
 
@@ -273,7 +273,7 @@ def _free_mac(tx: Transaction, row: Json, requested: str | None) -> str:
             raise MacInUse(row["network_id"], mac)
 
 
-def _readdress(
+def _update_fixed_ips(
     tx: Transaction, old: PortRow, port: PortRow, requested: Sequence[Json] | None
 ) -> None:
     """Set a port's requested fixed IPs, or recompute its SLAAC addresses after a MAC change."""
@@ -288,8 +288,10 @@ def _readdress(
     if port["device_owner"] in SERVICE_OWNERS and (
         is_moved if port["device_owner"] in ROUTER_OWNERS else after != before
     ):
-        raise InvalidInput(f"fixed_ips of a port for {port['device_owner']} are set by the cloud")
-    _lead_elsewhere(tx, port["id"], after)
+        raise InvalidInput(
+            f"fixed_ips of a port for {port['device_owner']} are managed by the cloud"
+        )
+    _drop_stale_nat(tx, port["id"], after)
 
 
 def _binding(row: PortRow) -> Json:
@@ -316,14 +318,14 @@ def _trunks(tx: Transaction, port_ids: Sequence[str]) -> dict[str, Json]:
     names = ("port_id", "segmentation_type", "segmentation_id", "mac_address")
     views = {id_: [pick(child, *names) for child in rows] for id_, rows in children.items()}
     return {
-        one["port_id"]: {
-            "trunk_details": {"trunk_id": one["id"], "sub_ports": views.get(one["id"], [])}
+        trunk["port_id"]: {
+            "trunk_details": {"trunk_id": trunk["id"], "sub_ports": views.get(trunk["id"], [])}
         }
-        for one in trunks
+        for trunk in trunks
     }
 
 
-def _join(tx: Transaction, port_id: str, old: Sequence[str], new: Sequence[str]) -> None:
+def _set_groups(tx: Transaction, port_id: str, old: Sequence[str], new: Sequence[str]) -> None:
     """Replace the security groups of a port."""
     if set(new) != set(old):
         groups = [(GROUPS.get if id_ in old else GROUPS.get_visible)(tx, id_) for id_ in set(new)]
@@ -350,11 +352,11 @@ def _pairs(pairs: Sequence[AddressPair], mac: str) -> list[AddressPair]:
     return parsed
 
 
-def _lead_elsewhere(tx: Transaction, port_id: str, remaining: Sequence[FixedIp]) -> None:
+def _drop_stale_nat(tx: Transaction, port_id: str, remaining: Sequence[FixedIp]) -> None:
     """Remove the floating IP associations and forwardings to addresses that a port has lost."""
     floating, forwardings = model.floating_ips, model.forwardings
     kept = [one["ip_address"] for one in remaining]
-    _withdraw(tx, port_id, kept)
+    _drop_stale_references(tx, port_id, kept)
     is_ended = (
         forwardings.c.internal_port_id == port_id
     ) & forwardings.c.internal_ip_address.not_in(kept)
@@ -373,7 +375,7 @@ def _lead_elsewhere(tx: Transaction, port_id: str, remaining: Sequence[FixedIp])
             )
 
 
-def _withdraw(tx: Transaction, port_id: str, kept: Sequence[str]) -> None:
+def _drop_stale_references(tx: Transaction, port_id: str, kept: Sequence[str]) -> None:
     """Delete the NDP proxies, local IPs and their associations for a port's former addresses."""
     served = select(model.ports.c.network_id).join(model.local_associations)
     for table, key, address in (

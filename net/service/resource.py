@@ -74,7 +74,7 @@ class ResourceType(Generic[ResourceT]):
         """Return a resource that the caller may change; raise 403 if it is only visible."""
         row = self.get_visible(tx, resource_id)
         if not tx.owns(row):
-            raise NotYours(f"A change of {self.name} {resource_id}")
+            raise NotYours(f"Changing {self.name} {resource_id}")
         return row
 
     def shared(self, tx: Transaction) -> set[str]:

@@ -118,7 +118,7 @@ def add_interface(tx: Transaction, row: RouterRow, body: Json) -> Json:
         port = _adopt(tx, row, PORTS.get_owned(tx, body["port_id"]))
     else:
         port = _plug(tx, row, SUBNETS.get_owned(tx, body["subnet_id"]))
-    _check_apart(connected(tx, row["id"]))
+    _check_no_overlap(connected(tx, row["id"]))
     ROUTERS.change(tx, row, {})
     return _interface(tx, row, port)
 
@@ -130,7 +130,9 @@ def remove_interface(tx: Transaction, row: RouterRow, body: Json) -> Json:
         raise BadRequest("router", "Either subnet_id or port_id must be specified")
     inner = [one for one in connected(tx, row["id"]) if one["device_owner"] == INTERFACE]
     removed = [
-        one for one in inner if port_id in (None, one["port_id"]) and subnet_id in (None, one["id"])
+        subnet
+        for subnet in inner
+        if port_id in (None, subnet["port_id"]) and subnet_id in (None, subnet["id"])
     ]
     if not removed:
         raise (
@@ -139,7 +141,7 @@ def remove_interface(tx: Transaction, row: RouterRow, body: Json) -> Json:
             else SubnetInterfaceNotFound(row["id"], subnet_id)
         )
     for subnet in removed:
-        _check_unneeded(tx, row, subnet)
+        _check_unused(tx, row, subnet)
     port = PORTS.get(tx, removed[0]["port_id"])
     response = _interface(tx, row, port) | {"subnet_id": removed[0]["id"]}
     kept = [one for one in addresses.of_port(tx, port["id"]) if one["subnet_id"] != subnet_id]
@@ -276,7 +278,7 @@ def _set_gateway(tx: Transaction, row: RouterRow, port: PortRow | None, info: Js
         addresses.assign(tx, port, subnets, fixed)
     elif not current:
         addresses.assign_default(tx, port, subnets)
-    _check_apart(connected(tx, row["id"]))
+    _check_no_overlap(connected(tx, row["id"]))
 
 
 def _plug(tx: Transaction, row: RouterRow, subnet: SubnetRow) -> PortRow:
@@ -293,7 +295,7 @@ def _plug(tx: Transaction, row: RouterRow, subnet: SubnetRow) -> PortRow:
         "device_owner": INTERFACE,
         "ip_address": subnet["gateway_ip"],
     }
-    _check_apart([*connected(tx, row["id"]), planned])
+    _check_no_overlap([*connected(tx, row["id"]), planned])
     port = ports.make_service_port(
         tx, subnet["network_id"], INTERFACE, row["id"], row["project_id"]
     )
@@ -327,7 +329,7 @@ def _interface(tx: Transaction, row: RouterRow, port: PortRow) -> Json:
     }
 
 
-def _check_apart(subnets: Sequence[RouterSubnet]) -> None:
+def _check_no_overlap(subnets: Sequence[RouterSubnet]) -> None:
     """Check that the subnets on different ports of a router do not overlap."""
     ranges = {subnet["id"]: ip_network(subnet["cidr"]) for subnet in subnets}
     for old, new in combinations(subnets, 2):
@@ -343,7 +345,7 @@ def _check_apart(subnets: Sequence[RouterSubnet]) -> None:
             )
 
 
-def _check_unneeded(tx: Transaction, row: RouterRow, subnet: SubnetRow) -> None:
+def _check_unused(tx: Transaction, row: RouterRow, subnet: SubnetRow) -> None:
     """Check that no floating IP, static route or NDP proxy of a router depends on a subnet."""
     floating, range_ = model.floating_ips, ip_network(subnet["cidr"])
     targets = select(floating.c.fixed_ip_address, model.forwardings.c.internal_ip_address)
@@ -368,7 +370,7 @@ def _check_routes(tx: Transaction, row: RouterRow, old: Sequence[StaticRoute]) -
         if any(one["ip_address"] == route["nexthop"] for one in near):
             raise InvalidRoutes(route, "the nexthop is used by router")
         if route not in old and _is_cycle(tx, row, route["destination"]):
-            raise InvalidRoutes(route, "routers would pass these packets around in a cycle")
+            raise InvalidRoutes(route, "the route would create a routing cycle")
 
 
 def _is_cycle(tx: Transaction, router: RouterRow, destination: str) -> bool:

@@ -77,7 +77,7 @@ def create(tx: Transaction, body: Json) -> SubnetRow:
     body = {"ip_version": 4, **body}
     body["subnetpool_id"] = _pool_id(tx, body)
     range_, others = _range(tx, body), subnets_of(tx, network["id"])
-    _check_place(network, others, range_, body["subnetpool_id"])
+    _check_cidr(network, others, range_, body["subnetpool_id"])
     body.setdefault("gateway_ip", str(address_in(range_, usable(range_)[0])))
     if body.get("allocation_pools") is None:
         body["allocation_pools"] = addresses.default_pools(range_, _gateway(body, range_))
@@ -91,7 +91,7 @@ def create(tx: Transaction, body: Json) -> SubnetRow:
             if port["device_owner"] not in (INTERFACE, FLOATING, VIP):
                 addresses.assign_in(tx, port, row)
                 ports.change(tx, port, {})
-    _serve(tx, network)
+    _sync_dhcp_port(tx, network)
     return row
 
 
@@ -104,7 +104,7 @@ def change(tx: Transaction, row: SubnetRow, changes: Json) -> SubnetRow:
         port = addresses.port_at(tx, row["network_id"], ip_address(row["gateway_ip"]))
         if port and port["device_owner"] == INTERFACE:
             raise GatewayInUse(row["gateway_ip"], port["id"])
-    _serve(tx, NETWORKS.get(tx, row["network_id"]))
+    _sync_dhcp_port(tx, NETWORKS.get(tx, row["network_id"]))
     return changed
 
 
@@ -121,14 +121,14 @@ def remove(tx: Transaction, row: SubnetRow) -> None:
     SUBNETS.delete(tx, row["id"])
     for port in users:
         ports.change(tx, port, {})
-    _serve(tx, NETWORKS.get(tx, row["network_id"]))
+    _sync_dhcp_port(tx, NETWORKS.get(tx, row["network_id"]))
 
 
 def remove_port(tx: Transaction, port: PortRow) -> None:
     """Delete a port. A DHCP port is recreated at once, as in Neutron."""
     if port["device_owner"] == DHCP:
         ports.discard(tx, port)
-        _serve(tx, NETWORKS.get(tx, port["network_id"]))
+        _sync_dhcp_port(tx, NETWORKS.get(tx, port["network_id"]))
     else:
         ports.remove(tx, port)
 
@@ -146,7 +146,7 @@ def show(tx: Transaction, rows: Sequence[SubnetRow]) -> list[Json]:
     ]
 
 
-def _serve(tx: Transaction, network: NetworkRow) -> None:
+def _sync_dhcp_port(tx: Transaction, network: NetworkRow) -> None:
     """Give a network's DHCP port one address in each subnet with DHCP enabled, and no others."""
     NETWORKS.change(tx, network, {})
     touch_with_devices(tx, network["id"])
@@ -191,7 +191,7 @@ def _range(tx: Transaction, body: Json) -> Range:
     return cidr
 
 
-def _check_place(
+def _check_cidr(
     network: NetworkRow, others: Sequence[SubnetRow], range_: Range, pool_id: str
 ) -> None:
     """Check that a CIDR can be added to a network: not reserved, and overlapping no subnet."""
@@ -199,7 +199,7 @@ def _check_place(
         raise TooMany("network", SUBNETS_MAX, "subnets")
     for reserved in _RESERVED:
         if range_.overlaps(ip_network(reserved)):
-            raise InvalidInput(f"{range_} has addresses of {reserved}, which no guest can have")
+            raise InvalidInput(f"{range_} overlaps the reserved range {reserved}")
     if range_.version == 6 and network["mtu"] < IPV6_MTU_MIN:
         raise InvalidInput(f"IPv6 needs a network with an MTU of at least {IPV6_MTU_MIN}")
     for other in others:
@@ -241,11 +241,11 @@ def _gateway(body: Json, range_: Range) -> Address | None:
 def _check_modes(row: SubnetRow, range_: Range) -> None:
     """Check that a subnet's DHCP and IPv6 modes agree with each other and with its CIDR."""
     if row["enable_dhcp"] and range_.num_addresses < 4:
-        raise InvalidInput(f"a subnet with DHCP needs more room than {range_}")
+        raise InvalidInput(f"{range_} is too small for DHCP, which needs 4 addresses")
     modes = {row["ipv6_ra_mode"], row["ipv6_address_mode"]} - {None}
     if modes and not (range_.version == 6 and row["enable_dhcp"]):
         raise InvalidInput("ipv6_ra_mode and ipv6_address_mode need ip_version 6 and enable_dhcp")
     if len(modes) > 1:
         raise InvalidInput("ipv6_ra_mode and ipv6_address_mode must be the same if both are set")
     if addresses.is_automatic(row) and range_.prefixlen != 64:
-        raise InvalidInput(f"addresses that follow from MACs (EUI-64) need a /64, not {range_}")
+        raise InvalidInput(f"SLAAC (EUI-64) addresses need a /64, not {range_}")

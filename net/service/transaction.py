@@ -51,7 +51,7 @@ class Transaction(transaction.Transaction):
         self.touched.update(dict.fromkeys(filter(None, ids), kind))
 
     def check_admin(self, what: str) -> None:
-        """Raise `NotYours` (403), naming the action `what`, unless the caller is an administrator."""
+        """Raise `NotYours` (403) for the action `what` unless the caller is an administrator."""
         if not self.caller.is_admin:
             raise NotYours(what)
 

@@ -173,7 +173,7 @@ async def test_balancers(cloud: DashboardCloud) -> None:
     page = await (await get("networks")).follow("Balancers")
     page = await page.press("Create balancer", name="front", port="0", status=422)
     page = await page.says("No balancers yet").press("Create balancer", port="8080")
-    page.says("HTTP on port 8080", "No servers behind it", "no host with a running network agent")
+    page.says("HTTP on port 8080", "No servers behind it", "not scheduled on a host")
     page = await (await page.press("Add server")).says(", port 8080").press("Get address")
     (await get("networks/addresses")).says("front")
     page = (await page.press("Remove web")).says("No servers behind it")

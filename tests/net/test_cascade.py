@@ -1,4 +1,4 @@
-"""Deleting a network with what hangs on it, on each kind of database."""
+"""Deleting a network with its dependent resources, on each kind of database."""
 
 from pathlib import Path
 from typing import Any

@@ -283,3 +283,19 @@ async def test_a_subport_that_its_host_cannot_make_is_in_error(cloud: Neutron) -
     for problems, states in (({child: "no 8021q"}, ["ERROR", "DEGRADED"]), ({}, ["ACTIVE"] * 2)):
         await host.follow(problems=problems)
         assert [(await admin.get(path))["status"] for path in paths] == states
+
+
+async def test_a_port_with_a_forged_device_id_does_not_degrade_a_trunk(cloud: Neutron) -> None:
+    alice, bob, host = cloud.alice, cloud.bob, Listener(cloud, "h")
+    subnet = await alice.subnet("10.0.0.0/24")
+    parent, child = await alice.port(subnet), await alice.port(subnet)
+    subport = {"port_id": child["id"], "segmentation_type": "vlan", "segmentation_id": 7}
+    trunk = await alice.make("trunk", port_id=parent["id"], sub_ports=[subport])
+    forged = await bob.port(await bob.subnet("10.0.1.0/24"), device_id=trunk["id"])
+    path = f"ports/{forged['id']}"
+    await bob.refused(400, "InvalidInput", "PUT", path, port={"device_owner": "trunk:subport"})
+    for port in (parent, forged):
+        await cloud.admin.put(f"ports/{port['id']}", port={"binding:host_id": "h"})
+    await host.follow(problems={forged["id"]: "broken"})
+    assert (await bob.get(path))["status"] == "ERROR"
+    assert (await alice.get(f"trunks/{trunk['id']}"))["status"] == "ACTIVE"

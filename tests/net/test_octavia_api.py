@@ -4,6 +4,9 @@ from typing import Any
 
 import pytest
 
+from net.errors import BalancerInvalid
+from net.service.balancers.listeners import check_regex
+from tests.fuzzing import capped, fuzz
 from tests.net.neutron import Listener, Neutron, address
 
 pytestmark = pytest.mark.slow
@@ -38,7 +41,7 @@ async def test_states_follow_the_host(cloud: Neutron, balancer: Any) -> None:
         return "{provisioning_status} {operating_status} {fault}".format(**await alice.get(path))
 
     assert balancer["provisioning_status"] == "PENDING_CREATE"
-    assert (await state()).startswith("ERROR ERROR no host")
+    assert (await state()).startswith("ERROR ERROR it is not scheduled")
     first, second = (one["id"] for one in await alice.get(f"{members}?sort=address"))
     counters = dict.fromkeys(await alice.get(f"{path}/stats"), 7)
     await host.follow(
@@ -167,3 +170,20 @@ async def test_a_batch_resets_what_it_does_not_say(cloud: Neutron, balancer: Any
         await cloud.alice.ask("PUT", path, {"members": [MEMBERS[0] | said]})
         (member,) = await cloud.alice.get(path)
         assert (member["weight"], member["monitor_port"]) == shown
+
+
+@pytest.mark.filterwarnings("ignore::FutureWarning", "ignore::DeprecationWarning")
+def test_l7_regexes_keep_haproxys_syntax_and_are_cheap_to_check() -> None:
+    valid = [r"^/v\d+/(?!admin)", r"(a|b)\1$", r"(?i)\.(jpe?g|png)$", "(?<=/)[é-ü]{2,2000}"]
+    for pattern in valid:
+        check_regex(pattern)
+    for pattern in ("(", r"(a)\2", r"\u0041", "(?a)(?L)x", "a{99999999999}"):
+        with pytest.raises(BalancerInvalid, match="not a valid regular expression"):
+            check_regex(pattern)
+
+    def check_wide_ranges() -> None:
+        for number in range(100):  # each differs, since `re` caches
+            check_regex(f"(?i){number}" + "[ -\uffff]" * 49)
+
+    capped(check_wide_ranges, cpu_s=3)
+    fuzz(lambda text: check_regex(text[:255]), valid, refusals=(BalancerInvalid,), count=200)

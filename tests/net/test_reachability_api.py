@@ -1,9 +1,11 @@
 """What "Can A reach B?" says beyond single faults: several in a row, and other projects."""
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from net.reach import client
 from tests.net.neutron import Neutron, Project
 
 pytestmark = pytest.mark.slow
@@ -90,3 +92,28 @@ async def test_devices_of_the_cloud_and_questions_without_sense(cloud: Neutron) 
         (OUTSIDE, {"port": None}),
     ):
         assert (await check(alice, port, destination, **packet))["type"] == "InvalidInput"
+
+
+async def test_reach_ignores_a_port_with_a_forged_device_id(cloud: Neutron, monkeypatch) -> None:
+    real = await cloud.alice.port(await cloud.alice.subnet("10.0.0.0/24"), security_groups=[])
+    await cloud.bob.port(
+        await cloud.bob.subnet("10.0.1.0/24"), device_id="server", device_owner="compute:nova"
+    )
+    nova = {
+        "/servers": {"servers": [{"id": "server", "name": "web"}]},
+        "/servers/server/os-interface": {"interfaceAttachments": [{"port_id": real["id"]}]},
+    }
+    sources = []
+
+    async def request(method, url, body):
+        if body:
+            sources.append(body["reachability"]["source"])
+        return (
+            nova.get(url) or (await cloud.admin.ask(method, url.removeprefix("/v2.0/"), body)).json
+        )
+
+    session = SimpleNamespace(endpoints={"compute": ""}, endpoint=lambda _: "", request=request)
+    monkeypatch.setattr(client, "Session", lambda *_, **__: session)
+    for name in ("web", "server"):
+        await client.Client({}, None).check(name, "192.0.2.77", {"protocol": "icmp"}, None)
+    assert sources == [{"port_id": real["id"]}] * 2

@@ -61,7 +61,7 @@ class Changes(Switchable):
 
 
 class MemberChanges(Changes):
-    """What can be changed of a member."""
+    """The attributes that can be updated on a member."""
 
     weight: Annotated[int, Field(ge=0, le=256)] | None = 1
     backup: bool | None = False
@@ -85,7 +85,7 @@ class Members(Body):
 
 
 class MonitorChanges(Changes):
-    """What can be changed of a health monitor."""
+    """The attributes that can be updated on a health monitor."""
 
     delay: Seconds = 5
     timeout: Seconds = 5
@@ -133,7 +133,7 @@ class TlsOptions(Body):
 
 
 class PoolChanges(Changes, TlsOptions):
-    """What can be changed of a pool."""
+    """The attributes that can be updated on a pool."""
 
     lb_algorithm: Algorithm = "ROUND_ROBIN"
     session_persistence: Annotated[
@@ -156,7 +156,7 @@ class NewPool(PoolChanges, Owned):
 
 
 class RuleChanges(Switchable):
-    """What can be changed of an L7 rule."""
+    """The attributes that can be updated on an L7 rule."""
 
     type: RuleType = "PATH"
     compare_type: Comparison = "EQUAL_TO"
@@ -174,7 +174,7 @@ class NewRule(RuleChanges, Owned):
 
 
 class PolicyChanges(Changes):
-    """What can be changed of an L7 policy."""
+    """The attributes that can be updated on an L7 policy."""
 
     action: PolicyAction = "REJECT"
     position: Annotated[int, Field(ge=1, lt=2**31)] | None = None
@@ -194,7 +194,7 @@ class NewPolicy(PolicyChanges, Owned):
 
 
 class ListenerChanges(Changes, TlsOptions):
-    """What can be changed of a listener."""
+    """The attributes that can be updated on a listener."""
 
     default_pool_id: OptionalId = None
     connection_limit: Annotated[int, Field(ge=-1, le=1_000_000)] | None = -1
@@ -225,7 +225,7 @@ class NewListener(ListenerChanges, Owned):
 
 
 class BalancerChanges(Changes):
-    """What can be changed of a load balancer."""
+    """The attributes that can be updated on a load balancer."""
 
     vip_qos_policy_id: Unsupported = None
     vip_sg_ids: ListOfIds | None = None
@@ -247,7 +247,7 @@ class NewBalancer(BalancerChanges, Owned):
 
 
 class FlavorProfileChanges(Body):
-    """What can be changed of a flavor profile."""
+    """The attributes that can be updated on a flavor profile."""
 
     name: Text = ""
     provider_name: Provider = "amphora"
@@ -263,7 +263,7 @@ class NewFlavorProfile(Body):
 
 
 class FlavorChanges(Body):
-    """What can be changed of a flavor."""
+    """The attributes that can be updated on a flavor."""
 
     name: Text = ""
     description: Text | None = ""

@@ -121,4 +121,4 @@ def _virtual_ip(tx: Transaction, port: PortRow, body: Json) -> FixedIp:
             fixed["ip_address"],
         ):
             return fixed
-    raise BalancerInvalid("the VIP's port has no such address, or its network no subnet")
+    raise BalancerInvalid(f"VIP port {port['id']} has no fixed IP that matches the request")

@@ -103,7 +103,7 @@ async def _read(account: Account, reference: str) -> bytes:
     url = _URL.fullmatch(reference)
     container, _, name = (unquote(url[1]) if url else reference).partition("/")
     if not container or not name:
-        raise ValueError("it names no object; write CONTAINER/OBJECT")
+        raise ValueError("expected CONTAINER/OBJECT or the URL of an object")
     async with account.read(container, name) as opened:
         if opened.about.size_bytes <= SIZE_BYTES_MAX:
             return b"".join([bytes(chunk) async for chunk in opened.chunks])

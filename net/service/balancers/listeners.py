@@ -63,7 +63,7 @@ def create_policy(tx: Transaction, body: Json) -> L7PolicyRow:
         raise BalancerInvalid("an L7 policy needs a listener_id")
     listener = LISTENERS.get_owned(tx, body["listener_id"])
     if listener["protocol"] not in pools.READS_HTTP:
-        raise BalancerInvalid(f"a listener of {listener['protocol']} cannot have L7 policies")
+        raise BalancerInvalid(f"a {listener['protocol']} listener cannot have L7 policies")
     if body.get("redirect_pool"):
         body = {
             **body,
@@ -71,10 +71,10 @@ def create_policy(tx: Transaction, body: Json) -> L7PolicyRow:
                 tx, listener["loadbalancer_id"], body["redirect_pool"]
             ),
         }
-    row = POLICIES.add(tx, listener, _aimed(tx, body))
+    row = POLICIES.add(tx, listener, _checked_policy(tx, body))
     for rule in body.get("rules") or ():
         create_rule(tx, {**rule, "l7policy_id": row["id"]})
-    _number(tx, listener["id"], row)
+    _renumber(tx, listener["id"], row)
     return POLICIES.get(tx, row["id"])
 
 
@@ -83,8 +83,8 @@ def change_policy(tx: Transaction, row: L7PolicyRow, changes: Json) -> L7PolicyR
     implied = next(
         (action for action, name in _TARGETS.items() if changes.get(name)), row["action"]
     )
-    changed = POLICIES.change(tx, row, _aimed(tx, {**row, "action": implied, **changes}))
-    _number(tx, row["listener_id"], changed)
+    changed = POLICIES.change(tx, row, _checked_policy(tx, {**row, "action": implied, **changes}))
+    _renumber(tx, row["listener_id"], changed)
     return POLICIES.get(tx, row["id"])
 
 
@@ -92,7 +92,7 @@ def remove_policy(tx: Transaction, row: L7PolicyRow) -> None:
     """Delete an L7 policy and its rules."""
     drop_parts(tx, model.l7rules, l7policy_id=row["id"])
     POLICIES.remove(tx, row)
-    _number(tx, row["listener_id"])
+    _renumber(tx, row["listener_id"])
 
 
 def create_rule(tx: Transaction, body: Json) -> L7RuleRow:
@@ -107,30 +107,43 @@ def change_rule(tx: Transaction, row: L7RuleRow, changes: Json) -> L7RuleRow:
     return RULES.change(tx, row, _checked_rule(row | changes))
 
 
+def check_regex(value: str) -> None:
+    """Check the syntax of an L7 rule's regular expression, which only HAProxy ever matches.
+
+    `atoll.patterns` would reject the lookaround and backreferences that HAProxy's PCRE supports.
+    The pattern is compiled as bytes, as HAProxy does. That also bounds the time:
+    for text, `re` visits up to 65,536 characters for each range in a character class.
+    """
+    try:
+        re.compile(value.encode(errors="replace"))
+    except (re.error, OverflowError, ValueError) as error:
+        raise BalancerInvalid(f"{value!r} is not a valid regular expression: {error}") from error
+
+
 def _checked(tx: Transaction, body: Json) -> Json:
     """Validate a listener, and return the column values to store."""
     if body.get("default_pool_id"):
-        pools.check_behind(tx, body, body["default_pool_id"])
+        pools.check_compatible(tx, body, body["default_pool_id"])
     if body.get("insert_headers") and body["protocol"] not in pools.READS_HTTP:
-        raise BalancerInvalid(f"a listener of {body['protocol']} cannot insert headers")
+        raise BalancerInvalid(f"a {body['protocol']} listener cannot insert headers")
     if body["protocol"] != "TERMINATED_HTTPS":
         headers = (name for name in body.get("insert_headers") or () if name.startswith("X-SSL"))
         for name in (*filter(body.get, tls.OF_LISTENERS), *headers):
-            raise BalancerInvalid(f"{name} is for listeners of TERMINATED_HTTPS")
+            raise BalancerInvalid(f"{name} requires a TERMINATED_HTTPS listener")
     if body["protocol"] == "TERMINATED_HTTPS" and not body.get("default_tls_container_ref"):
-        raise BalancerInvalid("a listener of TERMINATED_HTTPS needs a default_tls_container_ref")
+        raise BalancerInvalid("a TERMINATED_HTTPS listener needs a default_tls_container_ref")
     version = parse_address(BALANCERS.get(tx, body["loadbalancer_id"])["vip_address"]).version
     allowed = [str(parse_range(text, version)) for text in body.get("allowed_cidrs") or ()]
     return tls.checked(tx, {**body, "allowed_cidrs": allowed})
 
 
-def _aimed(tx: Transaction, policy: Json) -> Json:
+def _checked_policy(tx: Transaction, policy: Json) -> Json:
     """Validate an L7 policy's redirect target, and clear the targets of other actions."""
     name = _TARGETS.get(policy["action"])
     if name and not policy.get(name):
         raise BalancerInvalid(f"the action {policy['action']} needs a {name}")
     if name == "redirect_pool_id":
-        pools.check_behind(tx, LISTENERS.get(tx, policy["listener_id"]), policy[name])
+        pools.check_compatible(tx, LISTENERS.get(tx, policy["listener_id"]), policy[name])
     is_redirect = name in ("redirect_url", "redirect_prefix")
     code = (policy.get("redirect_http_code") or 302) if is_redirect else None
     return {
@@ -140,7 +153,7 @@ def _aimed(tx: Transaction, policy: Json) -> Json:
     }
 
 
-def _number(tx: Transaction, listener_id: str, moved: L7PolicyRow | None = None) -> None:
+def _renumber(tx: Transaction, listener_id: str, moved: L7PolicyRow | None = None) -> None:
     """Renumber a listener's L7 policies from 1, with `moved` at its requested position."""
     table = model.l7policies
     rows = sorted(tx.where(table, listener_id=listener_id), key=lambda one: one["position"])
@@ -159,8 +172,5 @@ def _checked_rule(rule: Json) -> Json:
     if rule["type"] == "FILE_TYPE" and rule["compare_type"] not in ("EQUAL_TO", "REGEX"):
         raise BalancerInvalid("FILE_TYPE is compared by EQUAL_TO or REGEX")
     if rule["compare_type"] == "REGEX":
-        try:
-            re.compile(rule["value"])
-        except (re.error, OverflowError) as error:
-            raise BalancerInvalid(f"the value is no regular expression: {error}") from error
+        check_regex(rule["value"])
     return rule if has_key else {**rule, "key": None}

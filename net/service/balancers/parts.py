@@ -46,7 +46,7 @@ class Part(ResourceType[ResourceT]):
         """Create a child resource in the load balancer and project of its parent."""
         within = {"loadbalancer_id": balancer_id(parent)}
         if tx.count(self.table, **within) >= self.count_max:
-            raise TooMany("load balancer", self.count_max, f"of the kind {self.name}")
+            raise TooMany("load balancer", self.count_max, f"resources of type {self.name}")
         return self.create(tx, {**body, **within, "project_id": parent["project_id"]})
 
     def change(self, tx: Transaction, old: ResourceT, new: Json) -> ResourceT:

@@ -19,14 +19,16 @@ READS_HTTP = ("HTTP", "TERMINATED_HTTPS")
 """The listener protocols for which HAProxy parses HTTP."""
 
 _PROXY = ("PROXY", "PROXYV2")
-_BEHIND = {
+_POOL_PROTOCOLS = {
     "HTTP": ("HTTP", *_PROXY),
     "TERMINATED_HTTPS": ("HTTP", *_PROXY),
     "HTTPS": ("HTTPS", "TCP", *_PROXY),
     "TCP": ("HTTP", "HTTPS", "TCP", *_PROXY),
     "UDP": ("UDP",),
 }
-_UNSAID = dict.fromkeys(("weight", "backup", "admin_state_up", "monitor_address", "monitor_port"))
+_RESET_BY_BATCH = dict.fromkeys(
+    ("weight", "backup", "admin_state_up", "monitor_address", "monitor_port")
+)
 """The attributes that a batch update resets if a member omits them."""
 _HTTP_CHECK = {
     "http_method": "GET",
@@ -52,7 +54,7 @@ def create(tx: Transaction, body: Json) -> PoolRow:
     if listener:
         if listener["default_pool_id"]:
             raise BalancerConflict(f"Listener {listener['id']} already has a default pool")
-        check_behind(tx, listener, row["id"])
+        check_compatible(tx, listener, row["id"])
         LISTENERS.change(tx, listener, {"default_pool_id": row["id"]})
     for member in body.get("members") or ():
         create_member(tx, {**member, "pool_id": row["id"]})
@@ -84,12 +86,12 @@ def remove(tx: Transaction, row: PoolRow) -> None:
     POOLS.remove(tx, row)
 
 
-def check_behind(tx: Transaction, listener: ListenerRow | Json, pool_id: str) -> None:
+def check_compatible(tx: Transaction, listener: ListenerRow | Json, pool_id: str) -> None:
     """Check that a pool is in a listener's load balancer and has a compatible protocol."""
     pool = POOLS.get_visible(tx, pool_id)
     if pool["loadbalancer_id"] != listener["loadbalancer_id"]:
         raise BalancerInvalid(f"pool {pool_id} belongs to another load balancer")
-    if pool["protocol"] not in _BEHIND[listener["protocol"]]:
+    if pool["protocol"] not in _POOL_PROTOCOLS[listener["protocol"]]:
         raise BalancerInvalid(
             f"The pool protocol '{pool['protocol']}' is invalid while the listener protocol is "
             f"'{listener['protocol']}'"
@@ -98,7 +100,7 @@ def check_behind(tx: Transaction, listener: ListenerRow | Json, pool_id: str) ->
 
 def create_member(tx: Transaction, body: Json) -> MemberRow:
     """Add a member to a pool."""
-    pool, body = POOLS.get_owned(tx, body["pool_id"]), _addressed(body)
+    pool, body = POOLS.get_owned(tx, body["pool_id"]), _checked_member(body)
     if body.get("subnet_id"):
         SUBNETS.get_visible(tx, body["subnet_id"])
     address, port = body["address"], body["protocol_port"]
@@ -113,24 +115,26 @@ def create_member(tx: Transaction, body: Json) -> MemberRow:
 
 def change_member(tx: Transaction, row: MemberRow, changes: Json) -> MemberRow:
     """Update a pool member."""
-    return MEMBERS.change(tx, row, _addressed(changes))
+    return MEMBERS.change(tx, row, _checked_member(changes))
 
 
 def set_members(tx: Transaction, pool_id: str, bodies: Sequence[Json], *, only_adds: bool) -> None:
     """Replace the members of a pool; one with the same address and port keeps its id."""
     POOLS.get_owned(tx, pool_id)
     old = {
-        (one["address"], one["protocol_port"]): one
-        for one in tx.where(model.members, pool_id=pool_id)
+        (member["address"], member["protocol_port"]): member
+        for member in tx.where(model.members, pool_id=pool_id)
     }
-    new = {(one["address"], one["protocol_port"]): one for one in map(_addressed, bodies)}
+    new = {(one["address"], one["protocol_port"]): one for one in map(_checked_member, bodies)}
     if len(new) < len(bodies):
         raise BalancerConflict("Duplicate members in the request")
     for key in () if only_adds else old.keys() - new.keys():
         MEMBERS.remove(tx, old[key])
     for key, body in new.items():
         if key in old:
-            MEMBERS.change(tx, old[key], {**_UNSAID, **body, "project_id": old[key]["project_id"]})
+            MEMBERS.change(
+                tx, old[key], {**_RESET_BY_BATCH, **body, "project_id": old[key]["project_id"]}
+            )
         else:
             create_member(tx, {**body, "pool_id": pool_id})
 
@@ -143,47 +147,52 @@ def create_monitor(tx: Transaction, body: Json) -> MonitorRow:
     if tx.count(model.monitors, pool_id=pool["id"]):
         raise BalancerConflict("This pool already has a health monitor")
     if body["type"] == "UDP-CONNECT" and pool["protocol"] != "UDP":
-        raise BalancerInvalid("a health monitor of type UDP-CONNECT is for pools of UDP")
-    return MONITORS.add(tx, pool, _completed(body))
+        raise BalancerInvalid("a health monitor of type UDP-CONNECT requires a UDP pool")
+    return MONITORS.add(tx, pool, _checked_monitor(body))
 
 
 def change_monitor(tx: Transaction, row: MonitorRow, changes: Json) -> MonitorRow:
     """Update a health monitor."""
-    return MONITORS.change(tx, row, _completed(row | changes))
+    return MONITORS.change(tx, row, _checked_monitor(row | changes))
 
 
 def _checked(pool: PoolRow) -> PoolRow:
     kind, cookie = (pool["session_persistence"].get(name) for name in ("type", "cookie_name"))
     if (kind == "APP_COOKIE") != bool(cookie):
-        raise BalancerInvalid("cookie_name goes with the session persistence APP_COOKIE")
+        raise BalancerInvalid("cookie_name is required for APP_COOKIE, and only allowed there")
     if kind in ("APP_COOKIE", "HTTP_COOKIE") and pool["protocol"] in ("TCP", "UDP", "HTTPS"):
-        raise BalancerInvalid(f"a pool of {pool['protocol']} sees no cookies")
+        raise BalancerInvalid(f"a {pool['protocol']} pool does not support cookie persistence")
     is_proxied = pool["tls_enabled"] or pool["lb_algorithm"] == "LEAST_CONNECTIONS"
     if pool["protocol"] == "UDP" and is_proxied:
-        raise BalancerInvalid("a pool of UDP has neither TLS nor LEAST_CONNECTIONS")
+        raise BalancerInvalid("a UDP pool supports neither TLS nor LEAST_CONNECTIONS")
     return pool
 
 
-def _addressed(member: Json) -> Json:
+def _checked_member(member: Json) -> Json:
     """Normalize a member's addresses. Reject those that reach the load balancer or metadata."""
     parsed = {
         name: parse_address(member[name])
         for name in ("address", "monitor_address")
         if member.get(name) is not None
     }
-    for one in parsed.values():
-        is_local = one.is_loopback or one.is_link_local or one.is_unspecified
-        if is_local or one.is_multicast or one.is_reserved or getattr(one, "ipv4_mapped", None):
-            raise BalancerInvalid(f"{one} is not a valid address for a member")
+    for address in parsed.values():
+        is_local = address.is_loopback or address.is_link_local or address.is_unspecified
+        if (
+            is_local
+            or address.is_multicast
+            or address.is_reserved
+            or getattr(address, "ipv4_mapped", None)
+        ):
+            raise BalancerInvalid(f"{address} is not a valid address for a member")
     return member | {name: str(one) for name, one in parsed.items()}
 
 
-def _completed(monitor: Json) -> Json:
+def _checked_monitor(monitor: Json) -> Json:
     """Validate a health monitor's HTTP options, and fill in their defaults."""
     if monitor["type"] not in ("HTTP", "HTTPS"):
         for name in filter(monitor.get, _HTTP_CHECK):
             raise BalancerInvalid(
-                f"{name} is no option of health monitors of type {monitor['type']}"
+                f"{name} is not valid for health monitors of type {monitor['type']}"
             )
         return monitor
     if monitor.get("domain_name") and monitor.get("http_version") != "1.1":

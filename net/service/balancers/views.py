@@ -87,7 +87,7 @@ class Tree:
         return self._base(row, _overall(map(self.member, members))) | {
             "loadbalancers": _ids([self._root]),
             "listeners": _ids(
-                one for one in self._listeners if one["default_pool_id"] == row["id"]
+                listener for listener in self._listeners if listener["default_pool_id"] == row["id"]
             ),
             "members": _ids(members),
             "healthmonitor_id": next((one["id"] for one in self._monitors[row["id"]]), None),
@@ -117,8 +117,8 @@ class Tree:
 
         def pool(row: PoolRow) -> Json:
             members = [
-                _state(self.member(one), "address", "protocol_port")
-                for one in self._members[row["id"]]
+                _state(self.member(member), "address", "protocol_port")
+                for member in self._members[row["id"]]
             ]
             monitor = next(
                 (_state(self.monitor(one), "type") for one in self._monitors[row["id"]]), {}
@@ -127,7 +127,8 @@ class Tree:
 
         def listener(row: ListenerRow) -> Json:
             policies = [
-                _state(self.policy(one), "action", "rules") for one in self._policies[row["id"]]
+                _state(self.policy(policy), "action", "rules")
+                for policy in self._policies[row["id"]]
             ]
             return _state(self.listener(row)) | {
                 "pools": list(map(pool, self._behind(row))),
@@ -192,7 +193,7 @@ def _provisioning(tx: Transaction, row: BalancerRow) -> tuple[str, str]:
         return pending, ""
     hosts, document = tx.where(model.hosts, name=row["host"]), row["router_id"] or row["id"]
     if not hosts or not is_alive(tx, hosts[0]):
-        return "ERROR", "no host with a running network agent has it"
+        return "ERROR", "it is not scheduled on a host with a running network agent"
     problems = hosts[0]["report"].get("problems") or {}
     if document != row["id"] and document in problems:
         return "ERROR", problems[document]

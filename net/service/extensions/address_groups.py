@@ -36,7 +36,7 @@ def add_addresses(tx: Transaction, row: AddressGroupRow, body: Json) -> Json:
     """Add addresses to an address group."""
     if duplicates := _ranges(body["addresses"]) & set(row["addresses"]):
         raise AddressesExist(sorted(duplicates), row["id"])
-    return _keep(tx, row, _ranges(row["addresses"] + body["addresses"]))
+    return _store(tx, row, _ranges(row["addresses"] + body["addresses"]))
 
 
 def remove_addresses(tx: Transaction, row: AddressGroupRow, body: Json) -> Json:
@@ -44,10 +44,10 @@ def remove_addresses(tx: Transaction, row: AddressGroupRow, body: Json) -> Json:
     removed = _ranges(body["addresses"])
     if missing := removed - set(row["addresses"]):
         raise AddressesNotFound(sorted(missing), row["id"])
-    return _keep(tx, row, set(row["addresses"]) - removed)
+    return _store(tx, row, set(row["addresses"]) - removed)
 
 
-def _keep(tx: Transaction, row: AddressGroupRow, ranges: set[str]) -> Json:
+def _store(tx: Transaction, row: AddressGroupRow, ranges: set[str]) -> Json:
     users = select(model.rules.c.security_group_id).filter_by(remote_address_group_id=row["id"])
     touch_users(tx, tx.column(users))
     changed = ADDRESS_GROUPS.change(tx, row, {"addresses": sorted(ranges)})

@@ -35,7 +35,7 @@ def remove(tx: Transaction, row: ConntrackHelperRow) -> None:
 
 def _checked(tx: Transaction, row: ConntrackHelperRow) -> ConntrackHelperRow:
     if row["protocol"] not in _PROTOCOLS[row["helper"]]:
-        raise InvalidInput(f"the helper {row['helper']} is not for {row['protocol']}")
+        raise InvalidInput(f"the helper {row['helper']} does not support {row['protocol']}")
     if tx.count(HELPERS.table, **pick(row, "router_id", "protocol", "port")) > 1:
         raise AlreadyThere("conntrack helper for this port")
     tx.touch("router", row["router_id"])

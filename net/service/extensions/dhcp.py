@@ -9,13 +9,13 @@ from atoll.json_types import Json
 from net.errors import InvalidInput, TooMany
 from net.model.rows import FixedIp, NetworkRow, PortRow
 
-USUAL_DOMAIN = "openstacklocal"
+DEFAULT_DOMAIN = "openstacklocal"
 OPTIONS_MAX = 100
 
 
 def domain_of(network: NetworkRow) -> str:
     """Return a network's DNS domain, without the final dot."""
-    return str(network["dns_domain"]).lower().rstrip(".") or USUAL_DOMAIN
+    return str(network["dns_domain"]).lower().rstrip(".") or DEFAULT_DOMAIN
 
 
 def label_of(text: str) -> str:

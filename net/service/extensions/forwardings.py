@@ -19,14 +19,14 @@ def create(tx: Transaction, body: Json) -> ForwardingRow:
     """Create a port forwarding on a floating IP."""
     if tx.count(model.forwardings, floatingip_id=body["floatingip_id"]) >= FORWARDINGS_MAX:
         raise TooMany("floating IP", FORWARDINGS_MAX, "port forwardings")
-    return FORWARDINGS.create(tx, _lead(tx, {**body, "id": tx.new_id()}))
+    return FORWARDINGS.create(tx, _attach(tx, {**body, "id": tx.new_id()}))
 
 
 def change(tx: Transaction, row: ForwardingRow, changes: Json) -> ForwardingRow:
     """Update a port forwarding."""
     if changes.get("internal_port_id", row["internal_port_id"]) != row["internal_port_id"]:
         changes = {"internal_ip_address": None, **changes}
-    return FORWARDINGS.change(tx, row, _lead(tx, row | changes))
+    return FORWARDINGS.change(tx, row, _attach(tx, row | changes))
 
 
 def remove(tx: Transaction, row: ForwardingRow) -> None:
@@ -38,7 +38,7 @@ def remove(tx: Transaction, row: ForwardingRow) -> None:
     FLOATING_IPS.change(tx, address, {} if is_used else {"router_id": None})
 
 
-def _lead(tx: Transaction, body: Json) -> Json:
+def _attach(tx: Transaction, body: Json) -> Json:
     """Validate a forwarding, attach its floating IP to the right router, and return its columns."""
     address = FLOATING_IPS.get(tx, body["floatingip_id"])
     if address["port_id"]:
@@ -48,8 +48,11 @@ def _lead(tx: Transaction, body: Json) -> Json:
         body[f"{side}_last"] - body[f"{side}_first"] for side in ("external", "internal")
     )
     if inner not in (0, outer):
-        raise BadRequest("port_forwarding", "port ranges must be of one size, or lead to one port")
-    inside, router_id = floating_ips.way_in(
+        raise BadRequest(
+            "port_forwarding",
+            "the internal port range must be one port or as long as the external one",
+        )
+    inside, router_id = floating_ips.resolve_target(
         tx, address, body["internal_port_id"], body.get("internal_ip_address")
     )
     table = model.forwardings
@@ -75,8 +78,8 @@ def _span(body: Json, side: str) -> Json:
     if not port and not span and f"{side}_first" in body:
         return {}
     if bool(port) == bool(span):
-        raise BadRequest("port_forwarding", f"name either {side}_port or {side}_port_range")
+        raise BadRequest("port_forwarding", f"specify either {side}_port or {side}_port_range")
     ends = [int(text) for text in str(port or span).split(":")]
     if not 0 < ends[0] <= ends[-1] <= 65_535:
-        raise BadRequest("port_forwarding", f"{span} is no range of ports")
+        raise BadRequest("port_forwarding", f"{span} is not a valid port range")
     return {f"{side}_first": ends[0], f"{side}_last": ends[-1]}

@@ -61,8 +61,8 @@ def remove(tx: Transaction, row: LocalIpRow) -> None:
 
 def remove_all(tx: Transaction, row: LocalIpRow) -> None:
     """Delete a local IP and its associations. A port that the user supplied is kept."""
-    for one in tx.where(ASSOCIATIONS.table, local_ip_id=row["id"]):
-        dissociate(tx, one)
+    for association in tx.where(ASSOCIATIONS.table, local_ip_id=row["id"]):
+        dissociate(tx, association)
     LOCAL_IPS.remove(tx, row)
     for port in tx.where(model.ports, id=row["local_port_id"], device_owner=LOCAL):
         ports.discard(tx, port)
@@ -135,6 +135,6 @@ def _address(tx: Transaction, port: PortRow, named: str | None) -> str:
     fixed_ips: list[str] = [one["ip_address"] for one in addresses.of_port(tx, port["id"])]
     matches = [one for one in fixed_ips if ":" not in one and named in (None, one)]
     if len(matches) != 1:
-        problem = "several IPv4 addresses; name one" if matches else "no such IPv4 address"
-        raise BadRequest("local_ip", f"The port has {problem}")
+        problem = "several IPv4 addresses; specify one" if matches else "no such IPv4 address"
+        raise BadRequest("local_ip", f"Port {port['id']} has {problem}")
     return matches[0]

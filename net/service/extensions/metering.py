@@ -43,7 +43,7 @@ def create_rule(tx: Transaction, body: Json) -> MeteringRuleRow:
     ranges = {name: parse_range(body[name]) for name in _PREFIXES if body.get(name)}
     if not ranges or ("remote_ip_prefix" in ranges and len(ranges) > 1):
         raise InvalidInput(
-            "name remote_ip_prefix, or else source_ip_prefix or destination_ip_prefix"
+            "specify either remote_ip_prefix, or source_ip_prefix or destination_ip_prefix"
         )
     if len({one.version for one in ranges.values()}) > 1:
         raise InvalidInput("source and destination are of different IP versions")

@@ -22,9 +22,11 @@ def update(tx: Transaction, row: RouterRow, body: Json) -> Json:
 def remove(tx: Transaction, row: RouterRow, body: Json) -> Json:
     """Remove external gateways from a router."""
     kept = {one["network_id"]: one for one in _present(tx, row)}
-    for one in body["router"]["external_gateways"]:
-        if not kept.pop(one["network_id"], None):
-            raise BadRequest("router", f"It has no gateway in network {one['network_id']}")
+    for gateway in body["router"]["external_gateways"]:
+        if not kept.pop(gateway["network_id"], None):
+            raise BadRequest(
+                "router", f"Router {row['id']} has no gateway on network {gateway['network_id']}"
+            )
     return _set(tx, row, list(kept.values()))
 
 

@@ -28,9 +28,9 @@ def create(tx: Transaction, body: Json) -> NdpProxyRow:
     )
     near = routers.connected(tx, router["id"])
     inner = {
-        one["id"]: one
-        for one in near
-        if one["device_owner"] == INTERFACE and one["ip_version"] == 6
+        subnet["id"]: subnet
+        for subnet in near
+        if subnet["device_owner"] == INTERFACE and subnet["ip_version"] == 6
     }
     named = str(parse_address(body["ip_address"], 6)) if body.get("ip_address") else None
     for fixed in addresses.of_port(tx, port["id"]):

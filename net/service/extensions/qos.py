@@ -32,7 +32,7 @@ TYPES: Mapping[str, tuple[str, ...]] = {
     "minimum_packet_rate": ("min_kpps", "direction"),
 }
 """Rule type → its attributes."""
-NEVER_HELD = "minimum_packet_rate"
+UNSUPPORTED_TYPE = "minimum_packet_rate"
 DSCP_MARKS = (0, *range(8, 41, 2), 44, 46, 48, 56)
 
 _USERS = (
@@ -86,7 +86,7 @@ def check_usable(tx: Transaction, policy_id: str | None, network_id: str | None 
         return
     POLICIES.get_visible(tx, policy_id)
     for rule in tx.where(RULES.table, qos_policy_id=policy_id):
-        is_enforceable = rule["type"] != NEVER_HELD
+        is_enforceable = rule["type"] != UNSUPPORTED_TYPE
         if rule["type"] == "minimum_bandwidth":  # needs a physical interface to reserve it on
             is_flat = tx.count(model.segments, network_id=network_id, network_type="flat") > 0
             is_enforceable = is_flat and rule["direction"] == "egress"

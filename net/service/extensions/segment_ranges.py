@@ -28,7 +28,7 @@ _MEDIUM = ("network_type", "physical_network")
 def create(tx: Transaction, body: Json) -> SegmentRangeRow:
     """Create a segment range, shared or reserved for one project."""
     if (body["network_type"] == "vlan") != bool(body.get("physical_network")):
-        raise InvalidInput("a range has a physical_network if, and only if, it is of VLANs")
+        raise InvalidInput("physical_network is required for a VLAN range, and only allowed there")
     owner = "" if body.get("shared", True) else body["project_id"]
     return _checked(tx, RANGES.create(tx, {**body, "project_id": owner}))
 

@@ -13,7 +13,7 @@ from net.service.owners import INTERFACE
 from net.service.pools import POOLS
 from net.service.transaction import Transaction
 
-USUAL_RANGE = "10.65.0.0/24"
+DEFAULT_CIDR = "10.65.0.0/24"
 """The subnet's CIDR if there is no default subnet pool."""
 
 
@@ -36,7 +36,7 @@ def allocate(tx: Transaction, project_id: str) -> str:
     )
     pools = POOLS.list(tx, model.subnet_pools.c.is_default)
     ranges = [{"subnetpool_id": pool["id"], "ip_version": pool["ip_version"]} for pool in pools]
-    for body in ranges or [{"cidr": USUAL_RANGE, "ip_version": 4}]:
+    for body in ranges or [{"cidr": DEFAULT_CIDR, "ip_version": 4}]:
         if body["ip_version"] == 6:
             body |= {"ipv6_ra_mode": "slaac", "ipv6_address_mode": "slaac", "prefixlen": 64}
         name = f"auto_allocated_subnet_v{body['ip_version']}"

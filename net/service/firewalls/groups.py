@@ -18,7 +18,7 @@ from net.service.ports import PORTS
 from net.service.resource import group_by
 from net.service.transaction import Transaction
 
-_GUARDED = model.firewall_ports
+_GROUP_PORTS = model.firewall_ports
 
 
 def create(tx: Transaction, body: Json) -> FirewallGroupRow:
@@ -34,7 +34,7 @@ def change(tx: Transaction, row: FirewallGroupRow, changes: Json) -> FirewallGro
 
 def remove(tx: Transaction, row: FirewallGroupRow) -> None:
     """Delete a firewall group that has no ports."""
-    if tx.count(_GUARDED, group_id=row["id"]):
+    if tx.count(_GROUP_PORTS, group_id=row["id"]):
         raise FirewallGroupInUse(row["id"])
     GROUPS.remove(tx, row)
 
@@ -43,7 +43,9 @@ def show(tx: Transaction, rows: Sequence[FirewallGroupRow]) -> list[Json]:
     """Return groups as Neutron shows them."""
     views = GROUPS.show(tx, rows)
     for view in views:
-        view["ports"] = sorted(link["port_id"] for link in tx.where(_GUARDED, group_id=view["id"]))
+        view["ports"] = sorted(
+            link["port_id"] for link in tx.where(_GROUP_PORTS, group_id=view["id"])
+        )
         working = "ACTIVE" if view["admin_state_up"] else "DOWN"
         view["status"] = working if view["ports"] else "INACTIVE"
     return views
@@ -51,13 +53,13 @@ def show(tx: Transaction, rows: Sequence[FirewallGroupRow]) -> list[Json]:
 
 def firewalls_of(tx: Transaction, port_ids: Collection[str]) -> Iterator[Firewall]:
     """Yield the desired firewalls of router interfaces. A disabled group drops everything."""
-    guarded = group_by(tx.where(_GUARDED, _GUARDED.c.port_id.in_(port_ids)), "group_id")
+    guarded = group_by(tx.where(_GROUP_PORTS, _GROUP_PORTS.c.port_id.in_(port_ids)), "group_id")
     for id_, group in tx.by_id(GROUPS.table, guarded).items():
         ingress, egress = (
             tuple(
-                rules.parse(one)
-                for one in policies.rules_of(tx, policy_id)
-                if one["enabled"] and group["admin_state_up"]
+                rules.parse(rule)
+                for rule in policies.rules_of(tx, policy_id)
+                if rule["enabled"] and group["admin_state_up"]
             )
             for policy_id in (
                 group["ingress_firewall_policy_id"],
@@ -72,21 +74,21 @@ def _apply(tx: Transaction, row: FirewallGroupRow, changes: Json) -> FirewallGro
     for policy_id in filter(None, map(changes.get, POLICY_COLUMNS.values())):
         POLICIES.check_shared(POLICIES.get_visible(tx, policy_id), row)
     if "ports" in changes:
-        tx.execute(delete(_GUARDED).filter_by(group_id=row["id"]))
+        tx.execute(delete(_GROUP_PORTS).filter_by(group_id=row["id"]))
         for port_id in dict.fromkeys(changes["ports"] or ()):
-            _guard(tx, row, PORTS.get_owned(tx, port_id))
+            _add_port(tx, row, PORTS.get_owned(tx, port_id))
     touch(tx, row)
     return row
 
 
-def _guard(tx: Transaction, row: FirewallGroupRow, port: PortRow) -> None:
+def _add_port(tx: Transaction, row: FirewallGroupRow, port: PortRow) -> None:
     if port["device_owner"] != INTERFACE:
-        raise FirewallPortInvalid(port["id"], "is no interface of a router")
+        raise FirewallPortInvalid(port["id"], "is not a router interface")
     if port["project_id"] != row["project_id"]:
         raise FirewallPortInvalid(port["id"], "belongs to another project")
-    if tx.count(_GUARDED, port_id=port["id"]):
+    if tx.count(_GROUP_PORTS, port_id=port["id"]):
         raise FirewallPortInUse(port["id"])
-    tx.execute(insert(_GUARDED), [{"port_id": port["id"], "group_id": row["id"]}])
-    beside = tx.rows(_GUARDED.select().join(model.ports).filter_by(device_id=port["device_id"]))
+    tx.execute(insert(_GROUP_PORTS), [{"port_id": port["id"], "group_id": row["id"]}])
+    beside = tx.rows(_GROUP_PORTS.select().join(model.ports).filter_by(device_id=port["device_id"]))
     if len({one["group_id"] for one in beside}) > FIREWALLS_MAX:
         raise TooMany("router", FIREWALLS_MAX, "firewall groups")

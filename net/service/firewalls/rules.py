@@ -68,7 +68,7 @@ def parse(row: FirewallRuleRow) -> FirewallRule:
     )
     source_ports, target_ports = _span(row["source_port"]), _span(row["destination_port"])
     if (source_ports or target_ports) and protocol not in WITH_PORTS:
-        raise InvalidInput("ports need a protocol that has some, such as tcp or udp")
+        raise InvalidInput("a port range requires a protocol with ports, such as tcp or udp")
     return FirewallRule(
         id=row["id"],
         action=row["action"],
@@ -86,5 +86,5 @@ def _span(text: str | None) -> tuple[int, int] | None:
         return None
     numbers = [int(one) for one in text.split(":")]
     if not 0 < numbers[0] <= numbers[-1] < 2**16:
-        raise InvalidInput(f"'{text}' is no port or rising range of ports from 1 to 65535")
+        raise InvalidInput(f"'{text}' is not a port or an ascending port range within 1 to 65535")
     return numbers[0], numbers[-1]

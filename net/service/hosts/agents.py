@@ -50,9 +50,9 @@ def register(tx: Transaction, name: str, config: Mapping[str, Any]) -> list[str]
     if not row["is_used"] and _is_anything_plugged(tx):
         _store(tx, row, {"is_used": True})
     ring = [
-        one["address"]
-        for one in scheduling.all_hosts(tx).values()
-        if one["address"] and not one["is_failed"]
+        host["address"]
+        for host in scheduling.all_hosts(tx).values()
+        if host["address"] and not host["is_failed"]
     ]
     if not columns["address"]:
         return []
@@ -92,13 +92,13 @@ def change(tx: Transaction, row: HostRow, changes: Json) -> HostRow:
     """Update a host, and reschedule the routers, load balancers and networks that it affects."""
     first = scheduling.first_host(tx)
     _store(tx, row, changes)
-    _reconsider(tx, row["name"], is_first=row["name"] in (first, scheduling.first_host(tx)))
+    _reschedule(tx, row["name"], is_first=row["name"] in (first, scheduling.first_host(tx)))
     return get(tx, row["id"])
 
 
 def remove(tx: Transaction, row: HostRow) -> None:
     """Delete a host. If it returns, tombstones make it remove what has moved elsewhere."""
-    _reconsider(tx, row["name"], is_first=row["name"] == scheduling.first_host(tx))
+    _reschedule(tx, row["name"], is_first=row["name"] == scheduling.first_host(tx))
     for table in (model.routers, model.balancers):
         tx.execute(update(table).filter_by(host=row["name"]).values(host=""))
     tx.execute(delete(HOSTS).filter_by(id=row["id"]))
@@ -154,8 +154,8 @@ def show(tx: Transaction, row: HostRow) -> Json:
         "alive": scheduling.is_alive(tx, row),
         "admin_state_up": row["admin_state_up"],
         "availability_zone": row["zone"],
-        "created_at": _spaced(row["created_at"]),
-        "started_at": _spaced(row["started_at"]),
+        "created_at": _agent_time(row["created_at"]),
+        "started_at": _agent_time(row["started_at"]),
         "heartbeat_timestamp": f"{heartbeat:%Y-%m-%d %H:%M:%S}",
         "description": row["description"] or None,
         "resources_synced": None,
@@ -185,7 +185,7 @@ def _store(tx: Transaction, row: HostRow, changes: Json) -> None:
         tx.execute(update(HOSTS).filter_by(id=row["id"]).values(changes))
 
 
-def _reconsider(tx: Transaction, name: str, *, is_first: bool) -> None:
+def _reschedule(tx: Transaction, name: str, *, is_first: bool) -> None:
     """Reschedule what is on a host or bound to it, and everything without a working host."""
     hosts, ports = scheduling.all_hosts(tx), model.ports
     out = [key for key, one in hosts.items() if one["is_failed"] or not one["admin_state_up"]]
@@ -225,6 +225,6 @@ def _pin(tx: Transaction, network: NetworkRow, hosts: set[str]) -> None:
     tx.touch("network", network["id"])
 
 
-def _spaced(time: str) -> str:
+def _agent_time(time: str) -> str:
     """Convert a timestamp to the format that Neutron uses for agents only."""
     return time.replace("T", " ").removesuffix("Z")

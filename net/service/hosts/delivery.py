@@ -24,7 +24,7 @@ from net.service.owners import DHCP
 from net.service.transaction import Transaction
 
 _DELIVERIES = model.deliveries
-_PLACING: Mapping[str, tuple[Table, Callable[[Transaction, Any], set[str]]]] = {
+_SCHEDULERS: Mapping[str, tuple[Table, Callable[[Transaction, Any], set[str]]]] = {
     "router": (model.routers, scheduling.place_router),
     "balancer": (model.balancers, scheduling.place_balancer),
     "network": (model.networks, scheduling.place_network),
@@ -37,7 +37,7 @@ def commit_changes(tx: Transaction) -> None:
         return
     first = tx.next_revision()
     # Each document has its own revision, so that a response can be cut off after any of them.
-    for revision, (id_, hosts) in enumerate(_place(tx).items(), first):
+    for revision, (id_, hosts) in enumerate(_schedule(tx).items(), first):
         tx.woken.update(_deliver(tx, id_, hosts, revision))
     for id_, network_id in tx.gone_ports.items():
         if tx.count(_DELIVERIES, id=network_id, is_gone=False):
@@ -118,7 +118,7 @@ def is_pending(tx: Transaction, id_: str) -> bool:
     return bool(tx.where(_DELIVERIES, is_behind, _DELIVERIES.c.host.in_(working), id=id_))
 
 
-def _place(tx: Transaction) -> dict[str, set[str]]:
+def _schedule(tx: Transaction) -> dict[str, set[str]]:
     """Schedule every touched resource, and return the hosts of each.
 
     Routers and load balancers touch each other, hence the two rounds; both touch networks.
@@ -126,7 +126,7 @@ def _place(tx: Transaction) -> dict[str, set[str]]:
     placed = {}
     rounds = ("router", "balancer") * (2 if "balancer" in tx.touched.values() else 1)
     for kind in (*rounds, "network"):
-        table, schedule = _PLACING[kind]
+        table, schedule = _SCHEDULERS[kind]
         for id_ in [id_ for id_, one in tx.touched.items() if one == kind]:
             rows = tx.where(table, id=id_)
             placed[id_] = schedule(tx, rows[0]) if rows else set()

@@ -41,7 +41,7 @@ from net.protocol.networks import (
 )
 from net.protocol.values import Interface
 from net.service import addresses
-from net.service.balancers.document import balancer_of
+from net.service.balancers.desired_state import balancer_of
 from net.service.extensions import dhcp, metering, segments
 from net.service.extensions.local_ips import local_ips_on
 from net.service.firewalls.groups import firewalls_of
@@ -98,12 +98,12 @@ def router_of(tx: Transaction, row: RouterRow) -> Router:
         hides=row["enable_snat"],
         floating=tuple(
             Floating(
-                outside=IPv4Address(one["floating_ip_address"]),
-                inside=IPv4Address(one["fixed_ip_address"]),
-                qos=_qos(tx, one["qos_policy_id"]),
+                outside=IPv4Address(floating_ip["floating_ip_address"]),
+                inside=IPv4Address(floating_ip["fixed_ip_address"]),
+                qos=_qos(tx, floating_ip["qos_policy_id"]),
             )
-            for one in tx.where(floating, router_id=row["id"])
-            if one["port_id"]
+            for floating_ip in tx.where(floating, router_id=row["id"])
+            if floating_ip["port_id"]
         ),
         forwardings=tuple(
             map(
@@ -116,11 +116,11 @@ def router_of(tx: Transaction, row: RouterRow) -> Router:
         qos=_qos(tx, row["qos_policy_id"]),
         meters=tuple(metering.meters_of(tx, row)),
         helpers=tuple(
-            Helper(kind=one["helper"], protocol=one["protocol"], port=one["port"])
-            for one in tx.where(model.conntrack_helpers, router_id=row["id"])
+            Helper(kind=helper["helper"], protocol=helper["protocol"], port=helper["port"])
+            for helper in tx.where(model.conntrack_helpers, router_id=row["id"])
         ),
         balancers=tuple(
-            balancer_of(tx, one) for one in tx.where(model.balancers, router_id=row["id"])
+            balancer_of(tx, balancer) for balancer in tx.where(model.balancers, router_id=row["id"])
         ),
     )
 
@@ -153,9 +153,9 @@ def _network(tx: Transaction, row: NetworkRow, host: HostRow) -> Network:
         gone=tuple(sorted(set(tx.column(gone.limit(PORTS_MAX))) - {port.id for port in ports})),
         groups=tuple(security_groups(tx, {id_ for port in ports for id_ in port.groups})),
         uplinks=tuple(
-            _interface(one, one["gateway_ip"])
-            for one in subnets
-            if has_uplink and one["gateway_ip"]
+            _interface(subnet, subnet["gateway_ip"])
+            for subnet in subnets
+            if has_uplink and subnet["gateway_ip"]
         ),
         segment=_segment(tx, host, network_segments),
         domain=dhcp.domain_of(row),
@@ -174,10 +174,10 @@ def _segment(
     if row["network_type"] == "vxlan" and host["address"]:
         hosts = model.hosts
         there = select(model.deliveries.c.host).filter_by(id=row["network_id"], is_gone=False)
-        addresses_ = tx.column(
+        tunnel_ips = tx.column(
             select(hosts.c.address).where(hosts.c.name.in_(there), ~hosts.c.is_failed)
         )
-        peers = sorted(set(addresses_) - {"", host["address"]})
+        peers = sorted(set(tunnel_ips) - {"", host["address"]})
     return Segment(
         kind=row["network_type"],
         number=row["segmentation_id"] or 0,
@@ -193,9 +193,9 @@ def _subnet(row: SubnetRow) -> Subnet:
         gateway=ip_address(row["gateway_ip"]) if row["gateway_ip"] else None,
         is_served=row["enable_dhcp"],
         name_servers=tuple(
-            one
-            for one in map(ip_address, row["dns_nameservers"])
-            if one.version == row["ip_version"]
+            address
+            for address in map(ip_address, row["dns_nameservers"])
+            if address.version == row["ip_version"]
         ),
         routes=_routes(row["host_routes"]),
         mode=row["ipv6_address_mode"] or row["ipv6_ra_mode"] or "dhcpv6-stateful",
@@ -221,9 +221,9 @@ def _ports(tx: Transaction, network: NetworkRow, host: str, first: str) -> Itera
     )
     routers = {row["id"]: row["device_id"] for row in rows if row["device_owner"] in ROUTER_OWNERS}
     routers |= {
-        one["vip_port_id"]: one["id"]
-        for one in tx.where(model.balancers, vip_network_id=network["id"])
-        if not one["router_id"]
+        balancer["vip_port_id"]: balancer["id"]
+        for balancer in tx.where(model.balancers, vip_network_id=network["id"])
+        if not balancer["router_id"]
     }
     for row in rows:
         id_, is_service = row["id"], row["device_owner"] == DHCP
@@ -239,16 +239,18 @@ def _ports(tx: Transaction, network: NetworkRow, host: str, first: str) -> Itera
             is_up=row["admin_state_up"] and network["admin_state_up"],
             is_guarded=is_guest and row["port_security_enabled"],
             pairs=tuple(
-                Pair(mac=one["mac_address"], range=ip_network(one["ip_address"], strict=False))
-                for one in row["allowed_address_pairs"]
+                Pair(mac=pair["mac_address"], range=ip_network(pair["ip_address"], strict=False))
+                for pair in row["allowed_address_pairs"]
             ),
             groups=tuple(groups[id_]),
             is_here=is_service
             or host in (row["host"] or (is_guest and first), row["inactive_host"]),
             name=dhcp.label_of(row["dns_name"]) or None,
             options=tuple(
-                Option(name=one["opt_name"], value=one["opt_value"], version=one["ip_version"])
-                for one in row["extra_dhcp_opts"]
+                Option(
+                    name=option["opt_name"], value=option["opt_value"], version=option["ip_version"]
+                )
+                for option in row["extra_dhcp_opts"]
             ),
             qos=qos_of(row["qos_policy_id"] or network["qos_policy_id"]) if is_guest else None,
             parent=parents.get(id_),
@@ -274,8 +276,8 @@ def _qos(tx: Transaction, policy_id: str | None) -> Qos | None:
     if not policy_id:
         return None
     rules = {
-        (one["type"], one["direction"]): one
-        for one in tx.where(model.qos_rules, qos_policy_id=policy_id)
+        (rule["type"], rule["direction"]): rule
+        for rule in tx.where(model.qos_rules, qos_policy_id=policy_id)
     }
 
     def limit(direction: str) -> Limit | None:
@@ -331,14 +333,14 @@ def _leg(tx: Transaction, port_id: str, subnets: Sequence[RouterSubnet]) -> Leg:
         addresses=tuple(_interface(one, one["ip_address"]) for one in subnets),
         advertised=tuple(
             Prefix(
-                range=IPv6Network(one["cidr"]),
-                mode=one["ipv6_ra_mode"],
+                range=IPv6Network(subnet["cidr"]),
+                mode=subnet["ipv6_ra_mode"],
                 name_servers=tuple(
-                    IPv6Address(text) for text in one["dns_nameservers"] if ":" in text
+                    IPv6Address(text) for text in subnet["dns_nameservers"] if ":" in text
                 ),
             )
-            for one in subnets
-            if one["ipv6_ra_mode"] and one["device_owner"] not in (GATEWAY, VIP)
+            for subnet in subnets
+            if subnet["ipv6_ra_mode"] and subnet["device_owner"] not in (GATEWAY, VIP)
         ),
     )
 
@@ -359,5 +361,6 @@ def _interface(subnet: SubnetRow, address: str) -> Interface:
 
 def _routes(routes: Sequence[StaticRoute]) -> tuple[Route, ...]:
     return tuple(
-        Route(to=ip_network(one["destination"]), via=ip_address(one["nexthop"])) for one in routes
+        Route(to=ip_network(route["destination"]), via=ip_address(route["nexthop"]))
+        for route in routes
     )

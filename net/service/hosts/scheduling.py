@@ -48,7 +48,7 @@ def first_host(tx: Transaction) -> str:
 
 
 def bindings_on(host: str, first: str) -> tuple[str, ...]:
-    """Return the `binding:host_id` values of a host's ports; the first host has unbound ones too."""
+    """Return the `host` values of a host's ports; the first host also has the unbound ones."""
     return (first, "") if host in (first, "") else (host,)
 
 
@@ -103,11 +103,11 @@ def candidates(
 def least_busy(tx: Transaction, hosts: Sequence[HostSummary]) -> str:
     """Return the name of the best host: alive, with a tunnel address, with the fewest routers."""
 
-    def burden(host: HostSummary) -> tuple[bool, bool, int]:
+    def load(host: HostSummary) -> tuple[bool, bool, int]:
         routers = tx.count(model.routers, host=host["name"]) if host["address"] else 0
         return not is_alive(tx, host), not host["address"], routers
 
-    return str(min(hosts, key=burden)["name"])
+    return str(min(hosts, key=load)["name"])
 
 
 def ports_of_router(tx: Transaction, router_id: str) -> list[PortRow]:
@@ -156,7 +156,7 @@ def place_network(tx: Transaction, row: NetworkRow) -> set[str]:
         *(name for one in bindings for name in (one.host, one.inactive_host)),
     }
     if row["is_external"] or any(
-        not one.host and one.device_owner not in SERVICE_OWNERS for one in bindings
+        not binding.host and binding.device_owner not in SERVICE_OWNERS for binding in bindings
     ):
         hosts.add(first_host(tx))
     for zone in row["availability_zone_hints"]:  # ready in the zone before the first guest

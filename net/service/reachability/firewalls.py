@@ -15,15 +15,17 @@ from net.service.transaction import Transaction
 
 def check(tx: Transaction, router: Router, entry_id: str, packet: Packet) -> None:
     """Raise `Obstacle` if a firewall stops a packet (after DNAT) entering at port `entry_id`."""
-    for one in [*_to_members(router, packet)] or [packet]:
-        way = routing.route(router, one.target)
+    for translated in [*_to_members(router, packet)] or [packet]:
+        way = routing.route(router, translated.target)
         if way is None or way[0].id == entry_id:
             continue
         for direction, leg_id in (("egress", entry_id), ("ingress", way[0].id)):
             if firewall := router.firewall_at(leg_id):
-                rule = next((it for it in firewall.rules(direction) if _matches(it, one)), None)
+                rule = next(
+                    (it for it in firewall.rules(direction) if _matches(it, translated)), None
+                )
                 if rule is None or rule.action != "allow":
-                    raise _obstacle(tx, GROUPS.get(tx, firewall.id), direction, rule, one)
+                    raise _obstacle(tx, GROUPS.get(tx, firewall.id), direction, rule, translated)
 
 
 def _to_members(router: Router, packet: Packet) -> Iterator[Packet]:

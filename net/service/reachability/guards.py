@@ -37,8 +37,8 @@ def check_enabled(type_: str, row: NetworkRow | PortRow | RouterRow) -> None:
 def has_pair(port: PortRow, address: Address) -> bool:
     """Return whether an address is among the allowed address pairs of a port."""
     return any(
-        address in ip_network(one["ip_address"], strict=False)
-        for one in port["allowed_address_pairs"]
+        address in ip_network(pair["ip_address"], strict=False)
+        for pair in port["allowed_address_pairs"]
     )
 
 

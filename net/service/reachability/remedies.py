@@ -178,7 +178,7 @@ def attach(tx: Transaction, subnet: SubnetRow, goal: SubnetRow | None) -> Remedy
         return _add_interface(tx, router, subnet)
     body = {"name": "router", "project_id": subnet["project_id"]}
     return Remedy(
-        "Create a router, and ask again.",
+        "Create a router, then check again.",
         "openstack router create router",
         _request("POST", "routers", router=body),
     )
@@ -219,9 +219,9 @@ def _hops_towards(tx: Transaction, goal: SubnetRow) -> dict[str, Address | None]
             if any(one["id"] == subnet["id"] for one in near):
                 hops[leg["device_id"]] = via
                 queue += [
-                    (one, ip_address(one["ip_address"]))
-                    for one in near
-                    if one["ip_version"] == goal["ip_version"]
+                    (subnet, ip_address(subnet["ip_address"]))
+                    for subnet in near
+                    if subnet["ip_version"] == goal["ip_version"]
                 ]
     return hops
 
@@ -229,21 +229,21 @@ def _hops_towards(tx: Transaction, goal: SubnetRow) -> dict[str, Address | None]
 def _set_route(router: RouterRow, goal: SubnetRow, target: Address, via: Address | None) -> Remedy:
     length = ip_network(goal["cidr"]).prefixlen
     wrong = [
-        one
-        for one in router["routes"]
-        if target in (to := ip_network(one["destination"])) and to.prefixlen >= length
+        route
+        for route in router["routes"]
+        if target in (to := ip_network(route["destination"])) and to.prefixlen >= length
     ]
     right: list[StaticRoute] = [{"destination": goal["cidr"], "nexthop": str(via)}] if via else []
     commands = [
         f"openstack router {verb} route "
-        f"--route destination={one['destination']},gateway={one['nexthop']} {router['id']}"
+        f"--route destination={route['destination']},gateway={route['nexthop']} {router['id']}"
         for verb, some in (("remove", wrong), ("add", right))
-        for one in some
+        for route in some
     ]
     routes = [one for one in router["routes"] if one not in wrong] + right
     way = f"via {via}" if via else "directly"
     return Remedy(
-        f"Have router {router['name'] or router['id']} reach {goal['cidr']} {way}.",
+        f"Route {goal['cidr']} {way} on router {router['name'] or router['id']}.",
         " && ".join(commands),
         _request("PUT", f"routers/{router['id']}", router={"routes": routes}),
     )
@@ -255,7 +255,8 @@ def _add_interface(tx: Transaction, router: RouterRow, subnet: SubnetRow) -> Rem
         tx, subnet["id"], ip_address(subnet["gateway_ip"])
     )
     is_apart = not any(
-        range_.overlaps(ip_network(one["cidr"])) for one in routers.connected(tx, router["id"])
+        range_.overlaps(ip_network(subnet["cidr"]))
+        for subnet in routers.connected(tx, router["id"])
     )
     if not (is_free and is_apart and tx.owns(router) and tx.owns(subnet)):
         return None

@@ -45,11 +45,16 @@ def dnat(router: Router, packet: Packet) -> Packet:
     for floating in router.floating:
         if floating.outside == packet.target:
             return replace(packet, target=floating.inside)
-    for one in router.forwardings:
-        (first, last), (low, high) = one.outside_ports, one.inside_ports
-        is_meant = (one.outside, one.protocol) == (packet.target, packet.protocol_number)
+    for forwarding in router.forwardings:
+        (first, last), (low, high) = forwarding.outside_ports, forwarding.inside_ports
+        is_meant = (forwarding.outside, forwarding.protocol) == (
+            packet.target,
+            packet.protocol_number,
+        )
         if is_meant and packet.port and first <= packet.port <= last:
-            return replace(packet, target=one.inside, port=min(low + packet.port - first, high))
+            return replace(
+                packet, target=forwarding.inside, port=min(low + packet.port - first, high)
+            )
     return packet
 
 

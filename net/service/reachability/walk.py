@@ -86,7 +86,7 @@ class Walk:
             Obstacle: the packet or its reply does not arrive.
         """
         if local := self._local_ip(source, packet):
-            receiver, arrived = self._cut_short(source, local, packet)
+            receiver, arrived = self._deliver_locally(source, local, packet)
             packet = arrived  # its replies are translated back at the sender's own port
         else:
             receiver, arrived = self._travel(source, goal, packet)
@@ -97,7 +97,7 @@ class Walk:
                     "no_route",
                     "port",
                     receiver,
-                    f"answers by another router than it is asked by: {reply}",
+                    f"replies through a different router: {reply}",
                 )
         return receiver
 
@@ -105,14 +105,16 @@ class Walk:
         """Return the local IP that intercepts a packet on its sender's host, or None."""
         if source is not OUTSIDE:
             hosts = bindings_on(source["host"], first_host(self._tx))
-            for one in local_ips_on(self._tx, source["network_id"], hosts):
-                if one.address == packet.target and one.port != source["id"]:
-                    return one
+            for host in local_ips_on(self._tx, source["network_id"], hosts):
+                if host.address == packet.target and host.port != source["id"]:
+                    return host
         return None
 
-    def _cut_short(self, sender: PortRow, local: LocalIp, packet: Packet) -> tuple[PortRow, Packet]:
+    def _deliver_locally(
+        self, sender: PortRow, local: LocalIp, packet: Packet
+    ) -> tuple[PortRow, Packet]:
         tx, led = self._tx, replace(packet, target=local.target)
-        self._note("port", sender, packet, f"sends {packet}, which is a local IP on its host")
+        self._add_hop("port", sender, packet, f"sends {packet}, which is a local IP on its host")
         guards.check_up(tx, sender)
         guards.check_source(tx, sender, packet.source)
         guards.check_groups(tx, sender, "egress", led)
@@ -132,7 +134,7 @@ class Walk:
                 return port, packet
             port = following
         if goal is not OUTSIDE and port["id"] != goal["id"]:
-            raise self._lost(
+            raise self._no_route(
                 sender,
                 packet,
                 f"sends {packet} {'outside' if port is OUTSIDE else 'to another port'}",
@@ -142,7 +144,7 @@ class Walk:
 
     def _enter(self, packet: Packet) -> PortRow:
         """Return the port at which a packet from outside arrives."""
-        self._note("outside", OUTSIDE, packet, f"sends {packet}")
+        self._add_hop("outside", OUTSIDE, packet, f"sends {packet}")
         for network in NETWORKS.list(self._tx):
             if self._is_open(network) and self._subnet(network["id"], packet.target):
                 return self._neighbour(OUTSIDE, network["id"], packet.target, packet)
@@ -164,7 +166,7 @@ class Walk:
     def _send(self, port: PortRow, packet: Packet) -> PortRow:
         """Check a packet that a guest sends, and return the port of its next hop."""
         tx, network_id = self._tx, port["network_id"]
-        self._note("port", port, packet, f"sends {packet}")
+        self._add_hop("port", port, packet, f"sends {packet}")
         guards.check_up(tx, port)
         guards.check_source(tx, port, packet.source)
         own = tx.by_id(
@@ -175,8 +177,8 @@ class Walk:
         if subnet is None:
             raise Obstacle("no_route", "port", port, f"has no IPv{packet.target.version} address")
         routes = [
-            (ip_network(one["destination"]), ip_address(one["nexthop"]))
-            for one in subnet["host_routes"]
+            (ip_network(route["destination"]), ip_address(route["nexthop"]))
+            for route in subnet["host_routes"]
         ]
         gateway = ip_address(subnet["gateway_ip"]) if subnet["gateway_ip"] else None
         via = routing.next_hop(
@@ -190,7 +192,7 @@ class Walk:
         return neighbour
 
     def _forward(self, leg: PortRow, packet: Packet) -> tuple[PortRow | None, Packet]:
-        """Route a packet: return the next port, or None for the router itself, and the new packet."""
+        """Return the next port (None if the router is the target) and the translated packet."""
         tx, row = self._tx, ROUTERS.get(self._tx, leg["device_id"])
         is_inbound = leg["device_owner"] == GATEWAY
         if is_inbound and self._goal is OUTSIDE:
@@ -198,13 +200,15 @@ class Walk:
         guards.check_enabled("router", row)
         guards.check_up(tx, leg)
         if any(one["id"] == row["id"] for one, _ in self._path):
-            raise self._lost(leg, packet, f"sends {packet} around in a loop")
+            raise self._no_route(leg, packet, f"sends {packet} around in a loop")
         router, tracked = router_of(tx, row), self._tracked.get((row["id"], packet))
         sent = tracked or routing.dnat(router, packet)
         if routing.is_own(router, sent.target):
             if packet.port or packet.is_reply:
-                raise Obstacle("no_listener", "router", row, f"neither takes nor forwards {packet}")
-            self._note("router", row, packet, "answers")
+                raise Obstacle(
+                    "no_listener", "router", row, f"neither accepts nor forwards {packet}"
+                )
+            self._add_hop("router", row, packet, "answers")
             self._tracked[row["id"], packet.reply()] = packet.reply()
             return None, packet
         if (
@@ -221,7 +225,7 @@ class Walk:
         way = routing.route(router, sent.target)
         self._path.append((row, way[1] if way else None))
         if way is None:
-            raise self._lost(leg, sent, f"has no route for {sent}")
+            raise self._no_route(leg, sent, f"has no route for {sent}")
         out, via = way
         if not tracked:
             firewalls.check(tx, router, leg["id"], sent)
@@ -230,7 +234,7 @@ class Walk:
             if out in router.gateways or is_hairpin:
                 sent = routing.snat(router, out, sent, is_hairpin=is_hairpin)
             self._tracked[row["id"], sent.reply()] = packet.reply()
-        self._note(
+        self._add_hop(
             "router",
             row,
             packet,
@@ -249,7 +253,9 @@ class Walk:
             gateway = floating["router_id"] and routers.first_gateway(tx, floating["router_id"])
             if not gateway:
                 self._check_visible("floatingip", floating)
-                raise Obstacle("no_floating_ip", "floatingip", floating, "leads to no port")
+                raise Obstacle(
+                    "no_floating_ip", "floatingip", floating, "is not associated with a port"
+                )
             return gateway
         if port and (port["device_id"] or port["id"] == self._goal["id"]):
             return port
@@ -259,9 +265,9 @@ class Walk:
             if not port and address == packet.target and self._goal["network_id"] == network_id:
                 return self._goal
             sharing = (
-                one
-                for one in tx.where(model.ports, network_id=network_id)
-                if guards.has_pair(one, address) and one["id"] != sender["id"]
+                port
+                for port in tx.where(model.ports, network_id=network_id)
+                if guards.has_pair(port, address) and port["id"] != sender["id"]
             )
             port = next(sharing, port)
         if port:
@@ -275,7 +281,7 @@ class Walk:
             raise Obstacle(
                 "no_route", "subnet", subnet, f"has no router at its gateway {address}", remedy
             )
-        raise self._lost(sender, packet, f"finds nobody at {address}")
+        raise self._no_route(sender, packet, f"finds no port at {address}")
 
     def _leads_out(
         self, network_id: str, packet: Packet, via: Address, *, is_gateway: bool
@@ -298,7 +304,7 @@ class Walk:
 
     def _receive(self, port: PortRow, packet: Packet) -> None:
         if port is OUTSIDE:
-            self._note("outside", port, packet, f"gets {packet}; what it does with that is unknown")
+            self._add_hop("outside", port, packet, f"receives {packet}; the check ends there")
             return
         if port["device_owner"] != DHCP:
             self._check_visible("port", port)
@@ -312,9 +318,9 @@ class Walk:
         guards.check_groups(self._tx, port, "ingress", packet)
         if port["device_owner"] == VIP:
             guards.check_listener(self._tx, port, packet)
-        self._note("port", port, packet, f"receives {packet}")
+        self._add_hop("port", port, packet, f"receives {packet}")
 
-    def _lost(self, sender: PortRow, packet: Packet, predicate: str) -> Obstacle:
+    def _no_route(self, sender: PortRow, packet: Packet, predicate: str) -> Obstacle:
         """Return a "no_route" obstacle at the last router on the path, or else at the sender."""
         if not self._path:
             return Obstacle(
@@ -339,14 +345,19 @@ class Walk:
 
     def _is_physical(self, network: NetworkRow) -> bool:
         return any(
-            one["physical_network"]
-            for one in self._tx.where(model.segments, network_id=network["id"])
+            segment["physical_network"]
+            for segment in self._tx.where(model.segments, network_id=network["id"])
         )
 
     def _check_visible(self, type_: str, row: ResourceRow) -> None:
         if not self._tx.owns(row):
-            raise Obstacle(NOT_VISIBLE, type_, row, "decides; that project or an operator can ask")
+            raise Obstacle(
+                NOT_VISIBLE,
+                type_,
+                row,
+                "decides; only that project or an operator can check further",
+            )
 
-    def _note(self, type_: str, row: ResourceRow, packet: Packet, predicate: str) -> None:
+    def _add_hop(self, type_: str, row: ResourceRow, packet: Packet, predicate: str) -> None:
         if not packet.is_reply:
             self.hops.append(Hop(type_, row, predicate))

@@ -26,19 +26,19 @@ def balancer_of(tx: Transaction, row: BalancerRow) -> Balancer:
         return Balancer(id=row["id"], address=address)
     listeners = tx.where(model.listeners, loadbalancer_id=row["id"], admin_state_up=True)
     pools = tx.where(model.pools, loadbalancer_id=row["id"])
-    gate = _Gate(tx, row["vip_port_id"], address.version)
+    vip_groups = _VipGroups(tx, row["vip_port_id"], address.version)
     flavor = capabilities_of(tx, row)
     return Balancer(
         id=row["id"],
         address=address,
-        listeners=tuple(_listener(tx, one, gate.clients(one)) for one in listeners),
+        listeners=tuple(_listener(tx, one, vip_groups.clients(one)) for one in listeners),
         pools=tuple(_pool(tx, one) for one in pools),
         threads=flavor.threads,
         connections_max=flavor.max_connections,
     )
 
 
-class _Gate:
+class _VipGroups:
     """The security groups of a VIP port, which further restrict each listener's `allowed_cidrs`."""
 
     def __init__(self, tx: Transaction, port_id: str, version: int) -> None:
@@ -52,10 +52,10 @@ class _Gate:
         if self._own:
             sources = self._sources(listener)
             allowed = [
-                max(one, other, key=lambda range_: range_.prefixlen)
-                for one in sources
+                max(cidr, other, key=lambda range_: range_.prefixlen)
+                for cidr in sources
                 for other in allowed
-                if one.version == other.version and other.overlaps(one)
+                if cidr.version == other.version and other.overlaps(cidr)
             ]
         return list(collapse_addresses(allowed))
 
@@ -71,7 +71,7 @@ class _Gate:
 
 
 def _listener(tx: Transaction, row: ListenerRow, clients: list[Range]) -> Listener:
-    kept = unseal(tx, row)
+    pems = unseal(tx, row)
     policies = tx.where(model.l7policies, listener_id=row["id"], admin_state_up=True)
     return Listener(
         id=row["id"],
@@ -79,10 +79,11 @@ def _listener(tx: Transaction, row: ListenerRow, clients: list[Range]) -> Listen
         port=row["protocol_port"],
         pool=row["default_pool_id"],
         policies=tuple(
-            _policy(tx, one) for one in sorted(policies, key=lambda one: one["position"])
+            _policy(tx, policy)
+            for policy in sorted(policies, key=lambda policy: policy["position"])
         ),
-        certificates=tuple(kept[one] for one in bundles(row)),
-        tls=tls_of(row, kept),
+        certificates=tuple(pems[one] for one in bundles(row)),
+        tls=tls_of(row, pems),
         hsts=_hsts(row),
         allowed=tuple(one for one in clients if one.prefixlen),
         is_closed=not clients,
@@ -108,13 +109,13 @@ def _policy(tx: Transaction, row: L7PolicyRow) -> Policy:
         action=row["action"],
         conditions=tuple(
             Condition(
-                kind=one["type"],
-                comparison=one["compare_type"],
-                value=one["value"],
-                key=one["key"],
-                is_inverted=one["invert"],
+                kind=rule["type"],
+                comparison=rule["compare_type"],
+                value=rule["value"],
+                key=rule["key"],
+                is_inverted=rule["invert"],
             )
-            for one in tx.where(model.l7rules, l7policy_id=row["id"], admin_state_up=True)
+            for rule in tx.where(model.l7rules, l7policy_id=row["id"], admin_state_up=True)
         ),
         pool=row["redirect_pool_id"],
         url=row["redirect_url"] or row["redirect_prefix"],
@@ -123,10 +124,10 @@ def _policy(tx: Transaction, row: L7PolicyRow) -> Policy:
 
 
 def _pool(tx: Transaction, row: PoolRow) -> Pool:
-    """Return a pool's desired state. A disabled pool is sent empty, so no other gets its requests."""
+    """Return a pool's desired state. A disabled one is sent empty, so its requests fail."""
     members = tx.where(model.members, pool_id=row["id"], admin_state_up=True)
     monitors = tx.where(model.monitors, pool_id=row["id"], admin_state_up=True)
-    kept = unseal(tx, row)
+    pems = unseal(tx, row)
     return Pool(
         id=row["id"],
         protocol=row["protocol"],
@@ -136,8 +137,8 @@ def _pool(tx: Transaction, row: PoolRow) -> Pool:
         persistence=row["session_persistence"].get("type"),
         cookie=row["session_persistence"].get("cookie_name"),
         uses_tls=row["tls_enabled"],
-        tls=tls_of(row, kept),
-        certificates=tuple(kept[one] for one in bundles(row)),
+        tls=tls_of(row, pems),
+        certificates=tuple(pems[one] for one in bundles(row)),
     )
 
 

@@ -27,7 +27,7 @@ from net.service.reachability.walk import NOT_VISIBLE, OUTSIDE, Hop, Walk
 from net.service.transaction import Transaction
 
 PROBE_DEADLINE_S = 10.0
-UNHEARD = "agent_down"
+AGENT_DOWN = "agent_down"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Trace:
     receiver: PortRow | None = None
 
 
-async def ask(net: Net, caller: Caller, body: Json) -> Json:
+async def run(net: Net, caller: Caller, body: Json) -> Json:
     """Run a check and return the verdict as the API shows it. On cancel: nothing happens."""
     result = await net.read(caller, trace, body)
     obstacle, port = result.obstacle, result.receiver
@@ -60,7 +60,7 @@ async def ask(net: Net, caller: Caller, body: Json) -> Json:
     view = _show(caller, obstacle)
     return {
         **verdict,
-        "reachable": None if obstacle.kind in (NOT_VISIBLE, UNHEARD) else False,
+        "reachable": None if obstacle.kind in (NOT_VISIBLE, AGENT_DOWN) else False,
         "summary": view["description"],
         "obstacle": {"kind": obstacle.kind, **view},
         "remedy": asdict(obstacle.remedy) if obstacle.remedy and view["id"] else None,
@@ -135,7 +135,7 @@ def _end(tx: Transaction, end: Json) -> tuple[PortRow, list[Address]]:
         or address.is_reserved
         or address.is_unspecified
     ):
-        raise InvalidInput(f"{address} is no address that routers forward")
+        raise InvalidInput(f"{address} is not a routable address")
     return port, [address]
 
 
@@ -152,10 +152,15 @@ def _from_outside(tx: Transaction, port: PortRow, packet: Packet) -> Packet | No
         return None
     for floating in tx.where(model.floating_ips, port_id=port["id"]):
         return replace(packet, target=ip_address(floating["floating_ip_address"]))
-    for one in tx.where(model.forwardings, internal_port_id=port["id"], protocol=packet.protocol):
-        if packet.port is not None and one["internal_first"] <= packet.port <= one["internal_last"]:
-            (floating,) = tx.where(model.floating_ips, id=one["floatingip_id"])
-            number = one["external_first"] - one["internal_first"] + packet.port
+    for forwarding in tx.where(
+        model.forwardings, internal_port_id=port["id"], protocol=packet.protocol
+    ):
+        if (
+            packet.port is not None
+            and forwarding["internal_first"] <= packet.port <= forwarding["internal_last"]
+        ):
+            (floating,) = tx.where(model.floating_ips, id=forwarding["floatingip_id"])
+            number = forwarding["external_first"] - forwarding["internal_first"] + packet.port
             return replace(packet, target=ip_address(floating["floating_ip_address"]), port=number)
     return None
 
@@ -169,10 +174,12 @@ async def _probe(net: Net, caller: Caller, port: PortRow, version: int) -> Obsta
 
     hosts, fixed_ips = await net.read(caller, find)
     own = [
-        one["ip_address"] for one in fixed_ips if ip_address(one["ip_address"]).version == version
+        fixed["ip_address"]
+        for fixed in fixed_ips
+        if ip_address(fixed["ip_address"]).version == version
     ]
     agent_down = Obstacle(
-        UNHEARD, "port", port, "may receive it, but no network agent answers for its host"
+        AGENT_DOWN, "port", port, "may receive it, but no network agent answers for its host"
     )
     if not hosts or not own:
         return agent_down if own else None
