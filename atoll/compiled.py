@@ -19,6 +19,7 @@ from zlib import crc32
 
 MODULES = (
     "atoll.access_log",
+    "atoll.aws.sigv4",
     "atoll.branch",
     "atoll.cohort",
     "atoll.http.burst",
@@ -171,7 +172,6 @@ MODULES = (
     "storage.s3.response",
     "storage.s3.routes",
     "storage.s3.signing.chunked",
-    "storage.s3.signing.credential",
     "storage.s3.signing.payload",
     "storage.s3.signing.request",
     "storage.s3.signing.scheme",

@@ -12,11 +12,11 @@ from typing import Final
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 
+from atoll.aws.xml import Element, XmlError, parse
 from atoll.object_store import PARTS_MAX
 from atoll.text_files import decode_text
 from compute.ec2.errors import Ec2Error, unsupported
 from image.facade.project import Bundle
-from storage.s3.xml import Element, XmlError, parse
 
 SIZE_BYTES_MAX: Final = 4 * 2**20
 _DECLARATION: Final = re.compile(r"\A\s*<\?xml\s[^>]*>")

@@ -8,11 +8,11 @@ from typing import Final
 from urllib.parse import quote, urlencode
 from zlib import crc32
 
+from atoll.aws.xml import Content, Element, XmlError, document, parse
 from atoll.http.client import Body, HttpAnswer
 from atoll.web import HttpError
 from dashboard.session import Session
 from dashboard.store.connections import Store, reason_of
-from storage.s3.xml import Content, Element, XmlError, document, parse
 
 CHECKSUM: Final = "x-amz-checksum-crc32"
 _RULES: Final = "LifecycleConfiguration"

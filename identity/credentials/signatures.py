@@ -9,11 +9,12 @@ from __future__ import annotations
 import hmac
 from base64 import b64encode, urlsafe_b64decode
 from collections.abc import Mapping
-from hashlib import sha256
 from typing import Any
 from urllib.parse import quote, urlsplit
 
-_V4 = "AWS4-HMAC-SHA256"
+from atoll.aws import sigv4
+
+_V4 = sigv4.ALGORITHM.decode()
 
 
 def is_ec2_signature(described: Mapping[str, Any], secret: str) -> bool:
@@ -43,10 +44,12 @@ def is_s3_signature(text: str, signature: str, secret: str) -> bool:
     except ValueError:
         return False
     if signed.startswith(b"AWS4"):
-        scope = signed.split(b"\n")[2].decode("latin-1") if signed.count(b"\n") > 2 else ""
-        expected = hmac.digest(_key_v4(secret, scope), signed, "sha256").hex()
-    else:
-        expected = b64encode(hmac.digest(secret.encode(), signed, "sha1")).decode()
+        scope = signed.split(b"\n")[2] if signed.count(b"\n") > 2 else b""
+        credential = sigv4.read_credential(b"-/" + scope)  # the text has no access key
+        return not isinstance(credential, str) and sigv4.verify(
+            secret, credential, signed, signature.encode()
+        )
+    expected = b64encode(hmac.digest(secret.encode(), signed, "sha1")).decode()
     return hmac.compare_digest(signature.encode(), expected.encode())
 
 
@@ -74,26 +77,21 @@ def _signature_v4(
         )
     }
     signed = claimed.get("SignedHeaders") or str(params.get("X-Amz-SignedHeaders", ""))
-    credential = claimed.get("Credential") or str(params.get("X-Amz-Credential", ""))
-    scope = credential.partition("/")[2]
+    credential = sigv4.read_credential(
+        (claimed.get("Credential") or str(params.get("X-Amz-Credential", ""))).encode()
+    )
     date = str(headers.get("x-amz-date") or params.get("X-Amz-Date", ""))
     verb, _, path = _target(described)
     names = [name for name in signed.split(";") if name in headers]
     lines = "".join(f"{name}:{str(headers[name]).strip()}\n" for name in names)
     query = "" if verb == "POST" else _query(params)
     body_hash = str(described.get("body_hash", ""))
-    canonical = "\n".join((verb, path, query, lines, signed, body_hash))
-    if not date or not date.startswith(scope.partition("/")[0]):
+    if isinstance(credential, str) or not date.encode().startswith(credential.date):
         return ""
-    text = "\n".join((_V4, date, scope, sha256(canonical.encode()).hexdigest()))
-    return hmac.digest(_key_v4(secret, scope), text.encode(), "sha256").hex()
-
-
-def _key_v4(secret: str, scope: str) -> bytes:
-    key = b"AWS4" + secret.encode()
-    for part in scope.split("/"):
-        key = hmac.digest(key, part.encode(), "sha256")
-    return key
+    # Keystone's canonical request differs from AWS's: it skips signed headers that are absent.
+    canonical = "\n".join((verb, path, query, lines, signed, body_hash)).encode()
+    text = sigv4.string_to_sign(date.encode(), credential, canonical)
+    return sigv4.sign(secret, credential, text).decode()
 
 
 def _target(described: Mapping[str, Any]) -> tuple[str, str, str]:

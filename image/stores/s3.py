@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from typing import Final
 
+from atoll.aws import xml
 from atoll.failures import NotFoundError, UnavailableError
 from atoll.http.client import HttpAnswer
 from atoll.jobs.job import Sink
 from atoll.world import World
 from image.stores.interface import Chunks, Splitter
-from storage.s3 import xml
 from storage.s3.events.task import ErrandFailedError
 from storage.s3.replication.remote import RemoteBucket
 

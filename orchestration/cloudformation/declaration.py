@@ -10,7 +10,7 @@ import trio
 
 from atoll.web import CatalogEntry, Service, ServiceContext
 from orchestration.cloudformation import actions, change_sets, describe
-from orchestration.cloudformation.dialect import QueryDialect, error_body
+from orchestration.cloudformation.dialect import CloudFormationDialect, error_body
 from orchestration.facade import Orchestration
 
 NAME: Final = "cloudformation"
@@ -38,6 +38,6 @@ SERVICE: Final = Service(
     routes=ROUTES,
     permissions=PERMISSIONS,
     error_body=error_body,
-    dialect=QueryDialect(),
+    dialect=CloudFormationDialect(),
     catalog=(CatalogEntry(NAME, "heat-cfn"),),
 )

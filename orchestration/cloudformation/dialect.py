@@ -1,4 +1,4 @@
-"""CloudFormation's protocol: AWS's "query". A form comes in, and XML goes out.
+"""CloudFormation's variant of the Query protocol, and its error codes.
 
 `Parameters.member.1.ParameterKey=size` is the key of the first entry of a list.
 """
@@ -8,83 +8,56 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from pydantic import BaseModel, ValidationError
-from starlette.requests import Request
-from starlette.responses import Response
+from pydantic_core import ErrorDetails
 
+from atoll.aws.dialect import QueryDialect
+from atoll.aws.query import error_document, error_fields, result_document, to_content
 from atoll.log import request_id
 from atoll.web import Problem
-from compute.ec2.dialect import Ec2Dialect, parameters_of
 from orchestration.cloudformation.errors import CloudFormationError
-from storage.s3.xml import Content, document
 
 VERSION: Final = "2010-05-15"
 NAMESPACE: Final = f"http://cloudformation.amazonaws.com/doc/{VERSION}/"
-_KEPT_STATUSES: Final = frozenset((200, 401, 403, 429))
-"""All other requests that are refused get 400."""
 
 
-class QueryDialect(Ec2Dialect):
-    """See `atoll.web.dialect.Dialect`. The form and its signature are those of EC2."""
+class CloudFormationDialect(QueryDialect):
+    """See `atoll.aws.dialect.QueryDialect`."""
 
-    def read(self, model: type[BaseModel], request: Request, data: bytes) -> BaseModel:
-        """Return the parameters as a model."""
-        told = parameters_of(request, data).items()
-        given = {name: _listed(value) for name, value in told if value != ""}  # an empty list
-        if ("Tags", "") in told:  # removes all tags, whereas omitting the parameter keeps them
-            given["Tags"] = []
-        try:
-            return model.model_validate(given)
-        except ValidationError as error:
-            first = error.errors(include_url=False, include_input=False)[0]
-            name = ".".join(str(one + 1) if isinstance(one, int) else one for one in first["loc"])
-            raise CloudFormationError("ValidationError", f"{name}: {first['msg']}") from error
+    CLIENT_STATUSES = (401, 403, 429)
 
-    def write(self, value: object, status: int, action: str = "") -> Response:
-        """Return an XML document."""
-        id_ = request_id.get()
+    def adapt(self, parameters: dict[str, Any]) -> dict[str, Any]:
+        """Unwrap lists, and drop empty values, which is how clients send an empty list."""
+        adapted = {name: _unwrap(value) for name, value in parameters.items() if value != ""}
+        if parameters.get("Tags") == "":  # removes all tags, whereas omitting it keeps them
+            adapted["Tags"] = []
+        return adapted
+
+    def invalid(self, name: str, error: ErrorDetails) -> CloudFormationError:
+        """Return a ValidationError. It omits the value, which may be a secret."""
+        return CloudFormationError("ValidationError", f"{name}: {error['msg']}")
+
+    def document(self, value: object, action: str) -> bytes:
+        """Return the XML for a result or an error."""
         if action:
-            inner: Content = [
-                (f"{action}Result", _content(value)),
-                ("ResponseMetadata", [("RequestId", id_)]),
-            ]
-            return Response(
-                document(f"{action}Response", inner, namespace=NAMESPACE), status, None, "text/xml"
-            )
-        is_kept = status in _KEPT_STATUSES or status >= 500
-        fault: Content = [("Error", _content(value)), ("RequestId", id_)]
-        data = document("ErrorResponse", fault, namespace=NAMESPACE)
-        return Response(data, status if is_kept else 400, None, "text/xml")
+            return result_document(action, to_content(value), request_id.get(), NAMESPACE)
+        return error_document(value, request_id.get(), NAMESPACE)
 
 
-def _listed(value: Any) -> Any:
-    """Return parameters without the word that lists have around them."""
+def _unwrap(value: Any) -> Any:
+    """Remove the `member` level around each list."""
     if isinstance(value, list):
-        return [_listed(one) for one in value]
+        return [_unwrap(item) for item in value]
     if not isinstance(value, dict):
         return value
     if value.keys() == {"member"}:
-        return _listed(value["member"])
-    return {name: _listed(one) for name, one in value.items()}
-
-
-def _content(value: Any) -> Content:
-    """Return a value as the writer of XML takes it."""
-    if isinstance(value, Mapping):
-        return [(name, _content(one)) for name, one in value.items()]
-    if isinstance(value, list | tuple):
-        return [("member", _content(one)) for one in value]
-    return value  # type: ignore[no-any-return]
+        return _unwrap(value["member"])
+    return {name: _unwrap(item) for name, item in value.items()}
 
 
 def error_body(problem: Problem) -> Mapping[str, object]:
-    """Describe an error as CloudFormation does."""
+    """Return the body of a CloudFormation error response."""
     code = problem.code or _CODES.get(problem.kind) or _OF_STATUS.get(problem.status)
-    return {
-        "Type": "Sender" if problem.status < 500 else "Receiver",
-        "Code": code or "ValidationError",
-        "Message": problem.message,
-    }
+    return error_fields(problem.status, code or "ValidationError", problem.message)
 
 
 _CODES: Final = {"UnknownActionError": "InvalidAction", "StackExists": "AlreadyExistsException"}

@@ -9,15 +9,14 @@ from typing import Any, Final
 from urllib.parse import quote, urlencode
 from xml.etree import ElementTree
 
+from atoll.aws.signer import Signer, canonical_query
 from atoll.certificates import trust_in
 from atoll.config import Config, ServerSettings
 from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError
-from atoll.times import format_time_ms
 from atoll.world import World, wall_s
 from orchestration.engine.client import Asker
 from orchestration.resources.resource_type import RefusedError, StoreAnswer
 from storage.auth.authenticator import ACCOUNT_PREFIX
-from storage.s3.signing.credential import Credential, sign
 
 TIMEOUT_S: Final = 30.0
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
@@ -45,7 +44,7 @@ class StoreClient:
         """Ask by Swift's API, with a token."""
         target = f"{self.url.removeprefix(self._origin)}/{path}"
         told = {"x-auth-token": self._asker.token(), **(headers or {})}
-        return _admitted(await self._send(method, target, told))
+        return _admitted(await self._send(method, target, _as_utf8(told)))
 
     async def s3(
         self,
@@ -56,16 +55,15 @@ class StoreClient:
         headers: Mapping[str, str] | None = None,
     ) -> StoreAnswer:
         """Ask by S3's API, signed with an access key."""
-        target = f"/{quote(path, safe='/-._~')}"
-        signed = await self._signed(method, target, query or {}, body, headers or {}, "s3")
-        asked = _query(query or {})
-        return _admitted(await self._send(method, f"{target}{asked and f'?{asked}'}", signed, body))
+        target = f"/{quote(path)}?{canonical_query(query)}" if query else f"/{quote(path)}"
+        signed = await self._signed(method, target, body, headers or {}, "s3")
+        return _admitted(await self._send(method, target, signed, body))
 
     async def iam(self, action: str, **parameters: str) -> Mapping[str, Any]:
         """Ask IAM, signed with an access key."""
         form = {"Action": action, "Version": _IAM_VERSION, **parameters}
         body = urlencode(form).encode()
-        signed = await self._signed("POST", "/", {}, body, {"content-type": _FORM}, "iam")
+        signed = await self._signed("POST", "/", body, {"content-type": _FORM}, "iam")
         answer = await self._send("POST", "/", signed, body)
         if answer.status >= 400:
             raise RefusedError(answer.status, _reason(answer))
@@ -77,31 +75,23 @@ class StoreClient:
     async def _signed(
         self,
         method: str,
-        path: str,
-        query: Mapping[str, str],
+        target: str,
         body: bytes,
         headers: Mapping[str, str],
         service: str,
     ) -> dict[str, str]:
         """Return headers together with those of a signature (AWS Signature Version 4)."""
         key = await self._asker.key()
-        now = re.sub("[-:]", "", format_time_ms(int(wall_s(self._world.clock) * 1000)))
-        digest = sha256(body).hexdigest()
-        found = {**headers, "x-amz-date": now, "x-amz-content-sha256": digest}
-        lines = {**found, "host": self._origin.partition("://")[2]}
-        names = ";".join(sorted(lines))
-        head = "".join(f"{name}:{' '.join(lines[name].split())}\n" for name in sorted(lines))
-        canonical = "\n".join((method, path, _query(query), head, names, digest))
-        scope = f"{now[:8]}/{self._region}/{service}/aws4_request"
-        hashed = sha256(canonical.encode()).hexdigest()
-        text = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashed}".encode()
-        credential = Credential(key.access, scope.encode(), now[:8].encode(), self._region, service)
-        signature = sign(key.secret, credential, text).decode()
-        found["authorization"] = (
-            f"AWS4-HMAC-SHA256 Credential={key.access}/{scope}, SignedHeaders={names}, "
-            f"Signature={signature}"
+        host = self._origin.partition("://")[2]
+        signer = Signer(
+            access_key=key.access,
+            secret=key.secret,
+            host=host,
+            region=self._region,
+            service=service,
         )
-        return found
+        digest, now_s = sha256(body).hexdigest(), wall_s(self._world.clock)
+        return signer.signed_headers(method, target, _as_utf8(headers), digest, now_s)
 
     async def _send(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes = b""
@@ -109,19 +99,21 @@ class StoreClient:
         for name, value in headers.items():
             if _CONTROL.search(f"{name}{value}") or ":" in name:
                 raise RefusedError(400, f"{name[:50]!r} cannot be sent: a line must not break.")
-        told = [(name, value.encode().decode("latin-1")) for name, value in headers.items()]
         client = HttpClient(self._world, self._origin, TIMEOUT_S, self._tls)
         try:
-            return await client.request(method, target, told, body)
+            return await client.request(method, target, headers.items(), body)
         except HttpFailedError as error:
             raise RefusedError(503, f"The store does not answer: {error}") from error
         finally:
             await client.aclose()
 
 
-def _query(query: Mapping[str, str]) -> str:
-    pairs = sorted(query.items())
-    return "&".join(f"{quote(name, safe='-._~')}={quote(one, safe='-._~')}" for name, one in pairs)
+def _as_utf8(headers: Mapping[str, str]) -> dict[str, str]:
+    """Encode headers as UTF-8, with one character a byte, as the HTTP client takes them."""
+    return {
+        name.encode().decode("latin-1"): value.encode().decode("latin-1")
+        for name, value in headers.items()
+    }
 
 
 def _admitted(answer: HttpAnswer) -> StoreAnswer:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 
+from atoll.aws.xml import Element
 from storage.s3.documents import allow_only, parse_document, read_body
 from storage.s3.errors import S3Error
 from storage.s3.marks import OBJECT_LOCK, ON, VERSIONING
@@ -14,7 +15,6 @@ from storage.s3.request import Request
 from storage.s3.response import Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import Element
 
 _NO_MFA = "MfaDelete needs a device that only AWS gives out"
 

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import trio
 
+from atoll.aws.xml import document as xml_document
 from storage.auth.authenticator import Identity
 from storage.model.container import ContainerRecord
 from storage.model.dates import iso
@@ -34,7 +35,6 @@ from storage.s3.routes import Handler
 from storage.s3.services import Services
 from storage.s3.subresources.tagging import COUNT_MAX as TAGS_MAX
 from storage.s3.subresources.tagging import TAGGING
-from storage.s3.xml import document as xml_document
 
 CLASSIC_REGION = "us-east-1"
 """The region in which it is no error to create a bucket that the caller already has."""

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from atoll.aws.xml import Element
 from storage.s3.configuration import Configurations, pointer_of
 from storage.s3.documents import parse_document
 from storage.s3.errors import Header, S3Error
 from storage.s3.request import Request
-from storage.s3.xml import Element
 
 KIND = "cors"
 """The name under which a bucket's rules are stored."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from atoll.aws.xml import Element, XmlError, parse
 from storage.s3.errors import S3Error
 from storage.s3.integrity import BodyChecks
 from storage.s3.request import Request
-from storage.s3.xml import Element, XmlError, parse
 
 _DIGITS_MAX = 15
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from storage.s3.xml import Content, document
+from atoll.aws.xml import Content, document
 
 Header = tuple[bytes, bytes]
 

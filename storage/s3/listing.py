@@ -11,6 +11,15 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from atoll.aws.xml import (
+    Content,
+    Fragment,
+    element,
+    escape_all,
+    rows,
+    url_encode,
+    url_encode_all,
+)
 from storage.model.dates import iso
 from storage.model.listing import Entry, Query
 from storage.model.object import NULL_VERSION
@@ -25,15 +34,6 @@ from storage.s3.request import Request
 from storage.s3.response import Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import (
-    Content,
-    Fragment,
-    element,
-    escape_all,
-    rows,
-    url_encode,
-    url_encode_all,
-)
 
 _TOKEN_FORM = b"1"
 _VERSION = re.compile(r"[0-9a-f]{24}")

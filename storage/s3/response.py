@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from atoll.aws.xml import Content
+from atoll.aws.xml import document as xml_document
 from storage.model.errors import (
     AccountMissingError,
     BodyIncompleteError,
@@ -26,8 +28,6 @@ from storage.model.errors import (
     VersionMissingError,
 )
 from storage.s3.errors import Header, S3Error, too_large, wrong_md5
-from storage.s3.xml import Content
-from storage.s3.xml import document as xml_document
 
 XML: Header = (b"Content-Type", b"application/xml")
 

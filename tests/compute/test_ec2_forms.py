@@ -11,11 +11,12 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from starlette.requests import Request
 
-from atoll.failures import InvalidError
+from atoll.aws.query import nest
+from atoll.failures import CodedError, InvalidError
 from atoll.sql import DatabaseSettings, open_database
 from atoll.world import real_world
 from compute.ec2.declaration import ROUTES
-from compute.ec2.dialect import Ec2Dialect, tree
+from compute.ec2.dialect import Ec2Dialect
 from compute.ec2.errors import Ec2Error, code_of
 from compute.ec2.forms import Filter, ListRequest
 from compute.ec2.ids import IMAGE, VOLUME, Id, ShortIds, check_form, type_of
@@ -39,7 +40,7 @@ def test_dotted_names_are_lists_and_structures() -> None:
         ("Placement.Tenancy", "default"),
         ("DryRun", "true"),
     ]
-    assert tree(pairs) == {
+    assert nest(pairs) == {
         "Filter": [{"Name": "a", "Value": ["x", "y"]}, {"Name": "b"}],
         "Placement": {"Tenancy": "default"},
         "DryRun": "true",
@@ -50,8 +51,8 @@ def test_dotted_names_are_lists_and_structures() -> None:
     "names", [("A", "A"), ("A", "A.1"), ("A.1", "A"), ("A.1.B", "A.1"), (".".join("A" * 50),)]
 )
 def test_names_that_contradict_each_other(names: tuple[str, ...]) -> None:
-    with pytest.raises(Ec2Error):
-        tree([(name, "") for name in names])
+    with pytest.raises(CodedError):
+        nest([(name, "") for name in names])
 
 
 def thing(id_: str, **more: Any) -> dict[str, Any]:
@@ -178,12 +179,12 @@ def form(query: bytes = b"") -> Request:
         ),
         (b"InstanceId=i", "InvalidParameterValue", "InstanceId"),
         (b"InstanceId.1.Name=i", "InvalidParameterValue", "InstanceId.1"),
-        (b"InstanceId.1=%ff", "MalformedQueryString", "no form"),
+        (b"InstanceId.1=%ff", "MalformedQueryString", "not URL-encoded"),
         (b"&".join([b"a=1"] * 6000), "MalformedQueryString", "5000 parameters"),
     ],
 )
 def test_wrong_parameters_are_named(data: bytes, code: str, reason: str) -> None:
-    with pytest.raises(Ec2Error) as refusal:
+    with pytest.raises(CodedError) as refusal:
         Ec2Dialect().read(StartInstances, form(), data)
     assert refusal.value.code == code
     assert reason in str(refusal.value)
@@ -192,7 +193,7 @@ def test_wrong_parameters_are_named(data: bytes, code: str, reason: str) -> None
 def test_an_action_is_named_in_the_query_or_in_the_body() -> None:
     assert Ec2Dialect().action(form(b"Action=A"), b"") == "A"
     assert Ec2Dialect().action(form(), b"Version=1&Action=A") == "A"
-    with pytest.raises(Ec2Error, match="Action"):
+    with pytest.raises(CodedError, match="Action"):
         Ec2Dialect().action(form(), b"{}")
 
 

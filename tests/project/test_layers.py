@@ -79,7 +79,6 @@ ROOMS = {
         "store",
     ),
     "storage/s3": (
-        "xml",
         "errors",
         "marks",
         "ids",

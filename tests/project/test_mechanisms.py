@@ -62,6 +62,11 @@ COPIES = {
     ),
     "atoll.web.Resource": (r"handler\.__doc__ = f", 'handler.__doc__ = f"List {plural}."'),
     "atoll.web.caller_of": (r"is_admin=permits\(", "is_admin=permits(call.rule, call.caller, {})"),
+    "atoll.aws.sigv4 and atoll.aws.signer": (r"aws4_request|b\"AWS4\" \+", 'b"AWS4" + secret'),
+    "atoll.aws.dialect.QueryDialect": (
+        r"^    is_signed = True|\"(ResponseMetadata|ErrorResponse)\"",
+        "    is_signed = True",
+    ),
     "atoll.quotas": (
         r"(quotas|limits)(\(.*\))?\)?\.get\([\w.\"]+, -1\)|\"reserved\": 0\}",
         "limit = caller.quotas.get(name, -1)",
@@ -91,6 +96,11 @@ def test_errors_whose_type_clients_see_state_their_wire_name(module):
     errors = [value for value in values if isinstance(value, type) and issubclass(value, Failure)]
     assert errors
     assert [error.__name__ for error in errors if "wire_name" not in vars(error)] == []
+
+
+def test_the_store_signs_and_speaks_the_query_protocol_through_atoll_aws():
+    pattern = r'aws4_request|b"AWS4" \+|"(ResponseMetadata|ErrorResponse)"'
+    assert [one.name for one in sources("storage/s3") if re.search(pattern, one.text)] == []
 
 
 def module_of(source: Source) -> str:

@@ -8,6 +8,7 @@ from urllib.parse import unquote, unquote_plus
 
 from starlette.responses import Response
 
+from atoll.aws.xml import Content, content_of
 from atoll.web import HttpError
 from dashboard.confirmations import question
 from dashboard.page_context import PageContext, View
@@ -15,7 +16,6 @@ from dashboard.pages.objects.folders import BUCKET, ROWS, next_page
 from dashboard.routing import TRANSFER, page
 from dashboard.store.s3 import Bucket, leaves
 from dashboard.store.swift import LINK_KEY
-from storage.s3.xml import Content, content_of
 
 ANYBODY: Final = ".r:*"
 EXPIRIES: Final[Mapping[str, tuple[str, str]]] = {

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
+from atoll.aws.xml import INSTANCE_NAMESPACE, Content, Element, Fragment, element
 from storage.s3.access.acl import GROUPS, Acl, Grant, Permission, canned
 from storage.s3.errors import S3Error
-from storage.s3.xml import INSTANCE_NAMESPACE, Content, Element, Fragment, element
 
 GRANTS_MAX = 100
 _HEADERS = {

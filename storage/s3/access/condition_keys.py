@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 from urllib.parse import parse_qsl, unquote
 
+from atoll.aws.sigv4 import ALGORITHM
 from storage.model.object import ObjectRecord
 from storage.s3.access.global_keys import Situation, global_key, tag
 from storage.s3.attributes.retention import parse_date
@@ -18,7 +19,7 @@ from storage.s3.attributes.versions import show_version
 from storage.s3.parameters import KEYS_MAX
 from storage.s3.request import Request
 from storage.s3.signing.post_claim import PostClaim
-from storage.s3.signing.v4 import ALGORITHM, ClaimV4
+from storage.s3.signing.v4 import ClaimV4
 
 EXISTING_TAG = "s3:existingobjecttag/"
 _REQUEST_TAG = "s3:requestobjecttag/"

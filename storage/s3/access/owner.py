@@ -5,11 +5,11 @@ from __future__ import annotations
 from functools import lru_cache
 from hashlib import sha256
 
+from atoll.aws.xml import Fragment, element
 from storage.auth.authenticator import ACCOUNT_PREFIX
 from storage.model.container import ContainerRecord
 from storage.s3.errors import S3Error
 from storage.s3.policy.accounts import AccountText, account_text, spellings
-from storage.s3.xml import Fragment, element
 
 ACCOUNTS_KNOWN_MAX = 4096
 

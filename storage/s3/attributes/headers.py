@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import parse_qsl
 
+from atoll.aws.xml import Content
 from storage.model.dates import http_date
 from storage.model.header_text import encode
 from storage.model.lock import HOLD, MODE, UNTIL
@@ -26,7 +27,6 @@ from storage.s3.attributes.tags import TAGS
 from storage.s3.checksums import Checksum, element_of, header_of
 from storage.s3.errors import Header
 from storage.s3.marks import REPLICA, REPLICATION_STATUS
-from storage.s3.xml import Content
 
 _CHECKSUMS: Final = {checksum_key(one): one for one in ChecksumAlgorithm}
 _PLAIN: Final = {name: name.title().encode("ascii") for name in CONTENT_HEADERS} | {

@@ -10,10 +10,10 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
+from atoll.aws.xml import Content, Element
 from storage.model.lock import HOLD, MODE, UNTIL
 from storage.s3.errors import S3Error
 from storage.s3.request import RequestHeaders
-from storage.s3.xml import Content, Element
 
 BUCKET_DEFAULT: Final = "x-s3-object-lock-default"
 """Key in a container's metadata: the default retention, such as "GOVERNANCE 30 Days"."""

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable, Mapping
 from urllib.parse import parse_qsl, urlencode
 
+from atoll.aws.xml import Content, Element
 from storage.model.object import ObjectRecord
 from storage.s3.errors import S3Error
-from storage.s3.xml import Content, Element
 
 TAGS = "x-tagging"
 """The system metadata that holds an object's tags, URL-encoded."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from atoll.aws.xml import Element
 from storage.model.container import ContainerRecord
 from storage.s3.configuration import Configurations
 from storage.s3.documents import allow_only, boolean, only, parse_document
@@ -11,7 +12,6 @@ from storage.s3.encryption.asked import Asked
 from storage.s3.encryption.keyring import DEFAULT_KMS_KEY
 from storage.s3.encryption.seal import Mode
 from storage.s3.errors import S3Error
-from storage.s3.xml import Element
 
 KIND = "encryption"
 _BLOCKABLE = ("NONE", Mode.CUSTOMER.value)

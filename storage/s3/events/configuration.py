@@ -11,9 +11,9 @@ from itertools import combinations
 from typing import NamedTuple
 from urllib.parse import unquote_plus
 
+from atoll.aws.xml import Content, Element, document
 from storage.s3.documents import allow_only, only, parse_document, texts
 from storage.s3.errors import S3Error
-from storage.s3.xml import Content, Element, document
 
 NOTIFICATION = "notification"
 ROOT = "NotificationConfiguration"

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeVar
 
+from atoll.aws.xml import Content
 from atoll.sealer import Sealer
 from atoll.world import Random
 from storage.s3.iam.errors import IamError, no_such
@@ -14,7 +15,6 @@ from storage.s3.iam.limits import PAGE_SIZE, PAGE_SIZE_MAX
 from storage.s3.iam.model import Directory, Group, Role, User
 from storage.s3.iam.names import Arn, own_arn, read_arn
 from storage.s3.iam.parameters import Parameters
-from storage.s3.xml import Content
 
 T = TypeVar("T")
 

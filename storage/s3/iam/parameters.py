@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from typing import Final
-from urllib.parse import parse_qsl
 
+from atoll.aws.query import parse_form
+from atoll.failures import CodedError
 from storage.s3.iam.errors import IamError, invalid
 from storage.s3.iam.limits import FIELDS_MAX, TAGS_MAX
 
@@ -153,17 +154,8 @@ def read_form(*parts: bytes) -> Parameters:
         IamError: MalformedQueryString.
     """
     try:
-        pairs = [
-            pair
-            for part in parts
-            for pair in parse_qsl(
-                part.decode("ascii"),
-                keep_blank_values=True,
-                errors="strict",
-                max_num_fields=FIELDS_MAX,
-            )
-        ]
-    except ValueError as error:  # not ASCII, not UTF-8, or too many fields
+        pairs = parse_form(*parts, fields_max=FIELDS_MAX)
+    except CodedError as error:
         raise IamError("MalformedQueryString", "The query string is malformed.") from error
     if len({name for name, _ in pairs}) != len(pairs):
         raise IamError("MalformedQueryString", "A parameter is there twice.")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from atoll.aws import query
 from storage.s3.iam.call import Fields
 from storage.s3.iam.errors import IamError
-from storage.s3.xml import Content, document
 
 IAM_VERSION: Final = "2010-05-08"
 STS_VERSION: Final = "2011-06-15"
@@ -28,18 +28,11 @@ def answer_document(action: str, version: str, result: Fields, request_id: str) 
         result: the content of the result element, which is left out if there is no content.
         request_id: as in the header x-amzn-RequestId.
     """
-    content: list[tuple[str, Content]] = [("ResponseMetadata", [("RequestId", request_id)])]
-    if result or action in EMPTY_RESULTS:
-        content.insert(0, (f"{action}Result", result))
-    return document(f"{action}Response", content, namespace=NAMESPACES[version])
+    content = result if result or action in EMPTY_RESULTS else None
+    return query.result_document(action, content, request_id, NAMESPACES[version])
 
 
 def error_document(error: IamError, version: str, request_id: str) -> bytes:
     """Return the XML document for an error."""
-    fault: Fields = [
-        ("Type", "Sender" if error.status < 500 else "Receiver"),
-        ("Code", error.code),
-        ("Message", error.message),
-    ]
-    content: Fields = [("Error", fault), ("RequestId", request_id)]
-    return document("ErrorResponse", content, namespace=NAMESPACES[version])
+    fields = query.error_fields(error.status, error.code, error.message)
+    return query.error_document(fields, request_id, NAMESPACES[version])

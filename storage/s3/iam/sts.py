@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
+from atoll.aws.xml import Content
 from storage.auth.keys import AccessKey
 from storage.s3.access.owner import display_name, id_of
 from storage.s3.iam import limits
@@ -20,7 +21,6 @@ from storage.s3.iam.rights import find_policy
 from storage.s3.iam.store import DirectoryStore
 from storage.s3.iam.tokens import Issued, Origin, Session, SessionTokens, TokenTooLongError
 from storage.s3.policy import BYTE_ORDER_MARK, account_text
-from storage.s3.xml import Content
 
 _POLICY_ARNS_MAX: Final = 10
 _EXTERNAL_ID_LENGTH_MAX: Final = 1224

@@ -9,9 +9,9 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from atoll.aws.xml import Element, content_of, document
 from storage.s3.documents import allow_only, boolean, only, parse_document, texts
 from storage.s3.errors import S3Error
-from storage.s3.xml import Element, content_of, document
 
 INVENTORY = "inventory"
 ROOT = "InventoryConfiguration"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from atoll.aws.xml import Element, content_of, document
 from storage.s3.attributes.retention import parse_date
 from storage.s3.documents import allow_only, boolean, integer, only, parse_document
 from storage.s3.errors import S3Error
 from storage.s3.lifecycle.rules import Filter, Rule
-from storage.s3.xml import Element, content_of, document
 
 ROOT = "LifecycleConfiguration"
 RULES_MAX = 1000

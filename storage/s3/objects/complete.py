@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from atoll.aws.xml import Content, Element
 from storage.proxy.multipart.checksums import ChecksumPlan
 from storage.proxy.multipart.completion import CompletedPart
 from storage.proxy.multipart.uploads import Completion
@@ -22,7 +23,6 @@ from storage.s3.request import Request, RequestHeaders
 from storage.s3.response import Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import Content, Element
 
 _TYPE = b"x-amz-checksum-type"
 _SIZE = b"x-amz-mp-object-size"

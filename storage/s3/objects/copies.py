@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from atoll.aws.xml import Content
 from atoll.world import wall_s
 from storage.model.container import ContainerRecord
 from storage.model.dates import iso
@@ -42,7 +43,6 @@ from storage.s3.request import Request, RequestHeaders
 from storage.s3.response import Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import Content
 
 _METADATA_DIRECTIVE = b"x-amz-metadata-directive"
 _TAGGING_DIRECTIVE = b"x-amz-tagging-directive"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from base64 import b64encode
 from collections.abc import Mapping
 
+from atoll.aws.xml import Content
 from storage.model.dates import http_date
 from storage.model.object import ObjectRecord
 from storage.model.row import STORAGE_CLASS
@@ -21,7 +22,6 @@ from storage.s3.request import Request
 from storage.s3.response import Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import Content
 
 _ATTRIBUTES = frozenset(("ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"))
 _HEADER = b"x-amz-object-attributes"

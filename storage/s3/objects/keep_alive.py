@@ -11,12 +11,12 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from atoll.aws.xml import DECLARATION
 from atoll.log import get_logger
 from storage.model.errors import StoreError
 from storage.s3.errors import S3Error, error_document
 from storage.s3.request import Request
 from storage.s3.response import XML, Response, of_store_error
-from storage.s3.xml import DECLARATION
 
 PATIENCE_S = 5.0
 """After this time the response begins."""

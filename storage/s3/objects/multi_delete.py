@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 import trio
 
+from atoll.aws.xml import Content, Element
 from storage.model.errors import LockedError, ObjectMissingError, StoreError
 from storage.proxy.engine import Condition, Deletion, Versioning
 from storage.s3.access.authorization import Resource
@@ -26,7 +27,6 @@ from storage.s3.request import Request
 from storage.s3.response import Response, document, of_store_error
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import Content, Element
 
 KEYS_MAX = 1000
 HANDS = 256

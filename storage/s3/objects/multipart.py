@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import quote
 
+from atoll.aws.xml import Content, url_encode
 from atoll.world import wall_s
 from storage.model.dates import iso
 from storage.model.row import STORAGE_CLASS
@@ -26,7 +27,6 @@ from storage.s3.request import Request, RequestHeaders
 from storage.s3.response import Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import Content, url_encode
 
 UPLOADS_MAX = 1000
 _DEFAULT_PLAN = ChecksumPlan(ChecksumAlgorithm.CRC64NVME, ChecksumType.FULL_OBJECT)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from atoll.aws.xml import Content
 from storage.model.dates import iso
 from storage.model.errors import ObjectMissingError, UnavailableError
 from storage.model.object import ObjectRecord
@@ -34,7 +35,6 @@ from storage.s3.request import Request
 from storage.s3.response import Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import Content
 
 PARTS_MAX = 1000
 _COPY_RANGE = b"x-amz-copy-source-range"

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit, urlunsplit
 
+from atoll.aws.xml import XmlError, parse
+from atoll.aws.xml import document as xml_document
 from atoll.world import wall_s
 from storage.model.object import ObjectRecord
 from storage.s3.access.authentication import find_key
@@ -31,8 +33,6 @@ from storage.s3.routes import Handler
 from storage.s3.services import Services
 from storage.s3.signing.post_claim import read_post_claim
 from storage.s3.signing.post_policy import PostPolicy, read_policy
-from storage.s3.xml import XmlError, parse
-from storage.s3.xml import document as xml_document
 
 _KEPT_HEADERS = frozenset((b"host", b"origin", b"referer", b"user-agent"))
 """The request's own headers that policies can refer to, besides those in the form."""

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
+from atoll.aws.xml import Element
 from storage.s3.documents import allow_only, integer, only, parse_document
 from storage.s3.errors import S3Error
-from storage.s3.xml import Element
 
 REPLICATION = "replication"
 ROOT = "ReplicationConfiguration"

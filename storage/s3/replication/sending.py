@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from atoll.aws.xml import XmlError, document, parse
 from atoll.log import get_logger
 from atoll.world import World, wall_s
 from storage.model.container import ContainerRecord
@@ -26,7 +27,6 @@ from storage.s3.replication.receiving import HEADER, origin_of
 from storage.s3.replication.remote import RemoteBucket
 from storage.s3.replication.source import Source
 from storage.s3.replication.upload import upload
-from storage.s3.xml import XmlError, document, parse
 
 _SENT_HEADERS = (
     b"content-",

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import trio
 
+from atoll.aws.xml import XmlError, document, parse
 from atoll.http.client import HttpAnswer
 from atoll.log import get_logger
 from storage.proxy.multipart.checksums import etag_of_parts
@@ -14,7 +15,6 @@ from storage.s3.events.task import ErrandFailedError, ErrandRefusedError
 from storage.s3.replication.parts import Span
 from storage.s3.replication.remote import RemoteBucket
 from storage.s3.replication.source import Source
-from storage.s3.xml import XmlError, document, parse
 
 ABORT_DEADLINE_S = 10.0
 COMPLETION_PAUSES_S = (1.0, 5.0, 15.0, 60.0)

@@ -11,8 +11,8 @@ from base64 import b64encode
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from atoll.aws.sigv4 import Credential, read_credential, signing_key
 from storage.s3.errors import S3Error
-from storage.s3.signing.credential import Credential, read_credential, signing_key
 from storage.s3.signing.times import parse_iso
 from storage.s3.signing.v2 import UNSUPPORTED
 from storage.s3.signing.v4 import mismatch

@@ -10,10 +10,10 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
+from atoll.aws.sigv4 import ALGORITHM
 from storage.s3.errors import S3Error
 from storage.s3.signing import v2, v4_reader
 from storage.s3.signing.request import SignedRequest
-from storage.s3.signing.v4 import ALGORITHM
 
 _V4_PARAMETERS: Final = frozenset((b"X-Amz-Algorithm", b"X-Amz-Credential", b"X-Amz-Signature"))
 

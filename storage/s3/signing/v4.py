@@ -6,18 +6,21 @@ Source: "Authenticating Requests (AWS Signature Version 4)" in the Amazon S3 API
 
 from __future__ import annotations
 
-import hmac
-from functools import lru_cache
-from hashlib import sha256
 from typing import Final, NamedTuple
 
+from atoll.aws.sigv4 import (
+    Credential,
+    canonical_request,
+    header_names,
+    signing_key,
+    string_to_sign,
+    verify,
+)
 from storage.s3.errors import S3Error
-from storage.s3.signing.credential import Credential, sign, signing_key
 from storage.s3.signing.payload import EMPTY_SHA256, read_payload
 from storage.s3.signing.request import SignedRequest, decode_query_part, encode_path, is_digest
 from storage.s3.signing.times import SKEW_S_MAX, check_skew, extended_iso
 
-ALGORITHM: Final = b"AWS4-HMAC-SHA256"
 REQUIRED_PARAMETERS: Final = tuple(
     b"X-Amz-" + name
     for name in (b"Algorithm", b"Credential", b"Signature", b"Date", b"SignedHeaders", b"Expires")
@@ -146,10 +149,17 @@ class ClaimV4:
             S3Error: SignatureDoesNotMatch.
         """
         content_sha256 = body_sha256 or self.content_sha256 or EMPTY_SHA256
-        canonical = self._canonical_request(request, content_sha256)
-        digest = sha256(canonical).hexdigest().encode("ascii")
-        text = b"\n".join((ALGORITHM, self.timestamp, self.credential.scope, digest))
-        if not hmac.compare_digest(sign(secret, self.credential, text), self.signature):
+        pairs = self.pairs
+        canonical = canonical_request(
+            request.method,
+            encode_path(request.raw_path),
+            b"&".join([name + b"=" + value for name, value in sorted(pairs)]) if pairs else b"",
+            request.values,
+            self.signed_headers,
+            content_sha256,
+        )
+        text = string_to_sign(self.timestamp, self.credential, canonical)
+        if not verify(secret, self.credential, text, self.signature):
             raise mismatch(self.access_key, self.signature, text, canonical)
 
     def hoisted(self) -> dict[bytes, bytes]:
@@ -172,25 +182,6 @@ class ClaimV4:
         """Return the start of the chain of signatures for the body's chunks."""
         key = signing_key(secret, self.credential)
         return Seed(key, self.timestamp, self.credential.scope, self.signature)
-
-    def _canonical_request(self, request: SignedRequest, content_sha256: bytes) -> bytes:
-        values = request.values
-        return b"\n".join(
-            (
-                request.method.encode("ascii"),
-                encode_path(request.raw_path),
-                b"&".join([name + b"=" + value for name, value in sorted(self.pairs)])
-                if self.pairs
-                else b"",
-                *[
-                    name + b":" + _trimmed(values.get(name, b""))
-                    for name in _names(self.signed_headers)
-                ],
-                b"",
-                self.signed_headers,
-                content_sha256,
-            )
-        )
 
     def _check_time(self, now_s: int) -> None:
         shown = self.timestamp.decode("ascii")
@@ -221,16 +212,6 @@ class ClaimV4:
         return error
 
 
-@lru_cache(maxsize=64)
-def _names(signed_headers: bytes) -> tuple[bytes, ...]:
-    return tuple(signed_headers.split(b";"))
-
-
-def _trimmed(value: bytes) -> bytes:
-    words = value.split()
-    return words[0] if len(words) == 1 else b" ".join(words)
-
-
 def check_signed_headers(request: SignedRequest, signed_headers: bytes) -> None:
     """Refuse a request whose x-amz-* headers and host are not all signed.
 
@@ -240,7 +221,7 @@ def check_signed_headers(request: SignedRequest, signed_headers: bytes) -> None:
     Raises:
         S3Error: AccessDenied.
     """
-    signed = _names(signed_headers)
+    signed = header_names(signed_headers)
     missing = [
         name
         for name in request.values

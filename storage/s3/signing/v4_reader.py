@@ -5,13 +5,12 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
+from atoll.aws.sigv4 import ALGORITHM, Credential, read_credential
 from storage.s3.errors import S3Error
-from storage.s3.signing.credential import Credential, read_credential
 from storage.s3.signing.payload import Payload
 from storage.s3.signing.request import SignedRequest, decode_query_part, query_pairs
 from storage.s3.signing.times import basic_iso, parse_http_date, parse_iso
 from storage.s3.signing.v4 import (
-    ALGORITHM,
     REQUIRED_PARAMETERS,
     ClaimV4,
     refuse_credential,

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from atoll.aws.xml import rewrite
 from storage.s3.documents import read_body
 from storage.s3.errors import S3Error
 from storage.s3.request import Request
 from storage.s3.response import XML, Response
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import rewrite
 
 
 class DocumentKind(NamedTuple):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from atoll.aws.xml import Element, content_of, rewrite
 from storage.s3.access.authorization import Resource
 from storage.s3.access.condition_keys import INVENTORY_FIELDS
 from storage.s3.documents import parse_document, read_body
@@ -23,7 +24,6 @@ from storage.s3.request import Request
 from storage.s3.response import XML, Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import Element, content_of, rewrite
 
 
 class Inventories:

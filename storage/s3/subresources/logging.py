@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from atoll.aws.xml import rewrite
 from storage.s3.access.gate import POLICY, read_policy
 from storage.s3.access_logs.configuration import LOGGING, ROOT, parse_logging, takes_logs
 from storage.s3.documents import read_body
@@ -12,7 +13,6 @@ from storage.s3.request import Request
 from storage.s3.response import XML, Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import rewrite
 
 
 class Logging:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from uuid import UUID
 
+from atoll.aws.xml import rewrite
 from storage.s3.documents import read_body
 from storage.s3.events.configuration import (
     NOTIFICATION,
@@ -18,7 +19,6 @@ from storage.s3.request import Request
 from storage.s3.response import XML, Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
-from storage.s3.xml import rewrite
 
 ID_BYTES = 16
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from atoll.aws.xml import Element
 from storage.s3.documents import allow_only, only, parse_document
 from storage.s3.errors import S3Error
-from storage.s3.xml import Element
 
 RULES_MAX = 50
 DEFAULT_REDIRECT = 301

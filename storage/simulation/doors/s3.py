@@ -8,6 +8,7 @@ from email.utils import formatdate
 from hmac import digest
 from urllib.parse import quote, urlencode
 
+from atoll.aws.xml import parse
 from atoll.world import World, wall_s
 from storage.auth.keys import AccessKey
 from storage.auth.static_users import identity_of
@@ -19,7 +20,6 @@ from storage.s3.encryption.keyring import Keyring
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.store import DirectoryStore
 from storage.s3.settings import S3Settings
-from storage.s3.xml import parse
 from storage.simulation.doors.exchange import (
     HOST,
     KEY,

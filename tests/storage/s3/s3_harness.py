@@ -26,6 +26,7 @@ from botocore.loaders import Loader
 from botocore.model import ServiceModel
 from trio.testing import wait_all_tasks_blocked
 
+from atoll.aws.xml import Element, parse
 from storage.auth.keys import AccessKey
 from storage.auth.static_users import identity_of
 from storage.auth.users_file import User
@@ -37,7 +38,6 @@ from storage.s3.iam.app import IamApp
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.store import DirectoryStore
 from storage.s3.settings import S3Settings
-from storage.s3.xml import Element, parse
 from tests.storage.memory_store import MemoryStore, memory_store
 from tests.storage.s3 import typed_answers
 

@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from atoll.aws.xml import document, parse
 from storage.s3.access.acl import (
     ALL_USERS,
     AUTHENTICATED_USERS,
@@ -21,7 +22,6 @@ from storage.s3.access.acl import (
 )
 from storage.s3.access.acl_request import GRANTS_MAX, acl_of_headers, acl_of_xml, acl_to_xml
 from storage.s3.errors import S3Error
-from storage.s3.xml import document, parse
 
 ANN, BOB = "a" * 64, "b" * 64
 FULL = Grant(ANN, Permission.FULL_CONTROL)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from trio.testing import MockClock
 
+from atoll.aws.xml import parse
 from atoll.http import Limits
-from storage.s3.xml import parse
 from tests.storage.http.http_harness import connected
 from tests.storage.s3.s3_harness import HOST, S3, Client
 

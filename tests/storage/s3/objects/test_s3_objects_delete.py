@@ -5,7 +5,7 @@ from base64 import b64encode
 import pytest
 import trio
 
-from storage.s3.xml import escape
+from atoll.aws.xml import escape
 from tests.storage.s3.objects.s3_objects import md5_hex
 from tests.storage.s3.s3_harness import S3, Answer, ApiError, Client, read_answer, s3_api
 

@@ -12,6 +12,7 @@ from botocore.httpchecksum import AwsChunkedWrapper, Crc32Checksum
 from hypothesis import given
 from hypothesis import strategies as st
 
+from atoll.aws.sigv4 import Credential, signing_key
 from storage.s3.errors import S3Error
 from storage.s3.signing.chunked import (
     AwsChunkedDecoder,
@@ -19,7 +20,6 @@ from storage.s3.signing.chunked import (
     read_decoded_length,
     without_coding,
 )
-from storage.s3.signing.credential import Credential, signing_key
 from storage.s3.signing.payload import EMPTY_SHA256, Payload
 from storage.s3.signing.v4 import Seed
 

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from storage.s3.xml import (
+from atoll.aws.xml import (
     INSTANCE_NAMESPACE,
     NAMESPACE,
     Content,

@@ -1,4 +1,4 @@
-"""Reads and writes S3's XML documents. The reader is safe for untrusted input.
+"""Reads and writes the XML of AWS's APIs, by default S3's. The reader is safe for any input.
 
 The reader uses expat without the dangerous features of XML: it refuses document types, entities and
 processing instructions as soon as they begin, and limits size, depth and number of elements. The

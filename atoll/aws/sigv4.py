@@ -1,4 +1,8 @@
-"""The credential of a V4 signature: the access key, and the signed date, region and service."""
+"""AWS Signature Version 4: credentials, the text that is signed, and its signature.
+
+Source: "Create a signed AWS API request" in the IAM User Guide. Every S3 request passes through
+here, so the module is compiled and caches what it derives.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ if TYPE_CHECKING:
 
 _Hash: TypeAlias = "_Sha256"
 
+ALGORITHM: Final = b"AWS4-HMAC-SHA256"
 TERMINATOR: Final = "aws4_request"
 
 CREDENTIAL_BYTES_MAX: Final = 512
@@ -69,6 +74,58 @@ def _read_credential(value: bytes) -> Credential | str:
         )
     scope = value.removeprefix(access_key.encode("latin-1") + b"/")
     return Credential(access_key, scope, date.encode("ascii"), region, service)
+
+
+def canonical_request(
+    method: str,
+    path: bytes,
+    query: bytes,
+    headers: dict[bytes, bytes],
+    signed_headers: bytes,
+    content_sha256: bytes,
+) -> bytes:
+    """Return the canonical request. The path and the query must already be in canonical form.
+
+    Args:
+        headers: the request's header values, by lower-case name.
+        signed_headers: the names of the signed headers, joined by semicolons.
+    """
+    return b"\n".join(
+        (
+            method.encode("ascii"),
+            path,
+            query,
+            *[
+                name + b":" + _trimmed(headers.get(name, b""))
+                for name in header_names(signed_headers)
+            ],
+            b"",
+            signed_headers,
+            content_sha256,
+        )
+    )
+
+
+@lru_cache(maxsize=64)
+def header_names(signed_headers: bytes) -> tuple[bytes, ...]:
+    """Split the value of SignedHeaders."""
+    return tuple(signed_headers.split(b";"))
+
+
+def _trimmed(value: bytes) -> bytes:
+    words = value.split()
+    return words[0] if len(words) == 1 else b" ".join(words)
+
+
+def string_to_sign(timestamp: bytes, credential: Credential, canonical: bytes) -> bytes:
+    """Return the text that is signed for a canonical request."""
+    digest = sha256(canonical).hexdigest().encode("ascii")
+    return b"\n".join((ALGORITHM, timestamp, credential.scope, digest))
+
+
+def verify(secret: str, credential: Credential, text: bytes, signature: bytes) -> bool:
+    """Return whether a signature in hexadecimal is that of a text. Compares in constant time."""
+    return hmac.compare_digest(sign(secret, credential, text), signature)
 
 
 def signing_key(secret: str, credential: Credential) -> bytes:

@@ -1,0 +1,106 @@
+"""AWS's Query protocol, without I/O: requests are forms with dotted names, and responses are XML.
+
+`Filter.1.Name=vpc-id&Filter.1.Value.1=vpc-17` is a list of one filter, which has a list of values.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+from urllib.parse import parse_qsl
+
+from atoll.aws.xml import Content, document
+from atoll.failures import CodedError
+
+FIELDS_MAX: Final = 5000
+DEPTH_MAX: Final = 8
+INDEX_DIGITS_MAX: Final = 6
+
+
+def parse_form(*parts: bytes, fields_max: int = FIELDS_MAX) -> list[tuple[str, str]]:
+    """Return the names and values in a query string and a body, in order.
+
+    Raises:
+        CodedError: a part has too many parameters, or is not URL-encoded UTF-8.
+    """
+    if any(part.count(b"&") >= fields_max for part in parts):
+        message = f"The request has more than {fields_max} parameters."
+        raise CodedError("MalformedQueryString", message)
+    try:
+        return [
+            pair
+            for part in parts
+            for pair in parse_qsl(part.decode("ascii"), keep_blank_values=True, errors="strict")
+        ]
+    except ValueError as error:
+        message = f"The request is not URL-encoded UTF-8: {error}."
+        raise CodedError("MalformedQueryString", message) from error
+
+
+def nest(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
+    """Convert parameters with dotted names to nested mappings and lists.
+
+    Raises:
+        CodedError: a name is nested too deeply, occurs twice, or is both a value and a structure.
+    """
+    root: dict[str, Any] = {}
+    for name, value in pairs:
+        *parents, last = name.split(".")
+        if len(parents) > DEPTH_MAX:
+            message = f"The parameter {name[:100]} is nested more than {DEPTH_MAX} levels deep."
+            raise CodedError("InvalidParameterCombination", message)
+        node: Any = root
+        for parent in parents:
+            node = node.setdefault(parent, {}) if isinstance(node, dict) else None
+        if not isinstance(node, dict) or last in node:
+            message = f"The parameter {name[:100]} contradicts another one."
+            raise CodedError("InvalidParameterCombination", message)
+        node[last] = value
+    return {name: _with_lists(value) for name, value in root.items()}
+
+
+def _with_lists(value: Any) -> Any:
+    """Replace each mapping whose keys are all indexes by a list."""
+    if not isinstance(value, dict):
+        return value
+    members = {name: _with_lists(member) for name, member in value.items()}
+    if all(_is_index(name) for name in members):
+        return [members[name] for name in sorted(members, key=int)]
+    return members
+
+
+def _is_index(name: str) -> bool:
+    return name.isascii() and name.isdigit() and len(name) <= INDEX_DIGITS_MAX
+
+
+def to_content(value: Any, item_name: str = "member") -> Content:
+    """Convert mappings and lists to XML content. Keys that start with `_` are left out.
+
+    Args:
+        item_name: the element name of a list's entries.
+    """
+    if isinstance(value, Mapping):
+        return [(name, to_content(one, item_name)) for name, one in value.items() if name[0] != "_"]
+    if isinstance(value, list | tuple):
+        return [(item_name, to_content(one, item_name)) for one in value]
+    return value  # type: ignore[no-any-return]
+
+
+def result_document(action: str, result: Content, request_id: str, namespace: str) -> bytes:
+    """Return the response to a successful action. A result of None has no element."""
+    content: Content = [
+        (f"{action}Result", result),
+        ("ResponseMetadata", [("RequestId", request_id)]),
+    ]
+    return document(f"{action}Response", content, namespace=namespace)
+
+
+def error_fields(status: int, code: str, message: str) -> dict[str, str]:
+    """Return the members of the `Error` element."""
+    return {"Type": "Sender" if status < 500 else "Receiver", "Code": code, "Message": message}
+
+
+def error_document(fields: object, request_id: str, namespace: str) -> bytes:
+    """Return the response to a failed action, given its `error_fields`."""
+    content: Content = [("Error", to_content(fields)), ("RequestId", request_id)]
+    return document("ErrorResponse", content, namespace=namespace)

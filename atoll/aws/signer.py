@@ -1,0 +1,76 @@
+"""Signs outgoing requests with AWS Signature Version 4."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from urllib.parse import quote
+
+from atoll.aws.sigv4 import (
+    ALGORITHM,
+    TERMINATOR,
+    Credential,
+    canonical_request,
+    sign,
+    string_to_sign,
+)
+
+
+def canonical_query(query: Mapping[str, str]) -> str:
+    """Return a query string in the sorted and encoded form that a signature covers."""
+    pairs = sorted((quote(name, safe=""), quote(value, safe="")) for name, value in query.items())
+    return "&".join(f"{name}={value}" for name, value in pairs)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Signer:
+    """An access key, and the endpoint that it signs requests for.
+
+    Attributes:
+        host: the value of the Host header.
+        service: the service's name in the credential scope, such as "s3".
+    """
+
+    access_key: str
+    secret: str = field(repr=False)
+    host: str
+    region: str
+    service: str
+
+    def signed_headers(
+        self,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        content_sha256: str,
+        now_s: float,
+    ) -> dict[str, str]:
+        """Return a request's headers, with the date, the payload hash and the signature added.
+
+        Args:
+            target: the percent-encoded path, optionally followed by "?" and a `canonical_query`.
+            headers: values by lower-case name. Each character stands for one byte, as in Latin-1.
+            content_sha256: the body's hash in hexadecimal, or "UNSIGNED-PAYLOAD".
+        """
+        timestamp = f"{datetime.fromtimestamp(now_s, UTC):%Y%m%dT%H%M%SZ}"
+        sent = {**headers, "x-amz-content-sha256": content_sha256, "x-amz-date": timestamp}
+        values = {
+            name.encode("latin-1"): value.encode("latin-1")
+            for name, value in {**sent, "host": self.host}.items()
+        }
+        names = b";".join(sorted(values))
+        path, _, query = target.encode("latin-1").partition(b"?")
+        canonical = canonical_request(method, path, query, values, names, content_sha256.encode())
+        date = timestamp[:8]
+        scope = f"{date}/{self.region}/{self.service}/{TERMINATOR}"
+        credential = Credential(
+            self.access_key, scope.encode(), date.encode(), self.region, self.service
+        )
+        text = string_to_sign(timestamp.encode(), credential, canonical)
+        sent["authorization"] = (
+            f"{ALGORITHM.decode()} Credential={self.access_key}/{scope}, "
+            f"SignedHeaders={names.decode('latin-1')}, "
+            f"Signature={sign(self.secret, credential, text).decode()}"
+        )
+        return sent
