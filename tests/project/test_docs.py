@@ -26,6 +26,7 @@ QUOTED = re.compile(r"`([\w.-]+(?:/[\w.-]+)*/?)`")
 ROOT_FILE = re.compile(r"[A-Z]+\.md|Makefile|LICENSE|\w+\.toml|constraints\.txt")
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r'(?:\]\(|<img src=")(?!\w+:)([^)"#\s]*)(?:#([^)\s]*))?[)"]')
+DIAGRAM = re.compile(r"^```mermaid$|\]\([^)]*\.svg\)", re.MULTILINE)
 
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
@@ -84,6 +85,12 @@ def test_pages_lie_in_the_five_folders() -> None:
         *FOLDERS,
         INDEX.name,
     }
+
+
+@pytest.mark.xfail(reason="the diagrams are not drawn yet; remove this mark when they are")
+def test_the_design_pages_have_three_diagrams() -> None:
+    text = "".join(page.read_text(encoding="utf-8") for page in (DOCS / "design").glob("*.md"))
+    assert len(DIAGRAM.findall(text)) >= 3
 
 
 @pytest.mark.parametrize(
