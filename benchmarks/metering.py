@@ -25,7 +25,6 @@ from benchmarks.report import Row, value_row
 from metering import model
 from metering.service import anchors, metrics, policies
 from metering.service.counters import HOUR_MS, Counter
-from metering.service.rollups import Measure
 from metering.service.transaction import Transaction, metric_id_of
 from metering.usage.readings import Signer
 
@@ -45,12 +44,12 @@ def run(quick: bool) -> list[Row]:
     with tempfile.TemporaryDirectory(prefix="atoll-bench-") as folder:
         engines = open_engines(model.SCHEMA, DatabaseSettings(), Path(folder), real_world())
         upgrade(engines, model.SCHEMA)
-        with _work(engines, 0) as work:
-            policies.prepare(work)
-            anchors.advance(work)
+        with _transaction(engines, 0) as tx:
+            policies.prepare(tx)
+            anchors.advance(tx)
         for first in range(0, count // len(METRICS), BATCH):
-            with _work(engines, 0) as work:
-                _have_servers(work, range(first, first + BATCH))
+            with _transaction(engines, 0) as tx:
+                _have_servers(tx, range(first, first + BATCH))
         rows = [
             _row("measures of servers counted and signed", count, lambda: _count(engines)),
             _row("measures of users rolled up", count, lambda: _post(engines, count)),
@@ -59,15 +58,15 @@ def run(quick: bool) -> list[Row]:
     return rows
 
 
-def _row(name: str, count: int, work: Callable[[], None]) -> Row:
+def _row(name: str, count: int, tx: Callable[[], None]) -> Row:
     begin_s = time.process_time()
-    work()
+    tx()
     cpu_s = (time.process_time() - begin_s) * MEASURES / count
     return value_row(f"{MEASURES:,} {name}, CPU s", cpu_s, at_most=SHARE_S)
 
 
 @contextmanager
-def _work(engines: Engines, after_ms: int) -> Iterator[Transaction]:
+def _transaction(engines: Engines, after_ms: int) -> Iterator[Transaction]:
     with engines.writer.begin() as connection:
         yield Transaction(
             connection=connection,
@@ -77,7 +76,7 @@ def _work(engines: Engines, after_ms: int) -> Iterator[Transaction]:
         )
 
 
-def _have_servers(work: Transaction, numbers: Iterable[int]) -> None:
+def _have_servers(tx: Transaction, numbers: Iterable[int]) -> None:
     """Have servers that began to run when the hour did."""
     made = {"created_by_user_id": "", "created_by_project_id": ""}
     ids = [str(UUID(int=number + 1)) for number in numbers]
@@ -100,14 +99,14 @@ def _have_servers(work: Transaction, numbers: Iterable[int]) -> None:
         (model.metrics, series),
         (model.tallies, tallies),
     ):
-        work.connection.execute(insert(table), rows)
+        tx.connection.execute(insert(table), rows)
 
 
 def _count(engines: Engines) -> None:
     signer, after, is_over = Signer(bytes(32)), "", False
     while not is_over:
-        with _work(engines, HOUR_MS) as work:
-            counter = Counter(work, signer, anchors.advance(work), {})
+        with _transaction(engines, HOUR_MS) as tx:
+            counter = Counter(tx, signer, anchors.advance(tx), {})
             after = counter.count(BEGIN_MS + HOUR_MS, after, BATCH)
             is_over = not after
 
@@ -115,10 +114,8 @@ def _count(engines: Engines) -> None:
 def _post(engines: Engines, count: int) -> None:
     """Post a measure every six minutes to as many metrics as that takes."""
     for _ in range(count // BATCH):
-        with _work(engines, HOUR_MS) as work:
-            made = [
-                metrics.create(work, {"archive_policy_name": "low"}) for _ in range(BATCH // 10)
-            ]
+        with _transaction(engines, HOUR_MS) as tx:
+            made = [metrics.create(tx, {"archive_policy_name": "low"}) for _ in range(BATCH // 10)]
             times = [BEGIN_MS + number * HOUR_MS // 10 for number in range(10)]
-            added = [(one, [Measure(one["id"], at_ms, 1.0) for at_ms in times]) for one in made]
-            metrics.add_measures(work, added)
+            added = [(one, [(at_ms, 1.0) for at_ms in times]) for one in made]
+            metrics.add_measures(tx, added)

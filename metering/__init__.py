@@ -1,1 +1,1 @@
-"""Metering: what projects use, counted exactly and signed, behind Gnocchi's API."""
+"""Metering: records projects' usage in a signed ledger, behind Gnocchi's and Aodh's APIs."""

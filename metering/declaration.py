@@ -1,4 +1,4 @@
-"""Metering as a service of the cloud: what it declares, and how it is opened."""
+"""Declares the metering service: its routes, permissions, quotas and background duties."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from itertools import chain
 from typing import Final
 
 import trio
-from sqlalchemy import delete
 
 from atoll import __version__
 from atoll.cluster import secret_of
@@ -43,7 +42,7 @@ COUNT_INTERVAL_S: Final = 300.0
 ALARMS_INTERVAL_S: Final = 60.0
 CLEANING_INTERVAL_S: Final = 6 * 3600.0
 START_DELAY_S: Final = 10.0
-"""Delay of the first look, so that opening the store does not slow down the start of a cloud."""
+"""Delay of the first poll, so that opening the object store does not slow down startup."""
 _READER, _MEMBER, _ADMIN = "admin or reader@project", "admin or member@project", "admin"
 PERMISSIONS = {
     "metering:look": "public",
@@ -67,12 +66,12 @@ PERMISSIONS = {
 
 
 async def get_versions(_metering: Metering, call: Call[None]) -> ResponseBody:
-    """List the versions of the API, and tell the version of the program."""
+    """List the API's versions and Atoll's version."""
     return {"versions": [version_document("v1.0", call.url("/v1/"))], "build": __version__}
 
 
 async def get_entries(_metering: Metering, call: Call[None]) -> ResponseBody:
-    """List what the API has."""
+    """List links to the API's collections."""
     names = ("aggregates", "archive_policy", "metric", "resource", "resource_type", "status")
     links = [{"rel": name, "href": call.url(f"/v1/{name}")} for name in names]
     return {"version": "1.0", "links": links}
@@ -85,13 +84,13 @@ async def get_capabilities(_metering: Metering, call: Call[None]) -> ResponseBod
 
 
 async def get_status(_metering: Metering, call: Call[None]) -> ResponseBody:
-    """Show how many measures wait: none ever do, because they are rolled up as they come."""
+    """Show the backlog of measures. It is always 0, because measures are aggregated on arrival."""
     caller_of(call)
     return {"storage": {"summary": {"measures": 0, "metrics": 0}}}
 
 
 async def get_build(_metering: Metering, call: Call[None]) -> ResponseBody:
-    """Show the version of the program."""
+    """Show Atoll's version."""
     call.allow()
     return {"build": __version__}
 
@@ -108,7 +107,7 @@ ROUTES = (
 
 
 def error_body(problem: Problem) -> Mapping[str, object]:
-    """Write an error as Gnocchi does, and as Aodh does beside it."""
+    """Return an error body that has both Gnocchi's and Aodh's fields."""
     return {
         "code": problem.status,
         "title": problem.title,
@@ -118,36 +117,36 @@ def error_body(problem: Problem) -> Mapping[str, object]:
 
 
 async def purge(metering: Metering, project_id: str) -> None:
-    """Delete what a project made. What it used stays, for its last bill."""
+    """Delete a project's metrics, resources, types and alarms. Its usage stays for billing."""
 
-    def run(transaction: Transaction) -> None:
+    def run(tx: Transaction) -> None:
         for table in (model.metrics, model.resources):
-            mine = table.c.created_by_project_id == project_id
-            transaction.connection.execute(delete(table).where(mine))
-        types.forget(transaction, project_id)
-        for table in (model.alarms, model.alarm_changes):
-            mine = table.c.project_id == project_id
-            transaction.connection.execute(delete(table).where(mine))
+            tx.delete(table, table.c.created_by_project_id == project_id)
+        types.forget(tx, project_id)
+        tx.delete(model.alarms, model.alarms.c.project_id == project_id)
+        tx.delete(model.alarm_changes, model.alarm_changes.c.project_id == project_id)
 
     await metering.write(SYSTEM, run)
 
 
 @asynccontextmanager
 async def open_metering(context: ServiceContext) -> AsyncIterator[Metering]:
-    """Count what projects use."""
+    """Start metering: listen for usage notifications, and schedule the polls."""
     settings = context.config[MeteringSettings]
     signer = Signer(secret_of(context.data, context.world))
     metering = Metering(context, signer, find_sources(settings.collect, context.others))
     await metering.prepare()
     begins_at = trio.current_time() + START_DELAY_S
 
-    async def look() -> Report:
+    async def poll() -> Report:
         await trio.sleep_until(begins_at)
-        return await metering.look()
+        return await metering.poll()
 
-    context.duties.add("metering.look", look, interval_s=settings.interval_s)
+    context.duties.add("metering.look", poll, interval_s=settings.interval_s)
     async with trio.open_nursery() as nursery:
-        await nursery.start(context.bus.listen, "metering", f"{TOPIC}.#", metering.hear)
+        await nursery.start(
+            context.bus.listen, "metering", f"{TOPIC}.#", metering.handle_notification
+        )
         yield metering
         nursery.cancel_scope.cancel()
 
@@ -165,7 +164,7 @@ SERVICE: Service[Metering] = Service(
     quotas=QUOTAS,
     duties=(
         Duty("count", Metering.count, interval_s=COUNT_INTERVAL_S),
-        Duty("alarms", Metering.judge_alarms, interval_s=ALARMS_INTERVAL_S),
+        Duty("alarms", Metering.evaluate_alarms, interval_s=ALARMS_INTERVAL_S),
         Duty("clean", Metering.clean, interval_s=CLEANING_INTERVAL_S),
     ),
 )

@@ -1,32 +1,32 @@
-"""What Gnocchi says when it refuses something. Clients tell errors apart by these sentences."""
+"""Errors with Gnocchi's and Aodh's messages, because clients tell errors apart by their text."""
 
 from __future__ import annotations
 
+from atoll import failures
 from atoll.failures import (
     ConflictError,
     ForbiddenError,
     FormattedFailure,
-    NotFoundError,
     TooLargeError,
 )
 
 
-class MissingError(NotFoundError):
+class NotFoundError(failures.NotFoundError):
     """A resource was not found, in Gnocchi's wording."""
 
     wire_name = "MissingError"
     template = "{kind} {name} does not exist"
 
 
-class AlarmMissingError(FormattedFailure, NotFoundError):
+class AlarmNotFoundError(FormattedFailure, failures.NotFoundError):
     """The alarm with the given id was not found, in Aodh's wording."""
 
     wire_name = "AlarmMissingError"
     template = "Alarm {} not found"
 
 
-class TakenError(ConflictError):
-    """There is such a thing already."""
+class AlreadyExistsError(ConflictError):
+    """A resource with this name or id already exists."""
 
     wire_name = "TakenError"
 
@@ -34,28 +34,28 @@ class TakenError(ConflictError):
         super().__init__(f"{kind} {name} already exists")
 
 
-class TooManyThingsError(TooLargeError):
-    """The project has as many as it may."""
+class QuotaExceededError(TooLargeError):
+    """The project's quota is used up."""
 
     wire_name = "TooManyThingsError"
 
     def __init__(self, quota: str, limit: int) -> None:
-        super().__init__(f"This project may have {limit} {quota}, and has them.")
+        super().__init__(f"Quota exceeded: the project has {limit} {quota}, which is its limit.")
 
 
-class NotYoursError(ForbiddenError):
-    """The caller sees this, but another project made it."""
+class NotOwnerError(ForbiddenError):
+    """The caller can see the resource, but another project created it."""
 
     wire_name = "NotYoursError"
 
     def __init__(self, kind: str, name: str) -> None:
-        super().__init__(f"{kind} {name} was made by another project, which alone may change it.")
+        super().__init__(f"{kind} {name} can be changed only by the project that created it.")
 
 
-class CountedError(ForbiddenError):
-    """The cloud itself counts this, so nobody else may change it."""
+class CloudOwnedError(ForbiddenError):
+    """The cloud meters the resource itself, so it is read-only for all users."""
 
     wire_name = "CountedError"
 
     def __init__(self, kind: str, name: str) -> None:
-        super().__init__(f"{kind} {name} is counted by the cloud itself; nobody can change it.")
+        super().__init__(f"{kind} {name} is read-only: it is metered by the cloud itself.")

@@ -1,15 +1,18 @@
-"""Metering as a service of the cloud: hears what projects use, looks after it, and counts."""
+"""The running metering service: handles usage notifications, polls, and evaluates alarms."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Final
+import math
+from collections.abc import Callable, Mapping, Sequence
+from typing import Concatenate, Final, ParamSpec, TypeVar
+from weakref import WeakValueDictionary
 
 import trio
 from sqlalchemy import Connection
 
 from atoll.bus import Message
-from atoll.failures import Failure, InvalidError
+from atoll.failures import Failure, InvalidError, TooManyError
+from atoll.gil import yielding
 from atoll.log import get_logger
 from atoll.reconciler import Report
 from atoll.sql import DatabaseError
@@ -23,7 +26,7 @@ from metering.service import alarms, anchors, counters, ledger, policies, pollin
 from metering.service.alarm_actions import call_all
 from metering.service.counters import DAY_MS, Counter
 from metering.service.ledger import HOUR_MS
-from metering.service.polling import News
+from metering.service.polling import MissedChange
 from metering.service.transaction import Transaction, chunks
 from metering.settings import MeteringSettings
 from metering.sources import Source
@@ -31,39 +34,39 @@ from metering.usage.costs import Cost, costs
 from metering.usage.readings import Signer
 from metering.usage.timeline import Change
 
-THINGS_MAX: Final = 250
-"""Things that are counted in one transaction, so that others need not wait long for theirs."""
+RESOURCES_MAX: Final = 250
+"""Resources to account for in one transaction, so that other writers do not wait long."""
 DELIVERY_S: Final = 3.0
-"""How long notifications may be under way before what they tell counts as lost."""
-NEWS_MAX: Final = 100
-"""Changes that are learned in one transaction."""
+"""How long a poll waits for notifications in transit before it treats them as lost."""
+CHANGES_MAX: Final = 100
+"""Changes from a poll to record in one transaction."""
+QUERIES_AT_ONCE_MAX: Final = 2
+"""Each running query competes for the GIL with all other requests of the control process."""
+QUERY_WAIT_S: Final = 30.0
 QUOTAS: Final[Mapping[str, int]] = {
     "metrics": 10_000,
     "resources": 10_000,
     "resource_types": 100,
     "alarms": 100,
 }
-"""What a project may make until an operator says else."""
+"""The default quotas of a project."""
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 log = get_logger()
 
 
 class Metering(TransactionRunner[Transaction]):
-    """What projects use.
+    """The metering service.
 
     Attributes:
-        sources: what is counted, by type.
+        sources: the metered resource types by name.
     """
 
     def __init__(
         self, context: ServiceContext, signer: Signer, sources: Mapping[str, Source]
     ) -> None:
-        """Count what projects use.
-
-        Args:
-            signer: seals what is counted.
-            sources: what is counted, by type.
-        """
         super().__init__(context.database)
         self.sources = sources
         self.settings = context.config[MeteringSettings]
@@ -72,6 +75,8 @@ class Metering(TransactionRunner[Transaction]):
         self._identity = context.service(Identity)
         meters = [pair for source in sources.values() for pair in source.meters.items()]
         self._meters = dict(meters)
+        self._turns = trio.Semaphore(QUERIES_AT_ONCE_MAX)
+        self._project_turns: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
 
     def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
         """Return a transaction on a connection."""
@@ -79,60 +84,84 @@ class Metering(TransactionRunner[Transaction]):
         now = moment(world.clock)
         return Transaction(connection=connection, random=world.random, moment=now, caller=caller)
 
+    async def query(
+        self,
+        caller: Caller,
+        function: Callable[Concatenate[Transaction, P], T],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T:
+        """Like `read`, for functions that may compute for long.
+
+        Each project runs one at a time, so one with many expensive requests delays mostly itself.
+
+        Raises:
+            TooManyError: the query could not start within `QUERY_WAIT_S`.
+        """
+        own_turn = self._project_turns.setdefault(caller.project_id, trio.Lock())
+        with trio.move_on_after(QUERY_WAIT_S) as waiting:
+            async with own_turn, self._turns:
+                waiting.deadline = math.inf
+                with yielding():
+                    return await self.read(caller, function, *args, **kwargs)
+        message = f"Other metering queries kept this one waiting for {QUERY_WAIT_S:g} s."
+        raise TooManyError(f"{message} Send fewer at once.", QUERY_WAIT_S)
+
     async def quotas(self, project_id: str) -> Mapping[str, int]:
-        """Return how much a project may make; a token for none has no limits."""
+        """Return a project's quotas. A token without a project has none."""
         if not project_id:
             return {}
         return {**QUOTAS, **await self._identity.quotas("metric", project_id)}
 
     async def prepare(self) -> None:
-        """Have what a new cloud has: archive policies, and the types of what is counted."""
+        """Create the default archive policies and the metered resource types; idempotent."""
 
-        def run(transaction: Transaction) -> None:
-            policies.prepare(transaction)
-            types.prepare(transaction, types.GENERIC, ())
+        def run(tx: Transaction) -> None:
+            policies.prepare(tx)
+            types.prepare(tx, types.GENERIC, ())
             for kind, source in self.sources.items():
-                types.prepare(transaction, kind, source.attributes)
+                types.prepare(tx, kind, source.attributes)
 
         await self.write(SYSTEM, run)
 
-    async def hear(self, message: Message) -> None:
-        """Count what a service tells. The same message may come again, late, or out of order."""
-        usage, told = _read(message)
+    async def handle_notification(self, message: Message) -> None:
+        """Record a usage notification. It may be a duplicate, late or out of order."""
+        usage, sent_at = _read(message)
         if usage.kind not in self.sources or not usage.project_id:
-            return  # what has no project is the cloud's own
+            return  # resources without a project belong to the cloud
 
-        def run(transaction: Transaction) -> None:
-            now = anchors.advance(transaction)
-            at_ms = anchors.place(transaction, now, told)
+        def run(tx: Transaction) -> None:
+            now = anchors.advance(tx)
+            at_ms = anchors.to_axis(tx, now, sent_at)
             if at_ms < now.axis_ms - self.settings.keep_days * DAY_MS:
-                log.warning("this is told too late to be counted", kind=usage.kind, id=usage.id)
+                log.warning("usage notification is too old", kind=usage.kind, id=usage.id)
                 return
             change = Change(at_ms, at_ms, usage.project_id, dict(usage.amounts))
-            self._counter(transaction).learn(usage, change)
+            self._counter(tx).record(usage, change)
 
         await self.write(SYSTEM, run)
 
-    async def look(self) -> Report:
-        """Compare what is counted with what there is, and make good what nobody told."""
-        news = 0
+    async def poll(self) -> Report:
+        """Poll the services, and record the changes for which no notification arrived."""
+        missed = 0
         for kind, source in self.sources.items():
             try:
-                news += await self._look_at(kind, source)
+                missed += await self._poll_type(kind, source)
             except (Failure, DatabaseError) as error:
-                log.warning("metering cannot look", kind=kind, reason=str(error))
-        return {"types": len(self.sources), "not_told": news}
+                log.warning("metering poll failed", kind=kind, reason=str(error))
+        return {"types": len(self.sources), "not_told": missed}
 
     async def count(self) -> Report:
-        """Count all that is there until the last full hour."""
+        """Write the usage of all existing resources to the ledger, up to the last full hour."""
         batches, after = 0, ""
         if not await self.read(SYSTEM, counters.is_due):
             return {"transactions": 0}
 
-        def run(transaction: Transaction) -> str:
-            counter = self._counter(transaction)
-            hour_ms = transaction.moment.wall_ms // HOUR_MS * HOUR_MS
-            return counter.count(counter.now.seen_ms(hour_ms), after, THINGS_MAX)
+        def run(tx: Transaction) -> str:
+            counter = self._counter(tx)
+            hour_ms = tx.moment.wall_ms // HOUR_MS * HOUR_MS
+            return counter.count(counter.now.from_wall_ms(hour_ms), after, RESOURCES_MAX)
 
         while True:
             after = await self.write(SYSTEM, run)
@@ -141,97 +170,101 @@ class Metering(TransactionRunner[Transaction]):
                 return {"transactions": batches}
 
     async def clean(self) -> Report:
-        """Drop what is older than it is to be kept, in short transactions."""
+        """Delete data whose retention time has passed, in short transactions."""
         after, dropped = "", 0
 
-        def drop_periods(transaction: Transaction) -> str:
-            kept = dict(policies.get(transaction, policies.USAGE)["definition"])
-            now_s = transaction.moment.wall_ms // 1000
-            return rollups.drop_old(transaction.connection, policies.USAGE, kept, now_s, after)
+        def drop_periods(tx: Transaction) -> str:
+            kept = policies.retention(policies.get(tx, policies.USAGE))
+            now_s = tx.moment.wall_ms // 1000
+            return rollups.drop_old(tx.connection, policies.USAGE, kept, now_s, after)
 
-        def drop_things(transaction: Transaction) -> int:
-            return counters.drop_over(transaction, self._oldest_ms(transaction))
+        def drop_resources(tx: Transaction) -> int:
+            return counters.drop_over(tx, self._oldest_ms(tx))
 
-        def drop_batches(transaction: Transaction) -> int:
-            return ledger.drop_old(transaction.connection, self._oldest_ms(transaction))
+        def drop_batches(tx: Transaction) -> int:
+            return ledger.drop_old(tx.connection, self._oldest_ms(tx))
+
+        def drop_history(tx: Transaction) -> int:
+            return alarms.drop_old_history(tx, self._oldest_ms(tx))
 
         while after := await self.write(SYSTEM, drop_periods):
             pass
-        for drop in (drop_things, drop_batches):
+        for drop in (drop_resources, drop_batches, drop_history):
             while count := await self.write(SYSTEM, drop):
                 dropped += count
         return {"dropped": dropped}
 
-    async def judge_alarms(self) -> Report:
-        """Judge all alarms, and make the calls that are due."""
+    async def evaluate_alarms(self) -> Report:
+        """Evaluate all enabled alarms, and deliver the webhook calls that are due."""
         count = 0
         for alarm_id in await self.read(SYSTEM, alarms.enabled_ids):
             try:
-                acting = await self.read(SYSTEM, alarms.judge_one, alarm_id)
-                if acting is not None:
+                with yielding():
+                    transition = await self.read(SYSTEM, alarms.evaluate, alarm_id)
+                if transition is not None:
                     hosts = self.settings.alarm_hosts
-                    await self.write(SYSTEM, alarms.act, *acting, hosts)
+                    await self.write(SYSTEM, alarms.act, *transition, hosts)
                     count += 1
-            except DatabaseError as error:  # one that asks for too much holds up no other
-                log.warning("an alarm cannot be judged", alarm=alarm_id, reason=str(error))
+            except DatabaseError as error:  # one expensive alarm must not block the others
+                log.warning("alarm evaluation failed", alarm=alarm_id, reason=str(error))
         called = await call_all(self._context.database, self._context.world)
         return {"acting": count, "calls_answered": called}
 
     async def costs(self, month: str, project_id: str | None = None) -> list[Cost]:
-        """Return what one project used in a month, or all, until now, and what it costs.
+        """Return the usage and costs of a month so far.
 
         Args:
-            month: "2026-12", in UTC.
-            project_id: None for all.
+            month: such as "2026-12", in UTC.
+            project_id: None for all projects.
         """
-        found = await self.read(SYSTEM, counters.used, month, project_id)
-        return costs(found, self._meters, self.settings.prices)
+        totals = await self.read(SYSTEM, counters.used, month, project_id)
+        return costs(totals, self._meters, self.settings.prices)
 
-    async def _look_at(self, kind: str, source: Source) -> int:
-        """Return how many changes of things of a type nobody had told."""
-        if not await self._find_news(kind, source):
+    async def _poll_type(self, kind: str, source: Source) -> int:
+        """Poll one resource type; return the number of changes that no notification reported."""
+        if not await self._find_missed(kind, source):
             return 0
-        await trio.sleep(DELIVERY_S)  # what is told meanwhile is no news
-        news = await self._find_news(kind, source)
+        await trio.sleep(DELIVERY_S)  # let notifications in transit arrive
+        missed = await self._find_missed(kind, source)
 
-        def learn(transaction: Transaction, some: Sequence[News]) -> None:
-            counter = self._counter(transaction)
-            for usage, change in some:
-                counter.learn(usage, change)
+        def record(tx: Transaction, chunk: Sequence[MissedChange]) -> None:
+            counter = self._counter(tx)
+            for usage, change in chunk:
+                counter.record(usage, change)
 
-        for some in chunks(news, NEWS_MAX):  # an old cloud may have many when it is first counted
-            await self.write(SYSTEM, learn, some)
-        return len(news)
+        for chunk in chunks(missed, CHANGES_MAX):  # the first poll of an existing cloud finds many
+            await self.write(SYSTEM, record, chunk)
+        return len(missed)
 
-    async def _find_news(self, kind: str, source: Source) -> list[News]:
-        seen = [usage for usage in await source.look(self._context) if usage.project_id]
-        news = await self.read(SYSTEM, polling.find_news, kind, seen)
-        if seen and not news:
-            await self.write(SYSTEM, polling.note_look, kind)
-        return news
+    async def _find_missed(self, kind: str, source: Source) -> list[MissedChange]:
+        usages = [usage for usage in await source.look(self._context) if usage.project_id]
+        missed = await self.read(SYSTEM, polling.find_missed, kind, usages)
+        if usages and not missed:
+            await self.write(SYSTEM, polling.record_poll, kind)
+        return missed
 
-    def _oldest_ms(self, transaction: Transaction) -> int:
-        """Return since when things and readings are kept."""
-        return transaction.moment.wall_ms - self.settings.keep_days * DAY_MS
+    def _oldest_ms(self, tx: Transaction) -> int:
+        """Return the time before which readings and deleted resources expire."""
+        return tx.moment.wall_ms - self.settings.keep_days * DAY_MS
 
-    def _counter(self, transaction: Transaction) -> Counter:
+    def _counter(self, tx: Transaction) -> Counter:
         units = {name: meter.unit for name, meter in self._meters.items()}
-        return Counter(transaction, self._signer, anchors.advance(transaction), units)
+        return Counter(tx, self._signer, anchors.advance(tx), units)
 
 
 def _read(message: Message) -> tuple[Usage, Moment]:
-    """Return what a notification tells.
+    """Return the usage in a notification, and the moment at which it was sent.
 
     Raises:
-        InvalidError: it is not what `atoll.usage` sends.
+        InvalidError: the message does not have the format of `atoll.usage`.
     """
     body = message.body
     try:
         usage = Usage(**{name: body[name] for name in Usage.__slots__})
-        told = Moment(**body["moment"])
+        sent_at = Moment(**body["moment"])
         is_whole = all(type(amount) is int and amount >= 0 for amount in usage.amounts.values())
     except (KeyError, TypeError, AttributeError) as error:
-        raise InvalidError(f"{message.subject}: this is no usage: {error!r}") from error
+        raise InvalidError(f"{message.subject}: invalid usage notification: {error!r}") from error
     if not is_whole:
-        raise InvalidError(f"{message.subject}: amounts are whole numbers from 0 on")
-    return usage, told
+        raise InvalidError(f"{message.subject}: amounts must be non-negative integers")
+    return usage, sent_at

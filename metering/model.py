@@ -1,12 +1,13 @@
-"""The tables of metering: what users see, and what it was counted from.
+"""Metering's tables.
 
-`resource`, `metric` and `rollup` are what Gnocchi's API shows. `tally`, `reading`, `batch` and
-`total` are the cloud's own account of what projects used; nothing that users send gets there.
+`resource`, `metric` and `rollup` back Gnocchi's API. `tally`, `reading`, `batch` and `total` are
+the
+cloud's own usage records, which are billed; measures that users post never reach them.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, TypedDict
 
 from sqlalchemy import (
     BigInteger,
@@ -21,6 +22,7 @@ from sqlalchemy import (
     UniqueConstraint,
 )
 
+from atoll.json_types import Json
 from atoll.sql import Schema
 from atoll.sql.columns import (
     ID_LENGTH,
@@ -30,17 +32,34 @@ from atoll.sql.columns import (
     number,
     text,
 )
+from atoll.sql.typed_table import TypedTable
 
 NAME_LENGTH = 255
 METADATA = new_metadata()
 
 
-def _made() -> tuple[Column[Any], ...]:
-    """Return whose something is: the cloud's own has no user."""
+class OwnedRow(TypedDict):
+    """The columns that name a row's creator. They are empty if the cloud created it."""
+
+    created_by_user_id: str
+    created_by_project_id: str
+
+
+def _creator_columns() -> tuple[Column[Any], ...]:
+    """Return the columns that name a row's creator. They are empty if the cloud created it."""
     return (text("created_by_user_id", 64), text("created_by_project_id", 64, index=True))
 
 
-policies = Table(
+class PolicyRow(TypedDict):
+    """An archive policy."""
+
+    name: str
+    back_window: int
+    definition: list[tuple[int, int]]
+    aggregation_methods: list[str]
+
+
+policies = TypedTable[PolicyRow](
     "archive_policy",
     METADATA,
     Column("name", String(NAME_LENGTH), primary_key=True),
@@ -48,9 +67,18 @@ policies = Table(
     json_value("definition", []),
     json_value("aggregation_methods", []),
 )
-"""`definition` has [granularity in seconds, points] for each rollup that is kept."""
+"""`definition` lists [granularity in seconds, points] for each resolution that is kept."""
 
-rules = Table(
+
+class RuleRow(TypedDict):
+    """An archive policy rule."""
+
+    name: str
+    metric_pattern: str
+    archive_policy_name: str
+
+
+rules = TypedTable[RuleRow](
     "archive_policy_rule",
     METADATA,
     Column("name", String(NAME_LENGTH), primary_key=True),
@@ -64,17 +92,41 @@ rules = Table(
     ),
 )
 
-types = Table(
+
+class TypeRow(OwnedRow):
+    """A resource type, with the definition of each attribute."""
+
+    name: str
+    attributes: dict[str, Json]
+    is_shared: bool
+
+
+types = TypedTable[TypeRow](
     "resource_type",
     METADATA,
     Column("name", String(NAME_LENGTH), primary_key=True),
     json_value("attributes", {}),
-    *_made(),
+    *_creator_columns(),
     Column("is_shared", Boolean, nullable=False, default=False),
 )
-"""Types that administrators made are shared with all projects."""
+"""Resource types. Those that administrators create are shared with all projects."""
 
-resources = Table(
+
+class ResourceRow(OwnedRow):
+    """A Gnocchi resource."""
+
+    id: str
+    type: str
+    original_resource_id: str
+    project_id: str | None
+    user_id: str | None
+    started_at: int
+    ended_at: int | None
+    revision_start: int
+    attributes: Json
+
+
+resources = TypedTable[ResourceRow](
     "resource",
     METADATA,
     key(),
@@ -85,7 +137,7 @@ resources = Table(
     number("started_at"),
     Column("ended_at", BigInteger, index=True),
     number("revision_start"),
-    *_made(),
+    *_creator_columns(),
     json_value("attributes", {}),
 )
 """Times are in microseconds since 1970. `attributes` are those of the resource's type."""
@@ -104,9 +156,20 @@ revisions = Table(
     number("revision_end"),
     json_value("content", {}),
 )
-"""What resources were before they were changed."""
+"""Earlier revisions of resources."""
 
-metrics = Table(
+
+class MetricRow(OwnedRow):
+    """A metric."""
+
+    id: str
+    name: str | None
+    unit: str | None
+    resource_id: str | None
+    archive_policy_name: str
+
+
+metrics = TypedTable[MetricRow](
     "metric",
     METADATA,
     key(),
@@ -122,7 +185,7 @@ metrics = Table(
         nullable=False,
         index=True,
     ),
-    *_made(),
+    *_creator_columns(),
     UniqueConstraint("resource_id", "name"),
 )
 
@@ -145,9 +208,22 @@ rollups = Table(
     number("first_ms"),
     number("last_ms"),
 )
-"""Measures of a period; see `metering.measures.rollup`."""
+"""The aggregated measures of one metric in one period; see `metering.measures.rollup`."""
 
-tallies = Table(
+
+class TallyRow(TypedDict):
+    """A row of `tallies`."""
+
+    resource_id: str
+    kind: str
+    changes: list[tuple[int, int, str, dict[str, int]]]
+    counted_ms: int
+    seen_ms: int
+    events: dict[str, int]
+    is_over: bool
+
+
+tallies = TypedTable[TallyRow](
     "tally",
     METADATA,
     Column("resource_id", String(ID_LENGTH), primary_key=True),
@@ -158,8 +234,11 @@ tallies = Table(
     json_value("events", {}),
     Column("is_over", Boolean, nullable=False, default=False, index=True),
 )
-"""Each resource's reported usage, the time until which it is counted (`metering.usage.timeline`),
-and when it was last seen in its service. `events` has the last total of each cumulative metric.
+"""The accounting state of each metered resource.
+
+`changes` is its usage timeline (`metering.usage.timeline`), `counted_ms` the time up to which the
+ledger covers it, and `seen_ms` when its service last listed it. `events` holds the last total of
+each cumulative metric. `is_over` is true once the resource is deleted.
 """
 
 readings = Table(
@@ -172,7 +251,7 @@ readings = Table(
     number("duration_ms"),
     json_value("amounts", {}),
 )
-"""What was counted (`metering.usage.readings`). Rows are added and dropped, and never changed."""
+"""The ledger's usage records (`metering.usage.readings`). A row is never updated."""
 
 batches = Table(
     "batch",
@@ -195,8 +274,11 @@ totals = Table(
     Column("metric", String(NAME_LENGTH), primary_key=True),
     text("amount", 64),
 )
-"""What projects used in a month, "2026-12". `amount` is a whole number of units times milliseconds,
-or of events. It is text, because it can exceed 64 bits."""
+"""Each project's usage per month, such as "2026-12".
+
+`amount` is an integer: units times milliseconds, or a number of events. It is stored as text
+because it can exceed 64 bits.
+"""
 
 anchors = Table(
     "anchor",
@@ -206,9 +288,30 @@ anchors = Table(
     number("steady_ms"),
     number("axis_ms"),
 )
-"""Where each boot stands on the axis of time (`metering.service.monotonic_time`)."""
+"""The latest anchor of each boot of the machine (`metering.service.monotonic_time`)."""
 
-alarms = Table(
+
+class AlarmRow(TypedDict):
+    """An alarm."""
+
+    id: str
+    name: str
+    type: str
+    description: str
+    severity: str
+    enabled: bool
+    repeat_actions: bool
+    state: str
+    state_reason: str
+    state_timestamp: str
+    timestamp: str
+    project_id: str
+    user_id: str
+    rule: Json
+    actions: dict[str, list[str]]
+
+
+alarms = TypedTable[AlarmRow](
     "alarm",
     METADATA,
     key(),
@@ -227,9 +330,22 @@ alarms = Table(
     json_value("rule", {}),
     json_value("actions", {}),
 )
-"""`actions` has the URLs that are called when an alarm gets into a state."""
+"""`actions` maps each state to the URLs that are called when the alarm enters it."""
 
-alarm_changes = Table(
+
+class AlarmChangeRow(TypedDict):
+    """An entry in an alarm's history."""
+
+    id: str
+    alarm_id: str
+    type: str
+    detail: Json
+    project_id: str
+    user_id: str
+    timestamp: str
+
+
+alarm_changes = TypedTable[AlarmChangeRow](
     "alarm_change",
     METADATA,
     key(),
@@ -240,9 +356,20 @@ alarm_changes = Table(
     text("user_id", 64),
     text("timestamp", 26, index=True),
 )
-"""What became of alarms, also of deleted ones."""
+"""The history of alarms, including deleted ones."""
 
-alarm_calls = Table(
+
+class AlarmCallRow(TypedDict):
+    """A pending webhook call."""
+
+    number: int
+    url: str
+    body: Json
+    tries: int
+    due_ms: int
+
+
+alarm_calls = TypedTable[AlarmCallRow](
     "alarm_call",
     METADATA,
     Column("number", BigInteger().with_variant(Integer, "sqlite"), primary_key=True),
@@ -251,6 +378,6 @@ alarm_calls = Table(
     number("tries"),
     number("due_ms"),
 )
-"""Calls of alarms that nobody has answered yet."""
+"""Webhook calls of alarms that have not been delivered yet."""
 
 SCHEMA = Schema("metering", METADATA, "metering.migrations")

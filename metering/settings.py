@@ -1,4 +1,4 @@
-"""What an operator can set about metering."""
+"""The settings in the section `[metering]`."""
 
 from __future__ import annotations
 
@@ -9,43 +9,43 @@ from dataclasses import dataclass
 from atoll.config import setting
 
 
-def _prices_complaint(prices: Mapping[str, float]) -> str | None:
+def _check_prices(prices: Mapping[str, float]) -> str | None:
     if all(price >= 0 and math.isfinite(price) for price in prices.values()):
         return None
-    return "must be a table of metrics with prices from 0 on"
+    return "must be a table of metric names and prices that are 0 or more"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MeteringSettings:
-    """What is counted of each project (Gnocchi 1), and what it costs."""
+    """Usage metering (Gnocchi 1) and prices."""
 
     collect: tuple[str, ...] = setting(
         ("instance", "volume", "image", "floating_ip", "network_meter", "swift_account"),
-        "Types of things that are counted. Plug-ins add more (docs/reference/metering.md).",
+        "Resource types to meter. Plug-ins add more (docs/reference/metering.md).",
     )
     interval_s: int = setting(
         300,
-        "How often metering compares what it knows with what there is, and looks at the store, in "
-        "seconds. Services tell the rest at once.",
+        "Poll interval in seconds. Polls measure object storage and routers' traffic, and "
+        "recover usage whose notification was lost; other changes are recorded at once.",
         low=10,
         high=3600,
     )
     keep_days: int = setting(
         62,
-        "How long single readings are kept, and things that are gone. What a project used in a "
-        "month stays for good.",
+        "Days to keep single readings, deleted resources and the history of deleted alarms. "
+        "Monthly totals are kept forever.",
         low=32,
         high=36_500,
     )
     alarm_hosts: tuple[str, ...] = setting(
         (),
-        "Hosts that alarms may call by http or https, such as `hooks.example.org`. The calls come "
-        "from inside the cloud, so by default there are none.",
+        "Hosts that alarms may call by HTTP or HTTPS, such as `hooks.example.org`. Empty by "
+        "default, because the calls come from inside the cloud's network.",
     )
     prices: Mapping[str, float] = setting(
         {},
-        "Price of each metric for an hour, such as `vcpus = 0.01`; the units are those that `atoll "
-        "meter` shows. What has no price is free.",
-        check=_prices_complaint,
+        "Hourly price of each metric, such as `vcpus = 0.01`, in the units that `atoll meter` "
+        "shows. A metric without a price is free.",
+        check=_check_prices,
     )
-    currency: str = setting("EUR", "What prices are in.")
+    currency: str = setting("EUR", "The currency of the prices.")

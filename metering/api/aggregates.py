@@ -1,4 +1,4 @@
-"""Aggregates over several metrics: by an expression, and in the two older forms."""
+"""Aggregates over several metrics: `/v1/aggregates`, and the legacy `/v1/aggregation`."""
 
 from __future__ import annotations
 
@@ -18,16 +18,17 @@ from metering.api.resources import expression_of
 from metering.facade import Metering
 from metering.measures.budget import Budget
 from metering.measures.expressions import AGGREGATED, Grid, parse, references_of
+from metering.model import ResourceRow
 from metering.service import aggregates, metrics
-from metering.service.aggregates import Filling, Named
+from metering.service.aggregates import Filling, Operand
 from metering.service.transaction import Transaction
 
 GROUPED: Final = ("id", "type", "project_id", "user_id", "original_resource_id")
-"""What any resource can be grouped by, besides the attributes of its type."""
+"""The generic attributes that `groupby` accepts, besides those of the resource type."""
 
 
 class Aggregates(BaseModel):
-    """An expression, and the resources whose metrics it names by name."""
+    """An expression and, if it refers to metrics by name, the search for their resources."""
 
     model_config = ConfigDict(extra="forbid")
     operations: str | list[Any]
@@ -38,66 +39,69 @@ class Aggregates(BaseModel):
 async def compute_aggregates(metering: Metering, call: Call[Aggregates]) -> Response:
     """Compute an expression over metrics."""
     tree = parse(call.body.operations)
-    asked = references_of(tree)
-    if not asked:
+    selectors = references_of(tree)
+    if not selectors:
         raise InvalidError("Invalid operations: they name no metric.")
     is_detailed = call.query.flag("details")
     budget = Budget()
 
-    def told(tx: Transaction, named: Sequence[Named]) -> Json:
-        grids = aggregates.compute(tx, tree, named, period_of(tx, call), _filling(call), budget)
-        found: Json = {"measures": aggregates.tree_of(grids)}
+    def result_of(tx: Transaction, operands: Sequence[Operand]) -> Json:
+        grids = aggregates.compute(tx, tree, operands, period_of(tx, call), _filling(call), budget)
+        result: Json = {"measures": aggregates.tree_of(grids)}
         if is_detailed:
-            found["references"] = metrics.show(tx, [one.metric for one in named])
-        return found
+            result["references"] = metrics.show(tx, [one.metric for one in operands])
+        return result
 
     def run(transaction: Transaction) -> object:
         search = call.body.search
         if search is None:
-            return told(transaction, aggregates.by_id(transaction, asked))
-        groups = _groups(transaction, call, call.body.resource_type, search, asked)
+            return result_of(transaction, aggregates.by_id(transaction, selectors))
+        groups = _groups(transaction, call, call.body.resource_type, search, selectors)
         if not _group_names(call):
-            return told(transaction, [one for _, named in groups for one in named])
-        return [{"group": group, "measures": told(transaction, named)} for group, named in groups]
+            return result_of(transaction, [one for _, operands in groups for one in operands])
+        return [
+            {"group": group, "measures": result_of(transaction, operands)}
+            for group, operands in groups
+        ]
 
-    return json(await metering.read(caller_of(call), run))
+    return json(await metering.query(caller_of(call), run))
 
 
 async def aggregate_metrics(metering: Metering, call: Call[None]) -> Response:
-    """Aggregate metrics that are named by id (older form)."""
+    """Aggregate metrics that are given by id (legacy API)."""
     ids = call.query.getlist("metric")
     if not ids:
         raise InvalidError("At least one metric must be given.")
-    method, tree = _older(call, ids)
+    method, tree = _legacy(call, ids)
 
-    def run(transaction: Transaction) -> list[Any]:
-        named = aggregates.by_id(transaction, [(id_, method) for id_ in ids])
-        return _points(transaction, call, tree, named, Budget())
+    def run(tx: Transaction) -> list[Any]:
+        operands = aggregates.by_id(tx, [(id_, method) for id_ in ids])
+        return _points(tx, call, tree, operands, Budget())
 
-    return json(await metering.read(caller_of(call), run))
+    return json(await metering.query(caller_of(call), run))
 
 
 async def aggregate_resources(metering: Metering, call: Call[None]) -> Response:
-    """Aggregate the metrics of one name, of the resources that match an expression (older form)."""
+    """Aggregate one named metric over the resources that match a search (legacy API)."""
     name, type_ = call.path["name"], call.path["resource_type"]
-    method, tree = _older(call, [name])
+    method, tree = _legacy(call, [name])
     expression, budget = await expression_of(call), Budget()
 
-    def run(transaction: Transaction) -> list[Any]:
-        groups = _groups(transaction, call, type_, expression, [(name, method)])
+    def run(tx: Transaction) -> list[Any]:
+        groups = _groups(tx, call, type_, expression, [(name, method)])
         if not _group_names(call):
-            found = [one for _, named in groups for one in named]
-            return _points(transaction, call, tree, found, budget)
+            ungrouped = [one for _, operands in groups for one in operands]
+            return _points(tx, call, tree, ungrouped, budget)
         return [
-            {"group": group, "measures": _points(transaction, call, tree, named, budget)}
-            for group, named in groups
+            {"group": group, "measures": _points(tx, call, tree, operands, budget)}
+            for group, operands in groups
         ]
 
-    return json(await metering.read(caller_of(call), run))
+    return json(await metering.query(caller_of(call), run))
 
 
-def _older(call: Call[None], names: Sequence[str]) -> tuple[str, Any]:
-    """Return the aggregation method that a query asks for, and the expression that it means."""
+def _legacy(call: Call[None], names: Sequence[str]) -> tuple[str, Any]:
+    """Translate a legacy query to an aggregation method and an expression."""
     query = call.query
     method = query.get("aggregation") or "mean"
     pairs = [[name, method] for name in names]
@@ -105,68 +109,64 @@ def _older(call: Call[None], names: Sequence[str]) -> tuple[str, Any]:
 
 
 def _points(
-    transaction: Transaction, call: Call[None], tree: Any, named: Sequence[Named], budget: Budget
+    tx: Transaction, call: Call[None], tree: Any, operands: Sequence[Operand], budget: Budget
 ) -> list[Any]:
-    period, filling = period_of(transaction, call), _filling(call)
-    grids: list[Grid] = aggregates.compute(transaction, tree, named, period, filling, budget)
-    found: list[Any] = aggregates.tree_of(grids).get(AGGREGATED[0], [])
-    return found
+    period, filling = period_of(tx, call), _filling(call)
+    grids: list[Grid] = aggregates.compute(tx, tree, operands, period, filling, budget)
+    points: list[Any] = aggregates.tree_of(grids).get(AGGREGATED[0], [])
+    return points
 
 
 def _groups(
-    transaction: Transaction,
+    tx: Transaction,
     call: Call[Any],
     type_: str,
     expression: object,
-    asked: Sequence[tuple[str, str]],
-) -> list[tuple[Mapping[str, Any], list[Named]]]:
-    """Return the series of resources that match an expression, in the groups that are asked for."""
+    selectors: Sequence[tuple[str, str]],
+) -> list[tuple[Mapping[str, Any], list[Operand]]]:
+    """Return the series of the resources that match a search, grouped as `groupby` requests."""
     names = _group_names(call)
-    groups: dict[tuple[Any, ...], list[Named]] = {}
-    for row, one in aggregates.by_search(transaction, type_, expression, asked):
-        groups.setdefault(tuple(_attribute(row, key) for key in names), []).append(one)
-    return [(dict(zip(names, key, strict=True)), named) for key, named in groups.items()]
+    groups: dict[tuple[Any, ...], list[Operand]] = {}
+    for row, operand in aggregates.by_search(tx, type_, expression, selectors):
+        groups.setdefault(tuple(_attribute(row, key) for key in names), []).append(operand)
+    return [(dict(zip(names, key, strict=True)), operands) for key, operands in groups.items()]
 
 
 def _group_names(call: Call[Any]) -> list[str]:
     return list(dict.fromkeys(call.query.getlist("groupby")))
 
 
-def _attribute(row: Json, name: str) -> Any:
+def _attribute(row: ResourceRow, name: str) -> Any:
     if name in GROUPED:
-        return row[name]
+        return dict(row)[name]
     if name not in row["attributes"]:
         raise InvalidError(f"Invalid groupby attribute: {name[:64]!r}")
     return row["attributes"][name]
 
 
 def _filling(call: Call[Any]) -> Filling:
-    """Return what becomes of times that only some series have.
-
-    Raises:
-        InvalidError: the query says something else than numbers, or null.
-    """
+    """Parse the query parameters `fill` and `needed_overlap`, or raise `InvalidError`."""
     query = call.query
     fill, overlap = query.get("fill"), query.get("needed_overlap")
     try:
         value = None if not fill else math.nan if fill == "null" else float(fill)
         needed = float(overlap) if overlap else 100.0
     except ValueError as error:
-        raise InvalidError("fill and needed_overlap must be numbers, or fill null.") from error
+        raise InvalidError("fill must be a number or null, and needed_overlap a number.") from error
     if not 0 <= needed <= 100:
         raise InvalidError("needed_overlap must be a percentage, from 0 to 100.")
     return Filling(fill=value, needed_overlap=needed)
 
 
-_LOOK = "metering:aggregate_measures"
+_READ = "metering:aggregate_measures"
 ROUTES = (
-    Route("POST", "/v1/aggregates", compute_aggregates, _LOOK, body=Aggregates, is_change=False),
-    Route("GET", "/v1/aggregation/metric", aggregate_metrics, _LOOK),
+    Route("POST", "/v1/aggregates", compute_aggregates, _READ, body=Aggregates, is_change=False),
+    Route("GET", "/v1/aggregation/metric", aggregate_metrics, _READ),
     Route(
         "POST",
         "/v1/aggregation/resource/{resource_type}/metric/{name}",
         aggregate_resources,
-        _LOOK,
+        _READ,
         is_change=False,
     ),
 )

@@ -16,9 +16,11 @@ from atoll.json_input import parse_json
 from atoll.json_types import Json
 from atoll.listing import Listing, Page
 from atoll.quotas import limit_of
+from atoll.sql.typed_table import RowT, TypedTable
 from atoll.web import Call, ResponseBody, Route
-from metering.api.calls import caller_of, json, maker_of, page_of
+from metering.api.calls import caller_of, caller_with_quotas, json, page_of
 from metering.facade import Metering
+from metering.model import AlarmChangeRow, AlarmRow
 from metering.service import alarms, search
 from metering.service.alarms import ACTIONS, ALARMS, CHANGES
 from metering.service.transaction import Transaction
@@ -38,7 +40,7 @@ HISTORY: Final = Listing(
 
 
 class AlarmBody(BaseModel):
-    """An alarm; its rule stands under its type's name."""
+    """An alarm. Its rule is in the attribute `<type>_rule`."""
 
     model_config = ConfigDict(extra="allow")
     name: str = Field(min_length=1, max_length=255)
@@ -56,28 +58,28 @@ class AlarmBody(BaseModel):
     time_constraints: list[Any] | None = None
 
     def attributes(self) -> Json:
-        """Return what `metering.service.alarms` keeps.
+        """Return the attributes in the form that `metering.service.alarms` takes.
 
         Raises:
-            InvalidError: it has time constraints, which are not there.
+            InvalidError: the alarm has time constraints, which are not supported.
         """
         if self.time_constraints:
-            raise InvalidError("time_constraints are not there: alarms are judged at any time.")
-        told = self.model_dump()
+            raise InvalidError("time_constraints are not supported: alarms are always evaluated.")
+        fields = self.model_dump()
         return {
-            **told,
+            **fields,
             "description": self.description or "",
-            "rule": told.get(rule_name(self.type)) or {},
-            "actions": {state: told[name] or [] for state, name in ACTIONS.items()},
+            "rule": fields.get(rule_name(self.type)) or {},
+            "actions": {state: fields[name] or [] for state, name in ACTIONS.items()},
         }
 
 
 class State(RootModel[Literal["ok", "alarm", "insufficient data"]]):
-    """A state."""
+    """An alarm's state."""
 
 
 class Search(BaseModel):
-    """A search: a condition as JSON in a text, and how many at most."""
+    """A complex query: `filter` is a JSON document in a string."""
 
     model_config = ConfigDict(extra="forbid")
     filter: str | None = Field(default=None, max_length=16_384)
@@ -85,7 +87,7 @@ class Search(BaseModel):
 
 
 def rule_name(type_: str) -> str:
-    """Return the name of the attribute that has the rule of an alarm."""
+    """Return the name of the attribute that holds the rule of an alarm type."""
     return f"{type_}_rule"
 
 
@@ -96,11 +98,11 @@ async def list_alarms(metering: Metering, call: Call[None]) -> Response:
     caller = caller_of(call)
     page = page_of(call, LISTING)
 
-    def run(transaction: Transaction) -> list[Json]:
-        wanted = [_equals(ALARMS, name, value) for name, value in filters.items()]
+    def run(tx: Transaction) -> list[Json]:
+        conditions = [_equals(ALARMS, name, value) for name, value in filters.items()]
         if not is_all:
-            wanted.append(ALARMS.c.project_id == caller.project_id)
-        return [show(dict(row)) for row in alarms.find(transaction, ALARMS, page, *wanted).entries]
+            conditions.append(ALARMS.c.project_id == caller.project_id)
+        return [show(row) for row in alarms.find(tx, ALARMS, page, *conditions)]
 
     return json(await metering.read(caller, run))
 
@@ -113,8 +115,10 @@ async def search_alarms(metering: Metering, call: Call[Search]) -> Response:
 
 async def create_alarm(metering: Metering, call: Call[AlarmBody]) -> ResponseBody:
     """Create an alarm."""
-    told, hosts = call.body.attributes(), metering.settings.alarm_hosts
-    return show(await metering.write(await maker_of(metering, call), alarms.create, told, hosts))
+    fields, hosts = call.body.attributes(), metering.settings.alarm_hosts
+    return show(
+        await metering.write(await caller_with_quotas(metering, call), alarms.create, fields, hosts)
+    )
 
 
 async def get_alarm(metering: Metering, call: Call[None]) -> ResponseBody:
@@ -124,8 +128,8 @@ async def get_alarm(metering: Metering, call: Call[None]) -> ResponseBody:
 
 async def update_alarm(metering: Metering, call: Call[AlarmBody]) -> ResponseBody:
     """Replace an alarm."""
-    told, hosts = call.body.attributes(), metering.settings.alarm_hosts
-    words = (call.path["alarm_id"], told, hosts)
+    fields, hosts = call.body.attributes(), metering.settings.alarm_hosts
+    words = (call.path["alarm_id"], fields, hosts)
     return show(await metering.write(caller_of(call), alarms.change, *words))
 
 
@@ -137,68 +141,66 @@ async def delete_alarm(metering: Metering, call: Call[None]) -> ResponseBody:
 
 async def get_state(metering: Metering, call: Call[None]) -> Response:
     """Show the state of an alarm."""
-    found = await metering.read(caller_of(call), alarms.get, call.path["alarm_id"])
-    return json(found["state"])
+    alarm = await metering.read(caller_of(call), alarms.get, call.path["alarm_id"])
+    return json(alarm["state"])
 
 
 async def set_state(metering: Metering, call: Call[State]) -> Response:
-    """Set the state of an alarm, until it is judged again."""
+    """Set the state of an alarm, until its next evaluation."""
     state = call.body.root
     await metering.write(caller_of(call), alarms.set_state, call.path["alarm_id"], state)
     return json(state)
 
 
 async def get_history(metering: Metering, call: Call[None]) -> Response:
-    """List what became of an alarm, newest first."""
+    """List the history of an alarm, newest first."""
     page = page_of(call, HISTORY)
     if not call.query.get("sort"):
         page = replace(page, sort=(("timestamp", True),))
 
-    def run(transaction: Transaction) -> list[Json]:
+    def run(tx: Transaction) -> list[Json]:
         is_its = CHANGES.c.alarm_id == call.path["alarm_id"]
-        rows = alarms.find(transaction, CHANGES, page, is_its).entries
+        rows = alarms.find(tx, CHANGES, page, is_its)
         if not rows:
-            alarms.get(transaction, call.path["alarm_id"])
-        return [_show_change(dict(row)) for row in rows]
+            alarms.get(tx, call.path["alarm_id"])
+        return [_show_change(row) for row in rows]
 
     return json(await metering.read(caller_of(call), run))
 
 
 async def search_history(metering: Metering, call: Call[Search]) -> Response:
-    """List what became of alarms, as far as it matches a condition."""
+    """List the alarm history entries that match a condition."""
     return json([_show_change(row) for row in await _search(metering, call, CHANGES)])
 
 
 async def get_capabilities(_metering: Metering, call: Call[None]) -> ResponseBody:
-    """Tell which features are on."""
+    """List the supported features."""
     call.allow()
-    there = {"alarms:query:simple": True, "alarms:query:complex": True}
+    queries = {"alarms:query:simple": True, "alarms:query:complex": True}
     history = {"alarms:history:query:simple": True, "alarms:history:query:complex": True}
-    return {"api": {**there, **history}, "alarm_storage": {"storage:production_ready": True}}
+    return {"api": {**queries, **history}, "alarm_storage": {"storage:production_ready": True}}
 
 
 async def get_quotas(metering: Metering, call: Call[None]) -> ResponseBody:
-    """Show how many alarms the caller's project may have, or another one."""
+    """Show the alarm quota of the caller's project, or of the one in `project_id`."""
     project_id = call.query.get("project_id") or call.caller.project_id
     call.allow(project=project_id)
     limit = limit_of(await metering.quotas(project_id), "alarms")
     return {"project_id": project_id, "quotas": [{"resource": "alarms", "limit": limit}]}
 
 
-def show(alarm: Json) -> Json:
-    """Return an alarm as Aodh shows it."""
-    plain = ("name", "type", "description", "severity", "enabled", "repeat_actions", "state")
-    more = ("state_reason", "state_timestamp", "timestamp", "project_id", "user_id")
+def show(alarm: AlarmRow) -> Json:
+    """Return the API view of an alarm."""
     return {
         "alarm_id": alarm["id"],
-        **{name: alarm[name] for name in (*plain, *more)},
+        **{name: value for name, value in alarm.items() if name not in ("id", "rule", "actions")},
         **{name: alarm["actions"].get(state, []) for state, name in ACTIONS.items()},
         "time_constraints": [],
         rule_name(alarm["type"]): alarm["rule"],
     }
 
 
-def _show_change(change: Json) -> Json:
+def _show_change(change: AlarmChangeRow) -> Json:
     detail = to_json(change["detail"]).decode()
     rest = {name: value for name, value in change.items() if name not in ("id", "detail")}
     return {
@@ -209,19 +211,19 @@ def _show_change(change: Json) -> Json:
     }
 
 
-async def _search(metering: Metering, call: Call[Search], table: Table) -> list[Json]:
-    told = parse_json(call.body.filter or "{}", "The filter")
+async def _search(metering: Metering, call: Call[Search], table: TypedTable[RowT]) -> list[RowT]:
+    fields = parse_json(call.body.filter or "{}", "The filter")
     page = Page(sort=(("timestamp", True),), limit=call.body.limit)
 
-    def run(transaction: Transaction) -> list[Json]:
-        wanted = search.condition(transaction, told, partial(_sides, table))
-        return [dict(row) for row in alarms.find(transaction, table, page, wanted).entries]
+    def run(tx: Transaction) -> list[RowT]:
+        condition = search.condition(tx, fields, partial(_sides, table))
+        return alarms.find(tx, table, page, condition)
 
     return await metering.read(caller_of(call), run)
 
 
 def _sides(table: Table, name: str, value: Any) -> tuple[ColumnElement[Any], Any]:
-    """Return the column of an attribute, and the value as the column has it."""
+    """Return the column of an attribute, and the value converted to its type."""
     own = "alarm_id" if table is ALARMS else "event_id"
     column = table.c.get("id" if name == own else name)
     if column is None or column.type.python_type not in (str, bool):
@@ -232,35 +234,35 @@ def _sides(table: Table, name: str, value: Any) -> tuple[ColumnElement[Any], Any
 
 
 def _equals(table: Table, name: str, value: str) -> ColumnElement[bool]:
-    column, wanted = _sides(table, name, value)
-    return column.is_not_distinct_from(wanted)
+    column, converted = _sides(table, name, value)
+    return column.is_not_distinct_from(converted)
 
 
 def _filters(call: Call[Any]) -> dict[str, str]:
-    """Return the simple conditions of a query: field → value.
+    """Return the conditions of a simple query, as field → value.
 
     Raises:
-        InvalidError: one of them is no equality.
+        InvalidError: an operator is not `eq`, or a field has no value.
     """
     query = call.query
     fields, values = query.getlist("q.field"), query.getlist("q.value")
     if len(fields) != len(values) or any(one != "eq" for one in query.getlist("q.op")):
-        raise InvalidError("A simple query has a q.field and a q.value each, and q.op is eq.")
+        raise InvalidError("Each q.field needs a q.value, and the only supported q.op is eq.")
     return dict(zip(fields, values, strict=True))
 
 
-_LOOK, _CHANGE = "metering:get_alarms", "metering:change_alarms"
+_READ, _CHANGE = "metering:get_alarms", "metering:change_alarms"
 ROUTES = (
-    Route("GET", PATH, list_alarms, _LOOK),
+    Route("GET", PATH, list_alarms, _READ),
     Route("POST", PATH, create_alarm, _CHANGE, body=AlarmBody, status=201),
-    Route("GET", ONE, get_alarm, _LOOK),
+    Route("GET", ONE, get_alarm, _READ),
     Route("PUT", ONE, update_alarm, _CHANGE, body=AlarmBody),
     Route("DELETE", ONE, delete_alarm, _CHANGE, status=204),
-    Route("GET", f"{ONE}/state", get_state, _LOOK),
+    Route("GET", f"{ONE}/state", get_state, _READ),
     Route("PUT", f"{ONE}/state", set_state, _CHANGE, body=State),
-    Route("GET", f"{ONE}/history", get_history, _LOOK),
-    Route("POST", "/v2/query/alarms", search_alarms, _LOOK, body=Search, is_change=False),
-    Route("POST", "/v2/query/alarms/history", search_history, _LOOK, body=Search, is_change=False),
+    Route("GET", f"{ONE}/history", get_history, _READ),
+    Route("POST", "/v2/query/alarms", search_alarms, _READ, body=Search, is_change=False),
+    Route("POST", "/v2/query/alarms/history", search_history, _READ, body=Search, is_change=False),
     Route("GET", "/v2/capabilities", get_capabilities, "metering:list_archive_policies"),
-    Route("GET", "/v2/quotas", get_quotas, _LOOK),
+    Route("GET", "/v2/quotas", get_quotas, _READ),
 )

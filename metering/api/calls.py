@@ -1,4 +1,4 @@
-"""What all operations need of a request: who asks, which page, and how a page is told."""
+"""Helpers that all of metering's handlers share: the caller, paging and JSON responses."""
 
 from __future__ import annotations
 
@@ -19,20 +19,23 @@ QUERY_STYLE = QueryStyle(booleans={"true": True}, unknown_flag=False)
 
 
 def caller_of(call: Call[Any], quotas: Mapping[str, int] | None = None) -> Caller:
-    """Return for whom an operation is done; what they see, each function judges by its owner.
+    """Authorize a request on the caller's own project, and return the caller.
+
+    The service functions then restrict each row by its owner.
 
     Raises:
-        ForbiddenError: the token is not for a project. Its empty project id would match everything
-            that the cloud itself counts.
+        ForbiddenError: the token has no project. Its empty project id would match every resource
+            that
+            the cloud meters.
     """
-    caller = anybody_of(call, quotas)
+    caller = any_caller_of(call, quotas)
     if not (caller.project_id or caller.is_admin or call.caller.is_system):
-        raise ForbiddenError("This needs a token for a project.")
+        raise ForbiddenError("This request requires a project-scoped token.")
     return caller
 
 
-def anybody_of(call: Call[Any], quotas: Mapping[str, int] | None = None) -> Caller:
-    """Return the caller of an operation on what all projects share."""
+def any_caller_of(call: Call[Any], quotas: Mapping[str, int] | None = None) -> Caller:
+    """Authorize a request on data that all projects share, and return the caller."""
     caller = call.caller
     call.allow(project=caller.project_id)
     return Caller(
@@ -43,8 +46,8 @@ def anybody_of(call: Call[Any], quotas: Mapping[str, int] | None = None) -> Call
     )
 
 
-async def maker_of(metering: Metering, call: Call[Any]) -> Caller:
-    """Return for whom something is made, with their project's quotas."""
+async def caller_with_quotas(metering: Metering, call: Call[Any]) -> Caller:
+    """Like `caller_of`, but with the project's quotas, for requests that create something."""
     caller = caller_of(call)
     return caller_of(call, await metering.quotas(caller.project_id))
 
@@ -59,11 +62,11 @@ def page_of(call: Call[Any], listing: Listing) -> Page:
 
 
 def json(value: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
-    """Return a response: Gnocchi's are often lists, which `atoll.web` has no type for."""
+    """Return a JSON response. Gnocchi's are often lists, which `ResponseBody` cannot be."""
     return Response(to_json(value, inf_nan_mode="null"), status, headers, "application/json")
 
 
-def paged(call: Call[Any], shown: Sequence[object], next_marker: str) -> Response:
+def paged(call: Call[Any], views: Sequence[object], next_marker: str) -> Response:
     """Return a page of a listing, with a link to the next one."""
     url = call.next_url(next_marker)
-    return json(shown, headers={"link": f'<{url}>; rel="next"'} if url else {})
+    return json(views, headers={"link": f'<{url}>; rel="next"'} if url else {})

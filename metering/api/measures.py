@@ -1,4 +1,4 @@
-"""Measures: posted to one metric or to many, and read back as rollups."""
+"""Posts measures to one metric or to many, and reads aggregated measures."""
 
 from __future__ import annotations
 
@@ -19,30 +19,32 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from atoll.failures import InvalidError
-from atoll.json_types import Json
+from atoll.gil import yielding
+from atoll.sql.transaction import Caller
 from atoll.web import Call, Limits, ResponseBody, Route
 from atoll.web.errors import explain
-from metering.api.calls import caller_of, json, maker_of
+from metering.api.calls import caller_of, caller_with_quotas, json
 from metering.api.metrics import NAMED, ONE, find_named
 from metering.facade import Metering
 from metering.measures.times import read_duration_s, read_time_s, show_time
+from metering.model import MetricRow
 from metering.service import metrics, resources, series
-from metering.service.rollups import Measure
+from metering.service.rollups import Sample
 from metering.service.series import Period
 from metering.service.transaction import Transaction
 
 MEASURES_MAX = 100_000
-"""In one request."""
+"""Measures in one request."""
 VALUE_MAX = 1e140
-"""Of a measure's magnitude. Squares of such values can be summed without overflow."""
+"""The largest magnitude of a measure. Squares of such values can be summed without overflow."""
 AHEAD_HOURS_MAX = 24
-"""How far a measure may be in the future, where no archive policy makes it expire."""
+"""How far a measure may be in the future. Archive policies do not expire such measures."""
 LIMITS = Limits(body_size_bytes_max=8 * 2**20)
 
 
 @with_config(ConfigDict(extra="forbid", allow_inf_nan=False))
 class Posted(TypedDict):
-    """A measure; without a time it was taken now."""
+    """A measure. Its timestamp is the current time by default."""
 
     timestamp: NotRequired[str | float]
     value: float
@@ -62,7 +64,7 @@ class MeasuresOfMetrics(RootModel[dict[str, PostedList]]):
 
 
 class WithPolicy(BaseModel):
-    """Measures of a metric that may have to be made first."""
+    """Measures for a metric, with the fields to create it if it does not exist."""
 
     model_config = ConfigDict(extra="forbid")
     measures: PostedList
@@ -71,81 +73,91 @@ class WithPolicy(BaseModel):
 
 
 class MeasuresOfResources(RootModel[dict[str, dict[str, PostedList | WithPolicy]]]):
-    """Measures by the id of their resource, and the name of their metric there."""
+    """Measures by resource id and metric name."""
 
 
 async def post_measures(metering: Metering, call: Call[Measures]) -> ResponseBody:
     """Post measures to a metric."""
-    await _post(metering, call, lambda tx: metrics.get(tx, call.path["metric_id"]))
+    metric_id = call.path["metric_id"]
+    await _post(
+        metering, caller_of(call), [call.body.root], lambda tx: [metrics.get(tx, metric_id)]
+    )
     return None
 
 
 async def post_measures_of_resource(metering: Metering, call: Call[Measures]) -> ResponseBody:
     """Post measures to a metric of a resource."""
-    await _post(metering, call, lambda tx: find_named(tx, call))
+    await _post(metering, caller_of(call), [call.body.root], lambda tx: [find_named(tx, call)])
     return None
-
-
-async def _post(
-    metering: Metering, call: Call[Measures], find: Callable[[Transaction], Json]
-) -> None:
-    def run(transaction: Transaction) -> None:
-        metric = find(transaction)
-        _add(transaction, [(metric, call.body.root)])
-
-    await metering.write(caller_of(call), run)
 
 
 async def post_measures_of_metrics(
     metering: Metering, call: Call[MeasuresOfMetrics]
 ) -> ResponseBody:
-    """Post measures to many metrics; either all are taken, or none."""
-
-    def run(transaction: Transaction) -> None:
-        found = metrics.get_many(transaction, list(call.body.root))
-        _add(transaction, [(metric, call.body.root[metric["id"]]) for metric in found])
-
-    await metering.write(caller_of(call), run)
+    """Post measures to many metrics, all or none."""
+    ids, lists = list(call.body.root), list(call.body.root.values())
+    await _post(metering, caller_of(call), lists, lambda tx: metrics.get_many(tx, ids))
     return None
 
 
 async def post_measures_of_resources(
     metering: Metering, call: Call[MeasuresOfResources]
 ) -> ResponseBody:
-    """Post measures to metrics of many resources, which can be made with it (`create_metrics`)."""
-    is_creating = call.query.flag("create_metrics")
+    """Post measures to the metrics of many resources; `create_metrics` creates missing ones."""
+    caller, is_creating = (
+        await caller_with_quotas(metering, call),
+        call.query.flag("create_metrics"),
+    )
+    body = call.body.root
+    lists = [
+        entry.measures if isinstance(entry, WithPolicy) else entry
+        for entries in body.values()
+        for entry in entries.values()
+    ]
 
-    def run(transaction: Transaction) -> None:
-        added = []
-        for resource_name, named in call.body.root.items():
-            owner = resources.get(transaction, "generic", resource_name)
-            there = metrics.names_of(transaction, [owner["id"]])[owner["id"]]
-            for name, told in named.items():
-                one = told if isinstance(told, WithPolicy) else WithPolicy(measures=told)
-                if name not in there and is_creating:
-                    resources.check_change(transaction, owner)
-                    new = {"name": name, **one.model_dump(exclude={"measures"})}
-                    metric = metrics.create(transaction, new, owner["id"])
-                else:
-                    metric = metrics.get_named(transaction, owner, name)
-                added.append((metric, one.measures))
-        _add(transaction, added)
+    def find(tx: Transaction) -> list[MetricRow]:
+        rows = []
+        for resource_name, entries in body.items():
+            owner = resources.get(tx, "generic", resource_name)
+            existing = metrics.names_of(tx, [owner["id"]])[owner["id"]]
+            for name, entry in entries.items():
+                if name in existing or not is_creating:
+                    rows.append(metrics.get_named(tx, owner, name))
+                    continue
+                resources.check_change(tx, owner)
+                fields = (
+                    entry.model_dump(exclude={"measures"}) if isinstance(entry, WithPolicy) else {}
+                )
+                rows.append(metrics.create(tx, {**fields, "name": name}, owner["id"]))
+        return rows
 
-    await metering.write(await maker_of(metering, call), run)
+    await _post(metering, caller, lists, find)
     return None
 
 
-def _add(transaction: Transaction, told: Sequence[tuple[Json, Sequence[Posted]]]) -> None:
-    if sum(len(posted) for _, posted in told) > MEASURES_MAX:
-        raise InvalidError(f"One request has at most {MEASURES_MAX} measures.")
-    now_s = transaction.moment.wall_ms / 1000
-    added = [
-        (metric, [_measure(metric["id"], one, now_s) for one in posted]) for metric, posted in told
-    ]
-    metrics.add_measures(transaction, added)
+async def _post(
+    metering: Metering,
+    caller: Caller,
+    lists: Sequence[Sequence[Posted]],
+    find: Callable[[Transaction], list[MetricRow]],
+) -> None:
+    """Add lists of measures to the metrics that `find` returns, one metric for each list."""
+    samples = await metering.query(caller, _parse, lists)  # first, so that no writer waits for it
+
+    def run(tx: Transaction) -> None:
+        metrics.add_measures(tx, list(zip(find(tx), samples, strict=True)))
+
+    with yielding():
+        await metering.write(caller, run)
 
 
-def _measure(metric_id: str, posted: Posted, now_s: float) -> Measure:
+def _parse(tx: Transaction, lists: Sequence[Sequence[Posted]]) -> list[list[Sample]]:
+    if sum(map(len, lists)) > MEASURES_MAX:
+        raise InvalidError(f"A request can have at most {MEASURES_MAX} measures.")
+    return [[_measure(posted, tx.now_ms / 1000) for posted in measures] for measures in lists]
+
+
+def _measure(posted: Posted, now_s: float) -> Sample:
     try:
         posted = _POSTED.validate_python(posted)
     except ValidationError as error:
@@ -157,7 +169,7 @@ def _measure(metric_id: str, posted: Posted, now_s: float) -> Measure:
         )
     if abs(posted["value"]) > VALUE_MAX:
         raise InvalidError(f"The value of a measure must be between -{VALUE_MAX} and {VALUE_MAX}.")
-    return Measure(metric_id, int(at_s * 1000), posted["value"])
+    return int(at_s * 1000), posted["value"]
 
 
 async def get_measures(metering: Metering, call: Call[None]) -> Response:
@@ -171,28 +183,24 @@ async def get_measures_of_resource(metering: Metering, call: Call[None]) -> Resp
 
 
 async def _get(
-    metering: Metering, call: Call[None], find: Callable[[Transaction], Json]
+    metering: Metering, call: Call[None], find: Callable[[Transaction], MetricRow]
 ) -> Response:
     method = call.query.get("aggregation") or "mean"
 
-    def run(transaction: Transaction) -> list[tuple[str, float, float]]:
-        found = series.read(transaction, find(transaction), method, period_of(transaction, call))
-        return [(show_time(at_s), float(length_s), value) for at_s, length_s, value in found]
+    def run(tx: Transaction) -> list[tuple[str, float, float]]:
+        points = series.read(tx, find(tx), method, period_of(tx, call))
+        return [(show_time(at_s), float(length_s), value) for at_s, length_s, value in points]
 
-    return json(await metering.read(caller_of(call), run))
+    return json(await metering.query(caller_of(call), run))
 
 
-def period_of(transaction: Transaction, call: Call[Any]) -> Period:
-    """Return what of a series a query asks for.
-
-    Raises:
-        InvalidError: a time or duration cannot be.
-    """
+def period_of(tx: Transaction, call: Call[Any]) -> Period:
+    """Parse a query's time range and resolution, or raise `InvalidError`."""
     query = call.query
-    now_s = transaction.moment.wall_ms / 1000
+    now_s = tx.moment.wall_ms / 1000
     resample_s = read_duration_s(query["resample"]) if query.get("resample") else None
     if resample_s is not None and (resample_s < 1 or resample_s != int(resample_s)):
-        raise InvalidError("Invalid resample: it is in whole seconds, from 1 on.")
+        raise InvalidError("Invalid resample: it must be a positive, whole number of seconds.")
     return Period(
         start_s=read_time_s(query["start"], now_s) if query.get("start") else None,
         stop_s=read_time_s(query["stop"], now_s) if query.get("stop") else None,
@@ -201,20 +209,20 @@ def period_of(transaction: Transaction, call: Call[Any]) -> Period:
     )
 
 
-_LOOK, _POST = "metering:get_measures", "metering:post_measures"
+_READ, _POST = "metering:get_measures", "metering:post_measures"
 _BATCH = "/v1/batch"
 
 
 def _intake(path: str, handler: Any, body: type[BaseModel]) -> Route[Metering, Any]:
-    """Return an operation that takes measures: data, which would flood the audit log."""
+    """Return a route for posting measures. It is not audited, since that would flood the log."""
     return Route(
         "POST", path, handler, _POST, body=body, status=202, limits=LIMITS, is_change=False
     )
 
 
 ROUTES = (
-    Route("GET", f"{ONE}/measures", get_measures, _LOOK),
-    Route("GET", f"{NAMED}/measures", get_measures_of_resource, _LOOK),
+    Route("GET", f"{ONE}/measures", get_measures, _READ),
+    Route("GET", f"{NAMED}/measures", get_measures_of_resource, _READ),
     _intake(f"{ONE}/measures", post_measures, Measures),
     _intake(f"{NAMED}/measures", post_measures_of_resource, Measures),
     _intake(f"{_BATCH}/metrics/measures", post_measures_of_metrics, MeasuresOfMetrics),

@@ -1,4 +1,4 @@
-"""Metrics, alone or by name in a resource."""
+"""Routes for metrics, by id and by name within a resource."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.listing import Listing
 from atoll.web import Call, ResponseBody, Route
-from metering.api.calls import caller_of, json, maker_of, page_of, paged
+from metering.api.calls import caller_of, caller_with_quotas, json, page_of, paged
 from metering.api.resources import ONE as RESOURCE
 from metering.facade import Metering
+from metering.model import MetricRow, ResourceRow
 from metering.service import metrics, resources
 from metering.service.transaction import Transaction
 
@@ -26,7 +27,7 @@ LISTING = Listing(filters=(*_COLUMNS, "created_by_user_id", "created_by_project_
 
 
 class MetricBody(BaseModel):
-    """A metric that is to be."""
+    """The fields of a new metric."""
 
     model_config = ConfigDict(extra="forbid")
     name: str | None = Field(default=None, min_length=1, max_length=255)
@@ -48,35 +49,33 @@ async def list_metrics(metering: Metering, call: Call[None]) -> Response:
     """List metrics."""
     page = page_of(call, LISTING)
 
-    def run(transaction: Transaction) -> tuple[list[Json], str]:
-        rows = metrics.find(transaction, page)
-        return metrics.show(transaction, map(dict, rows.entries)), rows.next_marker
+    def run(tx: Transaction) -> tuple[list[Json], str]:
+        rows, next_marker = metrics.find(tx, page)
+        return metrics.show(tx, rows), next_marker
 
     return paged(call, *await metering.read(caller_of(call), run))
 
 
 async def create_metric(metering: Metering, call: Call[NewMetric]) -> ResponseBody:
     """Create a metric."""
-    told = call.body.model_dump()
+    fields, owner = call.body.model_dump(exclude={"resource_id"}), call.body.resource_id
 
-    def run(transaction: Transaction) -> Json:
-        owner = told.pop("resource_id")
+    def run(tx: Transaction) -> MetricRow:
         if owner is None:
-            return metrics.create(transaction, told)
-        if told["name"] is None:
+            return metrics.create(tx, fields)
+        if fields["name"] is None:
             raise InvalidError("Invalid input: a metric of a resource needs a name.")
-        return _create(transaction, resources.get(transaction, "generic", owner), told)
+        return _create(tx, resources.get(tx, "generic", owner), fields)
 
-    made = await metering.write(await maker_of(metering, call), run)
-    own = ("id", "name", "unit", "resource_id", "archive_policy_name")
-    return {name: made[name] for name in own} | metrics.creator(made)
+    metric = await metering.write(await caller_with_quotas(metering, call), run)
+    return {**metric, **metrics.creator(metric)}
 
 
 async def get_metric(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show a metric, with its resource."""
 
-    def run(transaction: Transaction) -> Json:
-        return _show(transaction, metrics.get(transaction, call.path["metric_id"]))
+    def run(tx: Transaction) -> Json:
+        return _show(tx, metrics.get(tx, call.path["metric_id"]))
 
     return await metering.read(caller_of(call), run)
 
@@ -84,8 +83,8 @@ async def get_metric(metering: Metering, call: Call[None]) -> ResponseBody:
 async def delete_metric(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete a metric with its measures."""
 
-    def run(transaction: Transaction) -> None:
-        metrics.remove(transaction, metrics.get(transaction, call.path["metric_id"]))
+    def run(tx: Transaction) -> None:
+        metrics.remove(tx, metrics.get(tx, call.path["metric_id"]))
 
     await metering.write(caller_of(call), run)
     return None
@@ -94,10 +93,10 @@ async def delete_metric(metering: Metering, call: Call[None]) -> ResponseBody:
 async def list_metrics_of_resource(metering: Metering, call: Call[None]) -> Response:
     """List the metrics of a resource."""
 
-    def run(transaction: Transaction) -> list[Json]:
-        owner = find_resource(transaction, call)
-        named = metrics.names_of(transaction, [owner["id"]])[owner["id"]]
-        return metrics.show(transaction, metrics.get_many(transaction, sorted(named.values())))
+    def run(tx: Transaction) -> list[Json]:
+        owner = find_resource(tx, call)
+        named = metrics.names_of(tx, [owner["id"]])[owner["id"]]
+        return metrics.show(tx, metrics.get_many(tx, sorted(named.values())))
 
     return json(await metering.read(caller_of(call), run))
 
@@ -105,22 +104,20 @@ async def list_metrics_of_resource(metering: Metering, call: Call[None]) -> Resp
 async def add_metrics_to_resource(metering: Metering, call: Call[NamedMetrics]) -> Response:
     """Create metrics in a resource."""
 
-    def run(transaction: Transaction) -> list[Json]:
-        owner = find_resource(transaction, call)
-        wanted = call.body.root.items()
-        made = [
-            _create(transaction, owner, {**one.model_dump(), "name": name}) for name, one in wanted
-        ]
-        return metrics.show(transaction, made)
+    def run(tx: Transaction) -> list[Json]:
+        owner = find_resource(tx, call)
+        bodies = call.body.root.items()
+        created = [_create(tx, owner, {**body.model_dump(), "name": name}) for name, body in bodies]
+        return metrics.show(tx, created)
 
-    return json(await metering.write(await maker_of(metering, call), run))
+    return json(await metering.write(await caller_with_quotas(metering, call), run))
 
 
 async def get_metric_of_resource(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show a metric of a resource."""
 
-    def run(transaction: Transaction) -> Json:
-        return _show(transaction, find_named(transaction, call))
+    def run(tx: Transaction) -> Json:
+        return _show(tx, find_named(tx, call))
 
     return await metering.read(caller_of(call), run)
 
@@ -128,48 +125,48 @@ async def get_metric_of_resource(metering: Metering, call: Call[None]) -> Respon
 async def delete_metric_of_resource(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete a metric of a resource."""
 
-    def run(transaction: Transaction) -> None:
-        metrics.remove(transaction, find_named(transaction, call))
+    def run(tx: Transaction) -> None:
+        metrics.remove(tx, find_named(tx, call))
 
     await metering.write(caller_of(call), run)
     return None
 
 
-def find_resource(transaction: Transaction, call: Call[Any]) -> Json:
-    """Return the resource that a path names."""
+def find_resource(tx: Transaction, call: Call[Any]) -> ResourceRow:
+    """Return the resource that the request's path refers to."""
     path = call.path
-    return resources.get(transaction, path["resource_type"], path["resource_id"])
+    return resources.get(tx, path["resource_type"], path["resource_id"])
 
 
-def find_named(transaction: Transaction, call: Call[Any]) -> Json:
-    """Return the metric of a resource that a path names."""
-    return metrics.get_named(transaction, find_resource(transaction, call), call.path["name"])
+def find_named(tx: Transaction, call: Call[Any]) -> MetricRow:
+    """Return the metric that the request's path refers to by resource and name."""
+    return metrics.get_named(tx, find_resource(tx, call), call.path["name"])
 
 
-def _create(transaction: Transaction, owner: Json, told: Json) -> Json:
-    resources.check_change(transaction, owner)
-    return metrics.create(transaction, told, owner["id"])
+def _create(tx: Transaction, owner: ResourceRow, fields: Json) -> MetricRow:
+    resources.check_change(tx, owner)
+    return metrics.create(tx, fields, owner["id"])
 
 
-def _show(transaction: Transaction, metric: Json) -> Json:
-    """Return a metric with its resource in place of that one's id."""
-    (shown,) = metrics.show(transaction, [metric])
-    owner_id = shown.pop("resource_id")
+def _show(tx: Transaction, metric: MetricRow) -> Json:
+    """Return the API view of a metric, with its resource instead of `resource_id`."""
+    (view,) = metrics.show(tx, [metric])
+    owner_id = view.pop("resource_id")
     owner = None
     if owner_id is not None:
-        (owner,) = resources.show(transaction, [resources.get(transaction, "generic", owner_id)])
+        (owner,) = resources.show(tx, [resources.get(tx, "generic", owner_id)])
         del owner["metrics"]
-    return {**shown, "resource": owner}
+    return {**view, "resource": owner}
 
 
-_LOOK, _CHANGE = "metering:list_metrics", "metering:change_metrics"
+_READ, _CHANGE = "metering:list_metrics", "metering:change_metrics"
 ROUTES = (
-    Route("GET", PATH, list_metrics, _LOOK),
+    Route("GET", PATH, list_metrics, _READ),
     Route("POST", PATH, create_metric, _CHANGE, body=NewMetric, status=201),
-    Route("GET", ONE, get_metric, _LOOK),
+    Route("GET", ONE, get_metric, _READ),
     Route("DELETE", ONE, delete_metric, _CHANGE, status=204),
-    Route("GET", OF_RESOURCE, list_metrics_of_resource, _LOOK),
+    Route("GET", OF_RESOURCE, list_metrics_of_resource, _READ),
     Route("POST", OF_RESOURCE, add_metrics_to_resource, _CHANGE, body=NamedMetrics),
-    Route("GET", NAMED, get_metric_of_resource, _LOOK),
+    Route("GET", NAMED, get_metric_of_resource, _READ),
     Route("DELETE", NAMED, delete_metric_of_resource, _CHANGE, status=204),
 )

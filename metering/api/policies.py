@@ -8,8 +8,9 @@ from pydantic import BaseModel, ConfigDict, Field
 from starlette.responses import Response
 
 from atoll.web import Call, ResponseBody, Route
-from metering.api.calls import anybody_of, caller_of, json
+from metering.api.calls import any_caller_of, caller_of, json
 from metering.facade import Metering
+from metering.model import RuleRow
 from metering.service import policies
 
 POLICIES = "/v1/archive_policy"
@@ -18,7 +19,7 @@ _CLOSED = ConfigDict(extra="forbid")
 
 
 class Definition(BaseModel):
-    """A rollup that is kept: two of the three are enough."""
+    """One resolution of an archive policy. Two of the three fields are enough."""
 
     model_config = _CLOSED
     granularity: str | float | None = None
@@ -37,14 +38,14 @@ class NewPolicy(BaseModel):
 
 
 class PolicyChange(BaseModel):
-    """What can be changed of an archive policy."""
+    """The new definition of an archive policy."""
 
     model_config = _CLOSED
     definition: list[Definition]
 
 
 class NewRule(BaseModel):
-    """A new rule; its pattern is that of a shell."""
+    """A new archive policy rule. Its pattern uses shell wildcards."""
 
     model_config = _CLOSED
     name: str = Field(min_length=1, max_length=255, pattern="^[^/]+$")
@@ -61,19 +62,19 @@ class RuleChange(BaseModel):
 
 async def list_policies(metering: Metering, call: Call[None]) -> Response:
     """List archive policies."""
-    found = await metering.read(anybody_of(call), policies.list_all)
-    return json([policies.show(one) for one in found])
+    rows = await metering.read(any_caller_of(call), policies.list_all)
+    return json([policies.show(one) for one in rows])
 
 
 async def get_policy(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show an archive policy."""
-    return policies.show(await metering.read(anybody_of(call), policies.get, call.path["name"]))
+    return policies.show(await metering.read(any_caller_of(call), policies.get, call.path["name"]))
 
 
 async def create_policy(metering: Metering, call: Call[NewPolicy]) -> ResponseBody:
     """Create an archive policy."""
-    told = call.body.model_dump()
-    return policies.show(await metering.write(caller_of(call), policies.create, told))
+    body = call.body.model_dump()
+    return policies.show(await metering.write(caller_of(call), policies.create, body))
 
 
 async def update_policy(metering: Metering, call: Call[PolicyChange]) -> ResponseBody:
@@ -84,30 +85,36 @@ async def update_policy(metering: Metering, call: Call[PolicyChange]) -> Respons
 
 
 async def delete_policy(metering: Metering, call: Call[None]) -> ResponseBody:
-    """Delete an archive policy that no metric has."""
+    """Delete an archive policy that no metric or rule uses."""
     await metering.write(caller_of(call), policies.remove, call.path["name"])
     return None
 
 
 async def list_rules(metering: Metering, call: Call[None]) -> Response:
     """List archive policy rules, in the order in which they are tried."""
-    return json(await metering.read(anybody_of(call), policies.list_rules))
+    return json(await metering.read(any_caller_of(call), policies.list_rules))
 
 
 async def get_rule(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show an archive policy rule."""
-    return await metering.read(anybody_of(call), policies.get_rule, call.path["name"])
+    return dict(await metering.read(any_caller_of(call), policies.get_rule, call.path["name"]))
 
 
 async def create_rule(metering: Metering, call: Call[NewRule]) -> ResponseBody:
     """Create an archive policy rule."""
-    return await metering.write(caller_of(call), policies.create_rule, call.body.model_dump())
+    body = call.body
+    rule = RuleRow(
+        name=body.name,
+        metric_pattern=body.metric_pattern,
+        archive_policy_name=body.archive_policy_name,
+    )
+    return dict(await metering.write(caller_of(call), policies.create_rule, rule))
 
 
 async def update_rule(metering: Metering, call: Call[RuleChange]) -> ResponseBody:
     """Rename an archive policy rule."""
     names = (call.path["name"], call.body.name)
-    return await metering.write(caller_of(call), policies.rename_rule, *names)
+    return dict(await metering.write(caller_of(call), policies.rename_rule, *names))
 
 
 async def delete_rule(metering: Metering, call: Call[None]) -> ResponseBody:
@@ -116,18 +123,18 @@ async def delete_rule(metering: Metering, call: Call[None]) -> ResponseBody:
     return None
 
 
-_LOOK, _CHANGE = "metering:list_archive_policies", "metering:change_archive_policies"
+_READ, _CHANGE = "metering:list_archive_policies", "metering:change_archive_policies"
 ROUTES = (
-    Route("GET", POLICIES, list_policies, _LOOK),
+    Route("GET", POLICIES, list_policies, _READ),
     Route("POST", POLICIES, create_policy, _CHANGE, body=NewPolicy, status=201),
-    Route("GET", f"{POLICIES}/{{name}}", get_policy, _LOOK),
+    Route("GET", f"{POLICIES}/{{name}}", get_policy, _READ),
     Route("PATCH", f"{POLICIES}/{{name}}", update_policy, _CHANGE, body=PolicyChange),
-    # gnocchiclient sends two slashes where it changes one.
+    # gnocchiclient sends two slashes in its PATCH requests.
     Route("PATCH", f"{POLICIES}//{{name}}", update_policy, _CHANGE, body=PolicyChange),
     Route("DELETE", f"{POLICIES}/{{name}}", delete_policy, _CHANGE, status=204),
-    Route("GET", RULES, list_rules, _LOOK),
+    Route("GET", RULES, list_rules, _READ),
     Route("POST", RULES, create_rule, _CHANGE, body=NewRule, status=201),
-    Route("GET", f"{RULES}/{{name}}", get_rule, _LOOK),
+    Route("GET", f"{RULES}/{{name}}", get_rule, _READ),
     Route("PATCH", f"{RULES}/{{name}}", update_rule, _CHANGE, body=RuleChange),
     Route("PATCH", f"{RULES}//{{name}}", update_rule, _CHANGE, body=RuleChange),
     Route("DELETE", f"{RULES}/{{name}}", delete_rule, _CHANGE, status=204),

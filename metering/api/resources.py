@@ -14,8 +14,9 @@ from atoll.json_types import Json
 from atoll.listing import Listing, Page
 from atoll.web import Call, ResponseBody, Route
 from atoll.web.app import read_body
-from metering.api.calls import anybody_of, caller_of, json, maker_of, page_of, paged
+from metering.api.calls import any_caller_of, caller_of, caller_with_quotas, json, page_of, paged
 from metering.facade import Metering
+from metering.model import ResourceRow
 from metering.service import resources, search, types
 from metering.service.transaction import Transaction, creator_of, resource_id_of
 
@@ -30,15 +31,15 @@ LISTING = Listing(also=("details", "history", "filter"), sort=(*_SORTED, "origin
 
 
 class ResourceBody(BaseModel):
-    """Attributes of a resource, and its metrics; `metering.service.resources` judges them."""
+    """A resource's attributes and metrics. The valid attributes depend on its type."""
 
     model_config = ConfigDict(extra="allow")
 
 
 async def list_kinds(metering: Metering, call: Call[None]) -> ResponseBody:
-    """List where the resources of each type are."""
-    found = await metering.read(anybody_of(call), types.find)
-    return {one["name"]: call.url(f"/v1/resource/{one['name']}") for one in found}
+    """List the URL of each resource type's collection."""
+    rows = await metering.read(any_caller_of(call), types.find)
+    return {one["name"]: call.url(f"/v1/resource/{one['name']}") for one in rows}
 
 
 async def list_resources(metering: Metering, call: Call[None]) -> Response:
@@ -57,23 +58,22 @@ async def _find(metering: Metering, call: Call[None], expression: object) -> Res
     if page.marker:
         page = replace(page, marker=resource_id_of(page.marker, creator_of(caller)))
 
-    shown_type = "" if call.query.flag("details") else type_
+    view_type = "" if call.query.flag("details") else type_
 
-    def run(transaction: Transaction) -> tuple[list[Json], str]:
-        wanted = search.condition(transaction, expression)
-        rows = resources.find(transaction, type_, page, wanted)
-        entries = [dict(row) for row in rows.entries]
+    def run(tx: Transaction) -> tuple[list[Json], str]:
+        condition = search.condition(tx, expression)
+        rows, next_marker = resources.find(tx, type_, page, condition)
         if call.query.flag("history"):
-            found = [one for row in entries for one in resources.history(transaction, row)]
+            views = [view for row in rows for view in resources.history(tx, row)]
         else:
-            found = resources.show(transaction, entries, shown_type)
-        return found, rows.next_marker
+            views = resources.show(tx, rows, view_type)
+        return views, next_marker
 
-    return paged(call, *await metering.read(caller, run))
+    return paged(call, *await metering.query(caller, run))
 
 
 async def expression_of(call: Call[None]) -> object:
-    """Return the expression of a search: in the query in words, or in the body as JSON."""
+    """Return a request's search filter: the query parameter `filter`, or else the JSON body."""
     if words := call.query.get("filter"):
         return words
     return parse_json(await read_body(call.request, SEARCH_BYTES_MAX) or b"{}", "The search")
@@ -81,43 +81,43 @@ async def expression_of(call: Call[None]) -> object:
 
 async def create_resource(metering: Metering, call: Call[ResourceBody]) -> Response:
     """Create a resource, maybe with metrics."""
-    caller, type_ = await maker_of(metering, call), call.path["resource_type"]
+    caller, type_ = await caller_with_quotas(metering, call), call.path["resource_type"]
 
-    def run(transaction: Transaction) -> Json:
-        made = resources.create(transaction, type_, call.body.model_dump())
-        return resources.show(transaction, [made], type_)[0]
+    def run(tx: Transaction) -> Json:
+        created = resources.create(tx, type_, call.body.model_dump())
+        return resources.show(tx, [created], type_)[0]
 
-    made = await metering.write(caller, run)
-    return json(made, 201, {"location": call.url(f"/v1/resource/{type_}/{made['id']}")})
+    created = await metering.write(caller, run)
+    return json(created, 201, {"location": call.url(f"/v1/resource/{type_}/{created['id']}")})
 
 
 async def get_resource(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show a resource."""
     type_ = call.path["resource_type"]
 
-    def run(transaction: Transaction) -> Json:
-        return resources.show(transaction, [_get(transaction, call)], type_)[0]
+    def run(tx: Transaction) -> Json:
+        return resources.show(tx, [_get(tx, call)], type_)[0]
 
     return await metering.read(caller_of(call), run)
 
 
 async def update_resource(metering: Metering, call: Call[ResourceBody]) -> ResponseBody:
-    """Change a resource; what it was is kept in its history."""
+    """Update a resource; its previous state is kept as a revision."""
     type_ = call.path["resource_type"]
 
-    def run(transaction: Transaction) -> Json:
-        told = call.body.model_dump()
-        changed = resources.change(transaction, _get(transaction, call), told)
-        return resources.show(transaction, [changed], type_)[0]
+    def run(tx: Transaction) -> Json:
+        body = call.body.model_dump()
+        changed = resources.change(tx, _get(tx, call), body)
+        return resources.show(tx, [changed], type_)[0]
 
-    return await metering.write(await maker_of(metering, call), run)
+    return await metering.write(await caller_with_quotas(metering, call), run)
 
 
 async def delete_resource(metering: Metering, call: Call[None]) -> ResponseBody:
     """Delete a resource with its metrics."""
 
-    def run(transaction: Transaction) -> None:
-        resources.remove(transaction, _get(transaction, call))
+    def run(tx: Transaction) -> None:
+        resources.remove(tx, _get(tx, call))
 
     await metering.write(caller_of(call), run)
     return None
@@ -128,32 +128,32 @@ async def delete_resources(metering: Metering, call: Call[None]) -> ResponseBody
     caller, type_ = caller_of(call), call.path["resource_type"]
     expression = await expression_of(call)
     if not expression:
-        raise InvalidError("This deletes what matches a search, and there is none.")
+        raise InvalidError("A search filter is required to delete resources in bulk.")
 
-    def run(transaction: Transaction) -> int:
-        wanted = search.condition(transaction, expression)
+    def run(tx: Transaction) -> int:
+        condition = search.condition(tx, expression)
         page = Page(sort=(("id", False),), limit=DELETED_MAX)
-        rows = resources.find(transaction, type_, page, wanted)
-        return resources.delete_many(transaction, [dict(row) for row in rows.entries])
+        rows, _ = resources.find(tx, type_, page, condition)
+        return resources.delete_many(tx, rows)
 
     return {"deleted": await metering.write(caller, run)}
 
 
 async def get_history(metering: Metering, call: Call[None]) -> Response:
-    """List what a resource was, oldest first, and what it is."""
+    """List the revisions of a resource, oldest first."""
 
-    def run(transaction: Transaction) -> list[Json]:
-        return resources.history(transaction, _get(transaction, call))
+    def run(tx: Transaction) -> list[Json]:
+        return resources.history(tx, _get(tx, call))
 
     return json(await metering.read(caller_of(call), run))
 
 
-def _get(transaction: Transaction, call: Call[Any]) -> Json:
+def _get(tx: Transaction, call: Call[Any]) -> ResourceRow:
     path = call.path
-    return resources.get(transaction, path["resource_type"], path["resource_id"])
+    return resources.get(tx, path["resource_type"], path["resource_id"])
 
 
-# Those with a type in their path are for all projects, and do something with the caller's own.
+# These two rules need no project; the service functions restrict each row by its owner.
 _LIST, _CREATE = "metering:list_resources", "metering:create_resources"
 _GET, _CHANGE = "metering:get_resource", "metering:change_resources"
 ROUTES = (

@@ -1,4 +1,4 @@
-"""Resource types: what users define about things of their own."""
+"""Routes for resource types."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from atoll.failures import InvalidError
 from atoll.web import Call, ResponseBody, Route
-from metering.api.calls import anybody_of, caller_of, json, maker_of
+from metering.api.calls import any_caller_of, caller_of, caller_with_quotas, json
 from metering.facade import Metering
 from metering.service import types
 
@@ -18,7 +18,7 @@ _ATTRIBUTES = "/attributes/"
 
 
 class NewType(BaseModel):
-    """A new resource type; `metering.service.types` judges its attributes."""
+    """A new resource type with the definitions of its attributes."""
 
     model_config = ConfigDict(extra="forbid")
     name: str = Field(min_length=1, max_length=255, pattern="^[^/]+$")
@@ -40,31 +40,35 @@ class Patch(RootModel[list[Operation]]):
 
 async def list_types(metering: Metering, call: Call[None]) -> Response:
     """List resource types."""
-    found = await metering.read(anybody_of(call), types.find)
-    return json([types.show(one) for one in found])
+    rows = await metering.read(any_caller_of(call), types.find)
+    return json([types.show(one) for one in rows])
 
 
 async def get_type(metering: Metering, call: Call[None]) -> ResponseBody:
     """Show a resource type."""
-    return types.show(await metering.read(anybody_of(call), types.get, call.path["name"]))
+    return types.show(await metering.read(any_caller_of(call), types.get, call.path["name"]))
 
 
 async def create_type(metering: Metering, call: Call[NewType]) -> ResponseBody:
     """Create a resource type."""
-    told = (call.body.name, call.body.attributes)
-    return types.show(await metering.write(await maker_of(metering, call), types.create, *told))
+    fields = (call.body.name, call.body.attributes)
+    return types.show(
+        await metering.write(await caller_with_quotas(metering, call), types.create, *fields)
+    )
 
 
 async def update_type(metering: Metering, call: Call[Patch]) -> ResponseBody:
     """Add attributes to a resource type, or drop some."""
     added: dict[str, dict[str, Any]] = {}
     dropped = []
-    for one in call.body.root:
-        name = one.path.removeprefix(_ATTRIBUTES)
-        if not one.path.startswith(_ATTRIBUTES) or one.op not in ("add", "remove"):
-            raise InvalidError("A resource type takes 'add' and 'remove' below /attributes/.")
-        if one.op == "add":
-            added[name] = one.value
+    for operation in call.body.root:
+        name = operation.path.removeprefix(_ATTRIBUTES)
+        if not operation.path.startswith(_ATTRIBUTES) or operation.op not in ("add", "remove"):
+            raise InvalidError(
+                "A resource type supports only 'add' and 'remove' below /attributes/."
+            )
+        if operation.op == "add":
+            added[name] = operation.value
         else:
             dropped.append(name)
     caller, name = caller_of(call), call.path["name"]
@@ -77,11 +81,11 @@ async def delete_type(metering: Metering, call: Call[None]) -> ResponseBody:
     return None
 
 
-_LOOK, _CHANGE = "metering:list_resource_types", "metering:change_resource_types"
+_READ, _CHANGE = "metering:list_resource_types", "metering:change_resource_types"
 ROUTES = (
-    Route("GET", PATH, list_types, _LOOK),
+    Route("GET", PATH, list_types, _READ),
     Route("POST", PATH, create_type, _CHANGE, body=NewType, status=201),
-    Route("GET", f"{PATH}/{{name}}", get_type, _LOOK),
+    Route("GET", f"{PATH}/{{name}}", get_type, _READ),
     Route("PATCH", f"{PATH}/{{name}}", update_type, _CHANGE, body=Patch),
     Route("DELETE", f"{PATH}/{{name}}", delete_type, _CHANGE, status=204),
 )

@@ -1,6 +1,6 @@
-"""``atoll meter``: what projects use and what it costs, and the proof that nobody changed it.
+"""``atoll meter``: shows projects' usage and costs, and verifies the ledger.
 
-It reads the tables directly, whether or not the cloud is running.
+It reads the database directly, whether or not the cloud is running.
 """
 
 from __future__ import annotations
@@ -17,27 +17,29 @@ from atoll.commands import data_option
 from atoll.errors import OperatorError
 from atoll.spreadsheets import as_text
 
-if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` answers at once
+if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
     from metering.cli.offline import Tables
-    from metering.service.verify import Proof
+    from metering.service.verify import Verifier
     from metering.usage.costs import Cost
 
 T = TypeVar("T")
 COLUMNS = ("month", "project", "project_id", "metric", "quantity", "unit", "price", "cost")
-"""Of the CSV file."""
+"""The columns of the CSV file."""
 EXIT_CHANGED = 1
 
 
 def _read_month(_: click.Context, __: click.Parameter, text: str | None) -> str | None:
     if text is not None and not re.fullmatch(r"\d{4}-(0[1-9]|1[0-2])", text, re.ASCII):
-        raise click.BadParameter(f'{text!r} is no month such as "2026-12"')
+        raise click.BadParameter(f'{text!r} is not a month such as "2026-12"')
     return text
 
 
 @click.group("meter", invoke_without_command=True)
 @data_option
 @click.option(
-    "--month", callback=_read_month, help='Such as "2026-12", in UTC; by default the present one.'
+    "--month",
+    callback=_read_month,
+    help='A month in UTC, such as "2026-12"; by default the current one.',
 )
 @click.option("--project", metavar="NAME", help="Name or id of a project; by default all.")
 @click.option(
@@ -45,13 +47,13 @@ def _read_month(_: click.Context, __: click.Parameter, text: str | None) -> str 
     "file",
     type=click.File("w", encoding="utf-8-sig", lazy=False),
     metavar="FILE",
-    help="Write a table for a spreadsheet there; - is the terminal.",
+    help="Write the usage to a CSV file; - means standard output.",
 )
 @click.pass_context
 def meter_group(
     context: click.Context, data: Path, month: str | None, project: str | None, file: Any
 ) -> None:
-    """Show what projects use and what it costs; prove it."""
+    """Show projects' usage and costs."""
     if context.invoked_subcommand is not None:
         context.obj = data
         return
@@ -61,14 +63,14 @@ def meter_group(
         chosen = None if project is None else _find(project, names)
         return await tables.costs(month, chosen), names, tables.settings.currency
 
-    found, names, currency = _run(data, run)
+    costs, names, currency = _run(data, run)
     if file is not None:
-        _write_csv(file, found, names)
+        _write_csv(file, costs, names)
         return
-    if not found:
-        click.echo("nothing was used")
-    for id_ in dict.fromkeys(cost.project_id for cost in found):
-        _show([cost for cost in found if cost.project_id == id_], names.get(id_, id_), currency)
+    if not costs:
+        click.echo("no usage recorded")
+    for id_ in dict.fromkeys(cost.project_id for cost in costs):
+        _show([cost for cost in costs if cost.project_id == id_], names.get(id_, id_), currency)
 
 
 @meter_group.command()
@@ -77,71 +79,71 @@ def meter_group(
     "known_head",
     default="",
     metavar="HEAD",
-    help="What an earlier run told as the head: nothing up to there can have been replaced.",
+    help="The head that an earlier run printed; checks that the ledger still contains it.",
 )
 @click.pass_obj
 def verify(data: Path, known_head: str) -> None:
     """Find readings that were changed, removed or inserted since they were sealed."""
 
-    async def run(tables: Tables) -> tuple[Proof, str]:
-        return await tables.prove(known_head), tables.signer.public_key
+    async def run(tables: Tables) -> tuple[Verifier, str]:
+        return await tables.verify(known_head), tables.signer.public_key
 
-    proof, key = _run(data, run)
-    for complaint in proof.complaints:
-        click.echo(complaint)
-    dropped = f", {proof.dropped} more are no longer kept" if proof.dropped else ""
-    click.echo(f"{proof.readings} readings in {proof.batches} batches{dropped}")
+    verifier, key = _run(data, run)
+    for problem in verifier.problems:
+        click.echo(problem)
+    dropped = f", {verifier.dropped} more are no longer kept" if verifier.dropped else ""
+    click.echo(f"{verifier.readings} readings in {verifier.batches} batches{dropped}")
     click.echo(f"key  {key}")
-    click.echo(f"head {proof.head or '-'}")
-    if proof.complaints:
+    click.echo(f"head {verifier.head or '-'}")
+    if verifier.problems:
         raise SystemExit(EXIT_CHANGED)
 
 
-def _write_csv(file: Any, found: Sequence[Cost], names: Mapping[str, str]) -> None:
+def _write_csv(file: Any, costs: Sequence[Cost], names: Mapping[str, str]) -> None:
     import csv
 
     rows = csv.writer(file)
     rows.writerow(COLUMNS)
-    for cost in found:
+    for cost in costs:
         texts = (cost.month, names.get(cost.project_id, ""), cost.project_id, cost.metric)
         numbers = (_number(cost.quantity), as_text(cost.unit), _number(cost.price))
         rows.writerow((*map(as_text, texts), *numbers, _number(cost.amount)))
 
 
-def _show(found: Sequence[Cost], name: str, currency: str) -> None:
-    """Show what one project used."""
+def _show(costs: Sequence[Cost], name: str, currency: str) -> None:
+    """Print one project's usage and costs."""
     from metering.usage.costs import total_of
 
-    total = total_of(found)
+    total = total_of(costs)
     printable = name if name.isprintable() else repr(name)
-    click.echo(f"{printable}  {found[0].month}" + (f"  {total} {currency}" if total else ""))
-    for cost in found:
+    click.echo(f"{printable}  {costs[0].month}" + (f"  {total} {currency}" if total else ""))
+    for cost in costs:
         price = f"  {cost.amount:.2f} {currency}" if cost.price else ""
         click.echo(f"  {cost.metric:24}{cost.quantity:>16,.4f} {cost.unit}{price}")
 
 
 def _number(value: Decimal) -> str:
-    """Return a number with as many digits as it needs, and at most nine behind the point."""
+    """Format a number with at most nine decimal places, and no trailing zeros."""
     return f"{value:.9f}".rstrip("0").rstrip(".")
 
 
-def _find(wanted: str, names: Mapping[str, str]) -> str:
-    """Return the id of a project.
+def _find(project: str, names: Mapping[str, str]) -> str:
+    """Return the id of a project that is given by name or id.
 
     Raises:
-        OperatorError: there is none of that name, or more than one.
+        OperatorError: no project has the name, or several do.
     """
-    if wanted in names:
-        return wanted
-    found = [id_ for id_, name in names.items() if name == wanted]
-    if len(found) != 1:
-        several = "there are several; take the id" if found else "there is none"
-        raise OperatorError(f"project {wanted}: {several}")
-    return found[0]
+    if project in names:
+        return project
+    ids = [id_ for id_, name in names.items() if name == project]
+    if len(ids) != 1:
+        problem = "the name is ambiguous; use the id" if ids else "not found"
+        raise OperatorError(f"project {project}: {problem}")
+    return ids[0]
 
 
-def _run(data: Path, work: Callable[[Tables], Awaitable[T]]) -> T:
-    """Do work with the tables.
+def _run(data: Path, function: Callable[[Tables], Awaitable[T]]) -> T:
+    """Open metering's database, and run an async function on it.
 
     Raises:
         OperatorError: metering does not run on this node, or its tables cannot be read.
@@ -154,7 +156,7 @@ def _run(data: Path, work: Callable[[Tables], Awaitable[T]]) -> T:
 
     async def main() -> T:
         async with open_tables(data.absolute()) as tables:
-            return await work(tables)
+            return await function(tables)
 
     try:
         return trio.run(main)

@@ -1,4 +1,4 @@
-"""The tables of metering, read without the service: for the operator's commands."""
+"""Reads metering's database without the running service, for `atoll meter`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from metering.model import SCHEMA
 from metering.service.counters import used
 from metering.service.ledger import month_of
 from metering.service.transaction import Transaction
-from metering.service.verify import Proof
+from metering.service.verify import Verifier
 from metering.settings import MeteringSettings
 from metering.sources import find_sources
 from metering.usage.costs import Cost, costs
@@ -54,19 +54,19 @@ class Tables:
         return await read_project_names(self._config[DatabaseSettings], self._data, self._world)
 
     async def costs(self, month: str | None, project_id: str | None) -> list[Cost]:
-        """Return what was used until now in a month, by default the present one."""
-        wanted = month or month_of(moment(self._world.clock).wall_ms)
-        found = await self._read(lambda tx: used(tx, wanted, project_id))
+        """Return the usage and costs of a month so far; by default of the current one."""
+        period = month or month_of(moment(self._world.clock).wall_ms)
+        totals = await self._read(lambda tx: used(tx, period, project_id))
         sources = find_sources(self.settings.collect, SERVICES)
         meters = [pair for source in sources.values() for pair in source.meters.items()]
-        return costs(found, dict(meters), self.settings.prices)
+        return costs(totals, dict(meters), self.settings.prices)
 
-    async def prove(self, known_head: str) -> Proof:
-        """Go through the whole ledger."""
-        proof = Proof(self.signer, known_head, self.settings.keep_days)
-        while await self._read(proof.go_on):
+    async def verify(self, known_head: str) -> Verifier:
+        """Verify the whole ledger."""
+        verifier = Verifier(self.signer, known_head, self.settings.keep_days)
+        while await self._read(verifier.verify_next):
             pass
-        return proof
+        return verifier
 
     async def _read(self, function: Callable[[Transaction], T]) -> T:
         def run(connection: Connection) -> T:
@@ -93,6 +93,6 @@ async def open_tables(data: Path) -> AsyncIterator[Tables]:
     settings = config[DatabaseSettings]
     secret = secret_of(data, world)
     if not settings.url and not (data / FOLDER / f"{SCHEMA.name}.sqlite").exists():
-        raise OperatorError(f"{data}: nothing was metered on this node")
+        raise OperatorError(f"{data}: metering has never run on this node")
     async with open_database(SCHEMA, settings, data, world) as database:
         yield Tables(database, data, config, world, Signer(secret))

@@ -12,7 +12,7 @@ _ADVICE: Final = "Use a shorter period, a coarser granularity or fewer metrics."
 
 
 class Budget:
-    """What is left. Each method is called before the work, and raises InvalidError if it is over.
+    """The remaining allowance. Call each method before the work; it may raise `InvalidError`.
 
     Attributes:
         points_left: how many more stored points may be read.

@@ -1,10 +1,10 @@
-"""Arithmetic with series, as Gnocchi's `aggregates` has it: parsed, checked and done, without I/O.
+"""Parses and evaluates the expressions of Gnocchi's `/v1/aggregates`, without I/O.
 
     (aggregate sum (metric (ID1 mean) (ID2 mean)))
     (* 100 (/ (metric used mean) (metric size mean)))
 
-An expression is a number, or a list whose first member is its operation. It yields a number, or a
-`Grid`: several series over the same times.
+An expression is a number, or a list whose first member is its operator. It evaluates to a number,
+or to a `Grid`: several series with the same timestamps.
 """
 
 from __future__ import annotations
@@ -26,23 +26,23 @@ DEPTH_MAX: Final = 32
 TOKENS_MAX: Final = 20_000
 WINDOW_MAX: Final = 1000
 OPERATION_STEPS: Final = 20
-"""What an operation costs besides its values."""
+"""The fixed cost of an operation, in steps of the budget."""
 _TOO_DEEP: Final = f"Invalid operations: they are nested more than {DEPTH_MAX} levels deep."
 _TOKEN: Final = re.compile(r"""[()]|"[^"]*"|'[^']*'|[^\s()"']+""")
 
 Reference: TypeAlias = tuple[str, ...]
-"""Names of a series: id of a metric and its aggregation method, or resource, metric and method."""
+"""The key of a series: (metric id, method), or (resource id, metric name, method)."""
 AGGREGATED: Final[Reference] = ("aggregated",)
 
 
 @dataclass(frozen=True, slots=True)
 class Grid:
-    """Series over the same times; a value that is not there is NaN.
+    """Several series with the same timestamps. A missing value is NaN.
 
     Attributes:
-        times_s: in order.
-        rows: for each time, a value of each series.
-        length_s: length of the periods.
+        times_s: the timestamps, ascending.
+        rows: for each timestamp, one value per series.
+        length_s: the granularity.
     """
 
     references: Sequence[Reference]
@@ -127,28 +127,28 @@ SUMMARIES: Final[Mapping[str, Callable[[Sequence[float]], float]]] = {
     "first": lambda values: values[0],
     "last": lambda values: values[-1],
 }
-"""Method → its value for some numbers, of which there is at least one."""
+"""The aggregation methods by name. Each needs at least one value."""
 
 
-def parse(told: object) -> Any:
-    """Return an expression as lists and numbers, whether it came as such or in words.
+def parse(expression: object) -> Any:
+    """Return an expression as nested lists. Text is parsed; a JSON list is returned as it is.
 
     Raises:
-        InvalidError: parentheses do not match.
+        InvalidError: the text is malformed, or exceeds a limit.
     """
-    if not isinstance(told, str):
-        return told
-    if rest := _TOKEN.sub("", told).strip():
+    if not isinstance(expression, str):
+        return expression
+    if rest := _TOKEN.sub("", expression).strip():
         raise InvalidError(f"Invalid operations: {rest[:20]!r} cannot be read.")
     stack: list[list[Any]] = [[]]
-    if len(tokens := _TOKEN.findall(told)) > TOKENS_MAX:
+    if len(tokens := _TOKEN.findall(expression)) > TOKENS_MAX:
         raise InvalidError(f"Invalid operations: they have more than {TOKENS_MAX} tokens.")
     for part in tokens:
         if part == "(":
             stack.append([])
         elif part == ")":
             if len(stack) < 2:
-                raise InvalidError("Invalid operations: there is a parenthesis too many.")
+                raise InvalidError("Invalid operations: unmatched closing parenthesis.")
             inner = stack.pop()
             stack[-1].append(inner)
         else:
@@ -161,21 +161,21 @@ def parse(told: object) -> Any:
 
 
 def references_of(tree: Any, depth: int = 0) -> list[tuple[str, str]]:
-    """Return the metrics that an expression names, each with an aggregation method.
+    """Return the (metric, aggregation method) pairs that an expression refers to.
 
     Raises:
-        InvalidError: it is no expression.
+        InvalidError: the expression is malformed.
     """
     if isinstance(tree, int | float):
         return []
     if not isinstance(tree, list) or not tree or not isinstance(tree[0], str):
-        raise InvalidError(f"Invalid operations: {str(tree)[:50]!r} is no expression.")
+        raise InvalidError(f"Invalid operations: {str(tree)[:50]!r} is not an expression.")
     if depth > DEPTH_MAX:
         raise InvalidError(_TOO_DEEP)
     if tree[0] == "metric":
         pairs = tree[1:] if all(isinstance(one, list) for one in tree[1:]) else [tree[1:]]
         if not pairs or any(len(pair) != 2 or not _are_texts(pair) for pair in pairs):
-            raise InvalidError("Invalid operations: a metric has a name and an aggregation method.")
+            raise InvalidError("Invalid operations: a metric needs a name and a method.")
         return [(pair[0], pair[1]) for pair in pairs]
     inner = [one for one in tree[1:] if isinstance(one, list)]
     return [reference for one in inner for reference in references_of(one, depth + 1)]
@@ -184,16 +184,16 @@ def references_of(tree: Any, depth: int = 0) -> list[tuple[str, str]]:
 def evaluate(
     tree: Any, grid: Grid, columns: Mapping[tuple[str, str], Sequence[int]], budget: Budget
 ) -> Result:
-    """Return what an expression yields.
+    """Evaluate an expression.
 
     Args:
-        tree: from `parse`.
-        grid: all series that it names.
-        columns: metric and method, as the expression names them → their columns in the grid.
+        tree: the result of `parse`.
+        grid: all series that the expression refers to.
+        columns: maps each (metric, method) of the expression to its columns in the grid.
         budget: is charged before each operation.
 
     Raises:
-        InvalidError: an operation is unknown, has operands that it cannot have, or is too costly.
+        InvalidError: an operator is unknown, its operands are invalid, or the budget is exceeded.
     """
     budget.compute(OPERATION_STEPS)
     if isinstance(tree, int | float):
@@ -201,24 +201,24 @@ def evaluate(
             raise InvalidError("Invalid operations: a number is out of range.")
         return float(tree)
     if not isinstance(tree, list):
-        raise InvalidError(f"Invalid operations: {str(tree)[:50]!r} is no expression.")
+        raise InvalidError(f"Invalid operations: {str(tree)[:50]!r} is not an expression.")
     name, operands = tree[0], tree[1:]
     if name == "metric":
         named = [columns.get(one, ()) for one in references_of(tree)]
         budget.compute(len(named) + sum(map(len, named)) * (len(grid.rows) + 1))
-        wanted = [index for some in named for index in some]
+        indexes = [index for some in named for index in some]
         return replace(
             grid,
-            references=[grid.references[index] for index in wanted],
-            rows=[[row[index] for index in wanted] for row in grid.rows],
+            references=[grid.references[index] for index in indexes],
+            rows=[[row[index] for index in indexes] for row in grid.rows],
         )
     if name in ("aggregate", "resample", "rolling"):
         return _summarize(name, operands, grid, columns, budget)
     if name not in _BINARY and name not in (*_UNARY, "rateofchange"):
-        raise InvalidError(f"Invalid operations: there is no operation {str(name)[:50]!r}.")
+        raise InvalidError(f"Invalid operations: unknown operator {str(name)[:50]!r}.")
     values = [evaluate(one, grid, columns, budget) for one in operands]
     if len(values) != (2 if name in _BINARY else 1):
-        raise InvalidError(f"Invalid operations: {name} has another number of operands.")
+        raise InvalidError(f"Invalid operations: wrong number of operands for {name}.")
     budget.compute(sum(one.size for one in values if isinstance(one, Grid)))
     if name in _BINARY:
         return _combine(_guarded(_BINARY[name]), values[0], values[1])
@@ -236,12 +236,12 @@ def _summarize(
     columns: Mapping[tuple[str, str], Sequence[int]],
     budget: Budget,
 ) -> Grid:
-    """Do what joins many values to one: over series, longer periods, or a window of time."""
+    """Evaluate `aggregate` (across series), `resample` (longer periods) or `rolling` (a window)."""
     count = 2 if name == "aggregate" else 3
     if len(operands) != count or str(operands[0]) not in SUMMARIES:
-        there_are = ", ".join(SUMMARIES)
+        methods = ", ".join(SUMMARIES)
         raise InvalidError(
-            f"Invalid operations: {name} takes one of {there_are}, and its operands."
+            f"Invalid operations: {name} takes a method ({methods}) and its operands."
         )
     summary = SUMMARIES[operands[0]]
     value = _grid(evaluate(operands[-1], grid, columns, budget), name)
@@ -252,7 +252,7 @@ def _summarize(
     if name == "resample":
         length_s = read_duration_s(operands[1])
         if length_s < 1 or length_s != int(length_s):
-            raise InvalidError("Invalid operations: resample takes whole seconds, from 1 on.")
+            raise InvalidError("Invalid operations: resample takes a positive number of seconds.")
         return _resample(summary, int(length_s), value)
     window = operands[1]
     if not isinstance(window, int | float) or not 1 <= window <= WINDOW_MAX:
@@ -279,49 +279,51 @@ def _joined(
 
 
 def _summary(summary: Callable[[Sequence[float]], float], values: Sequence[float]) -> float:
-    there = [value for value in values if not math.isnan(value)]
+    present = [value for value in values if not math.isnan(value)]
     try:
-        return summary(there) if there else math.nan
+        return summary(present) if present else math.nan
     except (OverflowError, ValueError):  # the sum is too large, or adds opposite infinities
         return math.nan
 
 
 def _differences(value: Grid) -> Grid:
-    """Return how much each value is more than the one before it."""
+    """Return the difference between each value and the previous one."""
     pairs = zip(value.rows[1:], value.rows, strict=False)
     rows = [[new - old for new, old in zip(*pair, strict=True)] for pair in pairs]
     return replace(value, times_s=value.times_s[1:], rows=rows)
 
 
-def _combine(function: Callable[[float, float], float], one: Result, other: Result) -> Result:
-    if isinstance(one, float):
-        if isinstance(other, float):
-            return function(one, other)
-        return other.map(lambda value: function(one, value))
-    if isinstance(other, float):
-        return one.map(lambda value: function(value, other))
-    widths = len(one.references), len(other.references)
+def _combine(function: Callable[[float, float], float], first: Result, second: Result) -> Result:
+    if isinstance(first, float):
+        if isinstance(second, float):
+            return function(first, second)
+        return second.map(lambda value: function(first, value))
+    if isinstance(second, float):
+        return first.map(lambda value: function(value, second))
+    widths = len(first.references), len(second.references)
     if widths[0] != widths[1] and 1 not in widths:
-        raise InvalidError(f"Invalid operations: {widths[0]} series do not fit {widths[1]}.")
-    wide = one if widths[0] >= widths[1] else other
-    right = dict(zip(other.times_s, other.rows, strict=True))
-    times_s = [at_s for at_s in one.times_s if at_s in right]
-    left = dict(zip(one.times_s, one.rows, strict=True))
+        raise InvalidError(
+            f"Invalid operations: cannot combine {widths[0]} series with {widths[1]}."
+        )
+    wide = first if widths[0] >= widths[1] else second
+    right = dict(zip(second.times_s, second.rows, strict=True))
+    times_s = [at_s for at_s in first.times_s if at_s in right]
+    left = dict(zip(first.times_s, first.rows, strict=True))
     rows = [_row(function, left[at_s], right[at_s]) for at_s in times_s]
     return replace(wide, times_s=times_s, rows=rows)
 
 
 def _row(
-    function: Callable[[float, float], float], one: Sequence[float], other: Sequence[float]
+    function: Callable[[float, float], float], first: Sequence[float], second: Sequence[float]
 ) -> list[float]:
-    width = max(len(one), len(other))
-    left = one if len(one) == width else [one[0]] * width
-    right = other if len(other) == width else [other[0]] * width
+    width = max(len(first), len(second))
+    left = first if len(first) == width else [first[0]] * width
+    right = second if len(second) == width else [second[0]] * width
     return [function(*pair) for pair in zip(left, right, strict=True)]
 
 
 def _guarded(function: Callable[..., float]) -> Callable[..., float]:
-    """Return a function that yields no value where there is none, as for a division by 0."""
+    """Wrap a function so that it returns NaN for undefined results, such as a division by 0."""
 
     def guarded(*values: float) -> float:
         if any(map(math.isnan, values)):

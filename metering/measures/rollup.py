@@ -1,15 +1,15 @@
-"""Measures of a period, summed up so that two sums can be joined, and one withdrawn from another.
+"""Rollups: the aggregated measures of one period. Two rollups can be merged.
 
-A measure has a weight. Those that users post weigh 1. What is counted for a time weighs its hours:
-then the mean is the mean over that time, and the sum is in units times hours, which is what is paid
-for. The variance is joined by the method of Chan, Golub and LeVeque (1983), which stays exact where
-a difference of large squares would not.
+Each measure has a weight. A measure that a user posts weighs 1. Metered usage weighs its duration
+in hours, so that its mean is the mean over time and its sum is in unit-hours, as it is billed. A
+negative weight cancels an earlier measure. Variances are merged by the method of Chan, Golub and
+LeVeque (1983), which stays accurate where a difference of large squares would not.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import reduce
 from types import MappingProxyType
@@ -17,19 +17,17 @@ from types import MappingProxyType
 
 @dataclass(frozen=True, slots=True)
 class Rollup:
-    """The sum of some measures.
+    """The aggregate of the measures in a period.
 
     Attributes:
-        points: how many were added.
-        weight: of all of them.
-        total: of value times weight.
-        spread: sum of the squared distances from the mean, times weight.
-        low: least value.
-        high: greatest value.
-        first_ms: time of the first measure.
-        first: its value.
-        last_ms: time of the last measure.
-        last: its value.
+        points: the number of measures.
+        weight: the sum of their weights.
+        total: the sum of value times weight.
+        spread: the weighted sum of the squared distances from the mean.
+        low: the minimum.
+        high: the maximum.
+        first: the value of the earliest measure, which was taken at `first_ms`.
+        last: the value of the latest measure, which was taken at `last_ms`.
     """
 
     points: int
@@ -45,7 +43,7 @@ class Rollup:
 
     @property
     def mean(self) -> float:
-        """The mean value by weight, kept within the range of the values in spite of rounding."""
+        """The weighted mean, clamped to the range of the values in case of rounding errors."""
         return min(self.high, max(self.low, self.total / self.weight)) if self.weight else 0.0
 
     @property
@@ -58,25 +56,34 @@ class Rollup:
 
 
 def of_measure(at_ms: int, value: float, weight: float = 1.0) -> Rollup:
-    """Return the rollup of one measure; one with a negative weight withdraws such a measure."""
+    """Return the rollup of one measure. A negative weight cancels an earlier measure."""
     points = 1 if weight > 0 else 0
     return Rollup(points, weight, value * weight, 0.0, value, value, at_ms, value, at_ms, value)
 
 
-def join(one: Rollup, other: Rollup) -> Rollup:
-    """Return the rollup of the measures of two."""
-    weight = one.weight + other.weight
-    distance = one.mean - other.mean  # squared by multiplication, since ** raises on overflow
-    between = distance * distance * one.weight * other.weight / weight if weight else 0.0
-    first = min(one, other, key=lambda rollup: rollup.first_ms)
-    last = max(other, one, key=lambda rollup: rollup.last_ms)
+def of_samples(times_ms: Sequence[int], values: Sequence[float]) -> Rollup:
+    """Return the rollup of measures of weight 1, sorted by time. Much faster than `join_all`."""
+    count, total = len(values), math.fsum(values)
+    low, high = min(values), max(values)
+    spread = 0.0 if low == high else math.dist(values, [total / count] * count) ** 2
+    first, last = (times_ms[0], values[0]), (times_ms[-1], values[-1])
+    return Rollup(count, float(count), total, spread, low, high, *first, *last)
+
+
+def join(left: Rollup, right: Rollup) -> Rollup:
+    """Merge two rollups."""
+    weight = left.weight + right.weight
+    distance = left.mean - right.mean  # squared by multiplication, since ** raises on overflow
+    between = distance * distance * left.weight * right.weight / weight if weight else 0.0
+    first = min(left, right, key=lambda rollup: rollup.first_ms)
+    last = max(right, left, key=lambda rollup: rollup.last_ms)
     return Rollup(
-        points=one.points + other.points,
+        points=left.points + right.points,
         weight=weight,
-        total=one.total + other.total,
-        spread=one.spread + other.spread + between,
-        low=min(one.low, other.low),
-        high=max(one.high, other.high),
+        total=left.total + right.total,
+        spread=left.spread + right.spread + between,
+        low=min(left.low, right.low),
+        high=max(left.high, right.high),
         first_ms=first.first_ms,
         first=first.first,
         last_ms=last.last_ms,
@@ -85,7 +92,7 @@ def join(one: Rollup, other: Rollup) -> Rollup:
 
 
 def join_all(rollups: Iterable[Rollup]) -> Rollup:
-    """Return the rollup of the measures of at least one."""
+    """Merge one or more rollups."""
     return reduce(join, rollups)
 
 
@@ -101,4 +108,4 @@ METHODS: Mapping[str, Callable[[Rollup], float | None]] = MappingProxyType(
         "last": lambda rollup: rollup.last,
     }
 )
-"""Aggregation method → its value; None where there is none."""
+"""The aggregation methods by name. A method returns None where its value is undefined."""

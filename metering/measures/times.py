@@ -1,4 +1,4 @@
-"""Times and durations as Gnocchi's clients write them, and as it shows them."""
+"""Parses and formats timestamps and durations in Gnocchi's formats."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ _YEARS_MAX: Final = 9000 * 365 * 86_400.0
 
 
 def read_duration_s(value: object) -> float:
-    """Return a duration: seconds, "5 min", or "1 day, 0:05:00" as `show_duration` writes it.
+    """Parse a duration: a number of seconds, "5 min" or "1 day, 0:05:00".
 
     Raises:
-        InvalidError: it is none.
+        InvalidError: the value is not a duration.
     """
     if isinstance(value, int | float) and not isinstance(value, bool):
         return _bounded(float(value), value)
@@ -51,21 +51,21 @@ def read_duration_s(value: object) -> float:
     factor = _UNITS.get(unit, _UNITS.get(unit.removesuffix("s")))
     if match is None or factor is None:
         raise InvalidError(
-            f"Invalid duration {str(value)[:50]!r}: use seconds, or such as '5 min'."
+            f"Invalid duration {str(value)[:50]!r}: use seconds, or a form such as '5 min'."
         )
     return _bounded(float(match[1]) * factor, value)
 
 
 def read_time_s(value: object, now_s: float) -> float:
-    """Return a time in seconds since 1970.
+    """Parse a timestamp, and return it in seconds since 1970.
 
     Args:
-        value: seconds since 1970; ISO 8601, in UTC unless it says otherwise; "now"; or a distance
-            from now, such as "-2 hours".
-        now_s: the present time.
+        value: seconds since 1970; ISO 8601, by default in UTC; "now"; or an offset from now, such
+            as
+            "-2 hours".
 
     Raises:
-        InvalidError: it is none of them.
+        InvalidError: the value has none of these forms.
     """
     text = str(value).strip()
     if text == "now":
@@ -88,7 +88,7 @@ def show_time(seconds: float) -> str:
 
 
 def show_time_us(microseconds: int | None) -> str | None:
-    """Return the time of a resource, if it has one."""
+    """Format a resource's timestamp, which is in microseconds and may be None."""
     if microseconds is None:
         return None
     return (datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=microseconds)).isoformat()

@@ -1,4 +1,4 @@
-"""Resource types belong to who made them."""
+"""Record the creator of each resource type."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -10,7 +10,7 @@ _OWNERS = ("created_by_user_id", "created_by_project_id")
 
 
 def upgrade() -> None:
-    """Note owners; the types that are there are administrators' and shared."""
+    """Add the creator's columns. Existing types were created by administrators, and are shared."""
     with op.batch_alter_table("resource_type") as table:
         for name in _OWNERS:
             table.add_column(sa.Column(name, sa.String(64), nullable=False, server_default=""))
@@ -20,7 +20,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Forget them."""
+    """Drop the creator's columns."""
     with op.batch_alter_table("resource_type") as table:
         table.drop_index("ix_resource_type_created_by_project_id")
         for name in (*_OWNERS, "is_shared"):

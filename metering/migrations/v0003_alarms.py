@@ -1,4 +1,4 @@
-"""Alarms."""
+"""Add the tables of alarms, their history and their pending webhook calls."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -63,13 +63,13 @@ def _make_alarm_call() -> None:
 
 
 def upgrade() -> None:
-    """Make the tables."""
+    """Create the tables."""
     _make_alarm()
     _make_alarm_change()
     _make_alarm_call()
 
 
 def downgrade() -> None:
-    """Drop them."""
+    """Drop the tables."""
     for name in ("alarm_call", "alarm_change", "alarm"):
         op.drop_table(name)

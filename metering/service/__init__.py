@@ -1,1 +1,1 @@
-"""What metering does, as functions of one transaction; they know no HTTP."""
+"""Metering's logic, as functions of one transaction; no HTTP."""

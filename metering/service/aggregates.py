@@ -1,4 +1,4 @@
-"""Series of several metrics, brought to the same times, and what is made of them."""
+"""Finds the series of several metrics, aligns their timestamps, and evaluates expressions."""
 
 from __future__ import annotations
 
@@ -13,37 +13,38 @@ from atoll.listing import Page
 from metering.measures.budget import Budget
 from metering.measures.expressions import Grid, Reference, evaluate
 from metering.measures.times import show_time
+from metering.model import MetricRow, ResourceRow
 from metering.service import metrics, policies, resources, search, series
 from metering.service.series import Period
 from metering.service.transaction import Transaction
 
 SERIES_MAX: Final = 5000
 QUERY_STEPS: Final = 500
-"""What reading one granularity of one group costs, however few points it has."""
+"""The fixed cost of reading one granularity of one group, in steps of the budget."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Named:
-    """A series that an expression names.
+class Operand:
+    """A series that an expression refers to.
 
     Attributes:
-        metric: of which it is.
-        asked: metric and aggregation method, as the expression names them.
-        reference: what the series is called in the answer.
+        selector: the metric's id or name and the aggregation method, as the expression spells them.
+        reference: the key of the series in the response.
     """
 
-    metric: Json
-    asked: tuple[str, str]
+    metric: MetricRow
+    selector: tuple[str, str]
     reference: Reference
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Filling:
-    """What becomes of times that only some of the series have.
+    """How to treat timestamps that some of the series lack.
 
     Attributes:
-        fill: the value of the others; NaN for none, and None to go by the overlap.
-        needed_overlap: percentage of the times that all series must have.
+        fill: replaces missing values. With NaN they are ignored; with None, `needed_overlap`
+            applies.
+        needed_overlap: the percentage of timestamps that all series must share.
     """
 
     fill: float | None = None
@@ -53,104 +54,109 @@ class Filling:
 def compute(
     tx: Transaction,
     tree: Any,
-    named: Sequence[Named],
+    operands: Sequence[Operand],
     period: Period,
     filling: Filling,
     budget: Budget,
 ) -> list[Grid]:
-    """Return what an expression yields, for each granularity that all of its metrics have.
+    """Evaluate an expression at each granularity that all of its metrics have.
 
     Raises:
-        InvalidError: they have none in common, overlap too little, or exceed the budget.
-        MissingError: a metric does not keep what is asked for.
+        InvalidError: the metrics share no granularity, overlap too little, or exceed the budget.
+        NotFoundError: a metric's archive policy lacks the method or the granularity.
     """
-    _check_count(len(named))
+    _check_count(len(operands))
     by_name = {policy["name"]: policy for policy in policies.list_all(tx)}
-    for one in named:
-        policy = by_name[one.metric["archive_policy_name"]]
-        series.check_method(one.metric, policy, one.asked[1], period.granularity_s)
-    kept = [
-        set(policies.granularities(by_name[one.metric["archive_policy_name"]])) for one in named
+    for operand in operands:
+        policy = by_name[operand.metric["archive_policy_name"]]
+        series.check_method(operand.metric, policy, operand.selector[1], period.granularity_s)
+    granularities = [
+        set(policies.granularities(by_name[operand.metric["archive_policy_name"]]))
+        for operand in operands
     ]
-    lengths = set.intersection(*kept) if kept else set()
+    lengths = set.intersection(*granularities) if granularities else set()
     if period.granularity_s is not None:
         lengths &= {int(period.granularity_s)}
-    if named and not lengths:
+    if operands and not lengths:
         raise InvalidError("Metrics can't be aggregated: No granularity match")
     columns: dict[tuple[str, str], list[int]] = {}
-    for index, one in enumerate(named):
-        columns.setdefault(one.asked, []).append(index)
-    found = []
+    for index, operand in enumerate(operands):
+        columns.setdefault(operand.selector, []).append(index)
+    grids = []
     for length_s in sorted(lengths, reverse=True):
         budget.compute(QUERY_STEPS)
-        values = _read(tx, named, length_s, period, budget)
-        grid = _align(values, named, length_s, period, filling, budget)
+        values = _read(tx, operands, length_s, period, budget)
+        grid = _align(values, operands, length_s, period, filling, budget)
         result = evaluate(tree, grid, columns, budget)
         if not isinstance(result, Grid):
             raise InvalidError("Invalid operations: they name no metric.")
         budget.produce(result.size)
-        found.append(result)
-    return found
+        grids.append(result)
+    return grids
 
 
-def by_id(tx: Transaction, asked: Sequence[tuple[str, str]]) -> list[Named]:
-    """Return series that are named by the ids of their metrics.
+def by_id(tx: Transaction, selectors: Sequence[tuple[str, str]]) -> list[Operand]:
+    """Return the series of metrics that are given by id.
 
     Raises:
-        MissingError: the caller does not see one.
+        NotFoundError: a metric does not exist, or the caller may not see it.
     """
-    unique = list(dict.fromkeys(asked))
-    found = metrics.get_many(tx, [name for name, _ in unique])
+    unique = list(dict.fromkeys(selectors))
+    rows = metrics.get_many(tx, [name for name, _ in unique])
     return [
-        Named(metric=metric, asked=one, reference=one)
-        for metric, one in zip(found, unique, strict=True)
+        Operand(metric=metric, selector=selector, reference=selector)
+        for metric, selector in zip(rows, unique, strict=True)
     ]
 
 
 def by_search(
-    tx: Transaction, type_: str, expression: object, asked: Sequence[tuple[str, str]]
-) -> list[tuple[Json, Named]]:
-    """Return the series of all resources that match an expression, each with its resource.
+    tx: Transaction, type_: str, expression: object, selectors: Sequence[tuple[str, str]]
+) -> list[tuple[ResourceRow, Operand]]:
+    """Return the series of all resources that match a search, each with its resource.
 
     Args:
-        tx: the transaction.
-        expression: see `metering.service.search`.
-        asked: names of metrics, with aggregation methods.
+        expression: the search; see `metering.service.search`.
+        selectors: (metric name, aggregation method) pairs.
     """
-    wanted = search.condition(tx, expression)
+    condition = search.condition(tx, expression)
     page = Page(sort=(("id", False),), limit=SERIES_MAX + 1)
-    rows = [dict(row) for row in resources.find(tx, type_, page, wanted).entries]
+    rows, _ = resources.find(tx, type_, page, condition)
     ids = metrics.names_of(tx, [row["id"] for row in rows])
     by_name: dict[str, list[tuple[str, str]]] = {}
-    for one in dict.fromkeys(asked):
-        by_name.setdefault(one[0], []).append(one)
-    pairs: list[tuple[Json, tuple[str, str]]] = []
+    for selector in dict.fromkeys(selectors):
+        by_name.setdefault(selector[0], []).append(selector)
+    pairs: list[tuple[ResourceRow, tuple[str, str]]] = []
     for row in rows:
         own = ids[row["id"]]
-        pairs += [(row, one) for name, some in by_name.items() if name in own for one in some]
+        pairs += [
+            (row, selector)
+            for name, selected in by_name.items()
+            if name in own
+            for selector in selected
+        ]
         _check_count(len(pairs))
-    found = metrics.get_many(tx, [ids[row["id"]][name] for row, (name, _) in pairs])
+    metric_rows = metrics.get_many(tx, [ids[row["id"]][name] for row, (name, _) in pairs])
     return [
-        (row, Named(metric=metric, asked=one, reference=(row["id"], *one)))
-        for metric, (row, one) in zip(found, pairs, strict=True)
+        (row, Operand(metric=metric, selector=selector, reference=(row["id"], *selector)))
+        for metric, (row, selector) in zip(metric_rows, pairs, strict=True)
     ]
 
 
 def tree_of(grids: Sequence[Grid]) -> Json:
-    """Return grids as Gnocchi shows them: by reference, each value with time and granularity."""
-    found: Json = {}
+    """Return grids in Gnocchi's response format: lists of measures, nested by reference."""
+    tree: Json = {}
     for grid in grids:
         for index, reference in enumerate(grid.references):
-            place = found
+            node = tree
             for name in reference[:-1]:
-                place = place.setdefault(name, {})
-            points = place.setdefault(reference[-1], [])
+                node = node.setdefault(name, {})
+            points = node.setdefault(reference[-1], [])
             points += [
                 (show_time(at_s), float(grid.length_s), row[index])
                 for at_s, row in zip(grid.times_s, grid.rows, strict=True)
                 if math.isfinite(row[index])
             ]
-    return found
+    return tree
 
 
 def _check_count(count: int) -> None:
@@ -159,29 +165,29 @@ def _check_count(count: int) -> None:
 
 
 def _read(
-    tx: Transaction, named: Sequence[Named], length_s: int, period: Period, budget: Budget
+    tx: Transaction, operands: Sequence[Operand], length_s: int, period: Period, budget: Budget
 ) -> list[Mapping[int, float]]:
-    metrics = {one.metric["id"]: one.metric for one in named}
-    kept = series.read_rollups(tx, list(metrics.values()), length_s, period, budget)
+    metrics = {one.metric["id"]: one.metric for one in operands}
+    rollups = series.read_rollups(tx, list(metrics.values()), length_s, period, budget)
     if period.resample_s:
-        kept = {id_: series.resample(one, period.resample_s) for id_, one in kept.items()}
-    budget.compute(sum(len(kept[one.metric["id"]]) for one in named))
-    return [dict(series.values(kept[one.metric["id"]], one.asked[1])) for one in named]
+        rollups = {id_: series.resample(one, period.resample_s) for id_, one in rollups.items()}
+    budget.compute(sum(len(rollups[one.metric["id"]]) for one in operands))
+    return [dict(series.values(rollups[one.metric["id"]], one.selector[1])) for one in operands]
 
 
 def _align(
-    found: Sequence[Mapping[int, float]],
-    named: Sequence[Named],
+    values: Sequence[Mapping[int, float]],
+    operands: Sequence[Operand],
     length_s: int,
     period: Period,
     filling: Filling,
     budget: Budget,
 ) -> Grid:
-    """Return series over the same times."""
-    times_s = sorted({at_s for one in found for at_s in one})
-    budget.compute(len(times_s) * len(found))  # sparse series grow to this size when filled
-    if filling.fill is None and times_s and len(found) > 1:
-        common = [at_s for at_s in times_s if all(at_s in one for one in found)]
+    """Align series to common timestamps, and fill the gaps."""
+    times_s = sorted({at_s for one in values for at_s in one})
+    budget.compute(len(times_s) * len(values))  # sparse series grow to this size when filled
+    if filling.fill is None and times_s and len(values) > 1:
+        common = [at_s for at_s in times_s if all(at_s in one for one in values)]
         if common:
             first_s = common[0] if period.start_s is None else times_s[0]
             last_s = common[-1] if period.stop_s is None else times_s[-1]
@@ -193,6 +199,6 @@ def _align(
                 f"datapoints overlap in this timespan ({share:.2f}%)"
             )
     absent = math.nan if filling.fill is None else filling.fill
-    rows = [[one.get(at_s, absent) for one in found] for at_s in times_s]
-    references = [one.reference for one in named]
+    rows = [[one.get(at_s, absent) for one in values] for at_s in times_s]
+    references = [one.reference for one in operands]
     return Grid(references, times_s, rows, period.resample_s or length_s)

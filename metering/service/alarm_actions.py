@@ -1,4 +1,4 @@
-"""Calls the addresses that alarms name, until somebody answers or it is too late."""
+"""Delivers alarms' webhook calls, with retries."""
 
 from __future__ import annotations
 
@@ -11,37 +11,37 @@ from pydantic_core import to_json
 from sqlalchemy import Connection, delete, select, update
 
 from atoll.http.client import HttpClient, HttpFailedError
-from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.sql import Database
 from atoll.world import World, wall_ms
+from metering.model import AlarmCallRow
 from metering.model import alarm_calls as calls
 
 TIMEOUT_S: Final = 10.0
 TRIES_MAX: Final = 5
 RETRY_MS: Final = 60_000  # doubles with each attempt
 CALLS_MAX: Final = 50
-"""In one round."""
+"""Calls in one run of the duty."""
 AT_ONCE_MAX: Final = 8
 
 log = get_logger()
 
 
 async def call_all(database: Database, world: World) -> int:
-    """Make the calls that are due; return how many were answered.
+    """Send the calls that are due; return how many succeeded.
 
-    On cancel: a call that was answered may be made again.
+    On cancel: a successful call may be sent again.
     """
     due = await database.read(_due, wall_ms(world.clock))
     answered: list[int] = []
     turns = trio.CapacityLimiter(AT_ONCE_MAX)
 
-    async def call(row: Json) -> None:
+    async def call(row: AlarmCallRow) -> None:
         async with turns:
             reason = await _call(row, world)
         if not reason:
             answered.append(row["number"])
-        await database.write(partial(_settle, wall_ms(world.clock)), row, reason)
+        await database.write(partial(_record_attempt, wall_ms(world.clock)), row, reason)
 
     async with trio.open_nursery() as nursery:
         for row in due:
@@ -49,8 +49,8 @@ async def call_all(database: Database, world: World) -> int:
     return len(answered)
 
 
-async def _call(row: Json, world: World) -> str:
-    """Call an address; return why it did not take the call, if so."""
+async def _call(row: AlarmCallRow, world: World) -> str:
+    """POST one call; return the reason if it failed, and otherwise an empty string."""
     parts = urlsplit(row["url"])
     target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     client = HttpClient(world, row["url"], TIMEOUT_S)
@@ -61,22 +61,25 @@ async def _call(row: Json, world: World) -> str:
         return str(error)
     finally:
         await client.aclose()
-    return "" if answer.status < 300 else f"it answered {answer.status}"
+    return "" if answer.status < 300 else f"HTTP status {answer.status}"
 
 
-def _due(connection: Connection, now_ms: int) -> list[Json]:
-    wanted = select(calls).where(calls.c.due_ms <= now_ms).order_by(calls.c.number)
-    return [dict(row) for row in connection.execute(wanted.limit(CALLS_MAX)).mappings()]
+def _due(connection: Connection, now_ms: int) -> list[AlarmCallRow]:
+    query = select(calls).where(calls.c.due_ms <= now_ms).order_by(calls.c.number)
+    return [
+        AlarmCallRow(number=number, url=url, body=body, tries=tries, due_ms=due_ms)
+        for number, url, body, tries, due_ms in connection.execute(query.limit(CALLS_MAX))
+    ]
 
 
-def _settle(now_ms: int, connection: Connection, row: Json, reason: str) -> None:
-    """Forget a call that was taken or tried often enough; have another one tried again."""
-    is_it = calls.c.number == row["number"]
+def _record_attempt(now_ms: int, connection: Connection, row: AlarmCallRow, reason: str) -> None:
+    """Delete a call that succeeded or is out of attempts; otherwise schedule its retry."""
+    is_row = calls.c.number == row["number"]
     tries = row["tries"] + 1
     if reason and tries < TRIES_MAX:
         due_ms = now_ms + RETRY_MS * 2 ** row["tries"]
-        connection.execute(update(calls).where(is_it).values(tries=tries, due_ms=due_ms))
+        connection.execute(update(calls).where(is_row).values(tries=tries, due_ms=due_ms))
         return
     if reason:
-        log.warning("an alarm reaches nobody", url=row["url"], reason=reason)
-    connection.execute(delete(calls).where(is_it))
+        log.warning("giving up on an alarm's webhook", url=row["url"], reason=reason)
+    connection.execute(delete(calls).where(is_row))

@@ -1,7 +1,7 @@
-"""When an alarm goes off: its rule, and what follows from values; no I/O.
+"""Validates and evaluates alarm rules, without I/O.
 
-A rule compares the latest values of a series with a threshold. A composite one joins such rules by
-"and" and "or".
+A threshold rule compares the latest values of a series with a threshold. A composite rule combines
+such rules with "and" and "or".
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
 
 
 class Threshold(BaseModel):
-    """What all rules have: what is compared, over how many periods of which length in seconds."""
+    """The fields that all threshold rules share. `granularity` is in seconds."""
 
     model_config = ConfigDict(extra="forbid", allow_inf_nan=False)
     threshold: float
@@ -39,7 +39,7 @@ class Threshold(BaseModel):
 
 
 class OfResource(Threshold):
-    """The metric of one resource."""
+    """A rule on one metric of one resource."""
 
     metric: str = Field(max_length=255)
     resource_id: str = Field(max_length=255)
@@ -47,13 +47,13 @@ class OfResource(Threshold):
 
 
 class OfMetrics(Threshold):
-    """Several metrics by id, aggregated."""
+    """A rule on the aggregate of several metrics, given by id."""
 
     metrics: list[str] = Field(min_length=1, max_length=100)
 
 
 class OfResources(Threshold):
-    """The metrics of one name of all resources that match a search, aggregated."""
+    """A rule on the aggregate of one named metric over all resources that match a search."""
 
     metric: str = Field(max_length=255)
     query: str = Field(max_length=4096)
@@ -67,40 +67,40 @@ RULES: Final[Mapping[str, type[Threshold]]] = {
 }
 
 
-def check_rule(type_: str, told: object) -> Any:
-    """Return the rule of an alarm with all of its options.
+def check_rule(type_: str, rule: object) -> Any:
+    """Validate an alarm's rule, and return it with its defaults filled in.
 
     Raises:
-        InvalidError: it is none, or of a type that is not there.
+        InvalidError: the rule is malformed, or its type is not supported.
     """
     if type_ == COMPOSITE:
-        checked = _check_composite(told, 0)
+        checked = _check_composite(rule, 0)
         if sum(1 for _ in leaves(checked)) > RULES_MAX:
             raise InvalidError(f"A composite rule has at most {RULES_MAX} rules.")
         return checked
     if type_ not in RULES:
-        there_are = ", ".join((*RULES, COMPOSITE))
-        raise InvalidError(f"Alarms of type {type_[:64]!r} are not there; there are {there_are}.")
+        supported = ", ".join((*RULES, COMPOSITE))
+        raise InvalidError(f"Alarm type {type_[:64]!r} is not supported; use {supported}.")
     try:
-        return RULES[type_].model_validate(told).model_dump()
+        return RULES[type_].model_validate(rule).model_dump()
     except ValidationError as error:
         raise InvalidError(f"{type_}_rule: {explain(error)}") from error
 
 
 def leaves(rule: Any) -> Iterator[Mapping[str, Any]]:
-    """Yield the simple rules of a composite one."""
+    """Yield the threshold rules in a rule, depth first."""
     for joined in ("and", "or"):
         if joined in rule:
-            for one in rule[joined]:
-                yield from leaves(one)
+            for part in rule[joined]:
+                yield from leaves(part)
             return
     yield rule
 
 
-def judge(rule: Threshold, values: Sequence[float], state: str) -> str:
-    """Return the state that follows from the values of a rule's periods, oldest first.
+def next_state(rule: Threshold, values: Sequence[float], state: str) -> str:
+    """Return an alarm's next state, given the values of the rule's periods, oldest first.
 
-    If only some of them are beyond the threshold, the state stays as it was.
+    If only some of the values meet the condition, the state does not change.
     """
     latest = values[-rule.evaluation_periods :]
     if len(latest) < rule.evaluation_periods:
@@ -113,32 +113,28 @@ def judge(rule: Threshold, values: Sequence[float], state: str) -> str:
 
 
 def join(rule: Any, states: Iterator[str]) -> str:
-    """Return the state of a composite rule.
-
-    Args:
-        states: of its simple rules, in the order of `leaves`.
-    """
+    """Return the state of a composite rule from those of its threshold rules, in `leaves` order."""
     for joined, decisive in (("and", OK), ("or", ALARM)):
         if joined in rule:
-            found = [join(one, states) for one in rule[joined]]
-            if decisive in found:
+            results = [join(one, states) for one in rule[joined]]
+            if decisive in results:
                 return decisive
-            return UNKNOWN if UNKNOWN in found else found[0]
+            return UNKNOWN if UNKNOWN in results else results[0]
     return next(states)
 
 
-def _check_composite(told: object, depth: int) -> Any:
+def _check_composite(rule: object, depth: int) -> Any:
     if depth > DEPTH_MAX:
         raise InvalidError(f"composite_rule: it is nested more than {DEPTH_MAX} levels deep.")
-    if not isinstance(told, Mapping):
+    if not isinstance(rule, Mapping):
         raise InvalidError("composite_rule: it takes rules, joined by 'and' and 'or'.")
     for joined in ("and", "or"):
-        if joined in told:
-            parts = told[joined]
-            if len(told) != 1 or not isinstance(parts, list) or not parts:
+        if joined in rule:
+            parts = rule[joined]
+            if len(rule) != 1 or not isinstance(parts, list) or not parts:
                 raise InvalidError(f"composite_rule: {joined!r} takes a list of rules.")
             return {joined: [_check_composite(one, depth + 1) for one in parts]}
-    fields = dict(told)
+    fields = dict(rule)
     type_ = str(fields.pop("type", ""))
     if type_ == COMPOSITE:
         raise InvalidError("composite_rule: join rules by 'and' and 'or'.")

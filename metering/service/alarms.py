@@ -1,4 +1,4 @@
-"""Alarms: kept, changed and judged, with a history of what became of them."""
+"""Alarms: their storage, evaluation and history."""
 
 from __future__ import annotations
 
@@ -13,13 +13,15 @@ from atoll.failures import Failure, ForbiddenError, InvalidError
 from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.log import get_logger
-from atoll.sql.paging import Rows, read_page
 from atoll.sql.transaction import Caller
+from atoll.sql.typed_table import RowT, TypedTable
+from atoll.times import format_time_ms
 from metering import model
-from metering.errors import AlarmMissingError
+from metering.errors import AlarmNotFoundError
 from metering.measures.budget import Budget
+from metering.model import AlarmRow
 from metering.service import aggregates, metrics, resources, series
-from metering.service.aggregates import Filling, Named
+from metering.service.aggregates import Filling, Operand
 from metering.service.alarm_rules import (
     RULES,
     UNKNOWN,
@@ -29,149 +31,154 @@ from metering.service.alarm_rules import (
     Threshold,
     check_rule,
     join,
-    judge,
     leaves,
+    next_state,
 )
 from metering.service.series import Period
 from metering.service.transaction import Transaction
 
 ALARMS, CHANGES, CALLS = model.alarms, model.alarm_changes, model.alarm_calls
 CHANGES_MAX: Final = 200
-"""Changes that are kept of an alarm."""
+"""History entries that are kept for each alarm."""
 ACTIONS: Final = {
     "ok": "ok_actions",
     "alarm": "alarm_actions",
     UNKNOWN: "insufficient_data_actions",
 }
 ACTIONS_MAX: Final = 10
+DROPPED_MAX: Final = 500
+"""History entries that are deleted in one transaction."""
 LOG: Final = "log"
 
 log = get_logger()
 
 
-def seen(tx: Transaction, table: Table) -> ColumnElement[bool]:
-    """Return the condition of the alarms, or changes of them, that the caller sees."""
+def visible(tx: Transaction, table: Table) -> ColumnElement[bool]:
+    """Return the SQL condition for the alarms or history entries that the caller may see."""
     return true() if tx.caller.is_admin else table.c.project_id == tx.caller.project_id
 
 
-def get(tx: Transaction, alarm_id: str) -> Json:
-    """Return an alarm.
-
-    Raises:
-        AlarmMissingError: there is none that the caller sees.
-    """
-    found = tx.row(select(ALARMS).where(ALARMS.c.id == alarm_id, seen(tx, ALARMS)))
-    if found is None:
-        raise AlarmMissingError(alarm_id)
-    return found
+def get(tx: Transaction, alarm_id: str) -> AlarmRow:
+    """Return an alarm; raise `AlarmNotFoundError` unless the caller may see it."""
+    alarm = tx.row(select(ALARMS).where(ALARMS.c.id == alarm_id, visible(tx, ALARMS)), AlarmRow)
+    if alarm is None:
+        raise AlarmNotFoundError(alarm_id)
+    return alarm
 
 
-def find(tx: Transaction, table: Table, page: Page, *conditions: ColumnElement[bool]) -> Rows:
-    """Return a page of the alarms, or changes of them, that the caller sees."""
-    wanted = select(table).where(seen(tx, table), *conditions)
-    return read_page(tx.connection, wanted, table, page)
+def find(
+    tx: Transaction, table: TypedTable[RowT], page: Page, *conditions: ColumnElement[bool]
+) -> list[RowT]:
+    """Return a page of the alarms or history entries that the caller may see."""
+    return tx.find_page(table, page, visible(tx, table), *conditions)[0]
 
 
-def create(tx: Transaction, told: Mapping[str, Any], hosts: Sequence[str]) -> Json:
-    """Make an alarm.
+def create(tx: Transaction, fields: Mapping[str, Any], hosts: Sequence[str]) -> AlarmRow:
+    """Create an alarm.
 
     Args:
-        tx: the transaction.
-        told: its attributes, with its `rule` and `actions`.
-        hosts: that alarms may call.
+        fields: its attributes, including `rule` and `actions`.
+        hosts: the hosts that alarms may call.
 
     Raises:
-        InvalidError: its rule or an action cannot be.
-        ForbiddenError: it would be another project's.
+        InvalidError: the rule or an action is invalid.
+        ForbiddenError: it would belong to another project.
     """
     tx.check_quota("alarms", ALARMS, "project_id")
-    row = {
-        **_checked(tx, told, hosts),
-        "id": tx.new_id(),
-        "state_reason": "Not evaluated yet",
-        "state_timestamp": tx.now(),
-    }
-    tx.connection.execute(insert(ALARMS).values(row))
-    _note(tx, row, "creation", {"name": row["name"], "type": row["type"], "rule": row["rule"]})
+    row = tx.create(
+        ALARMS,
+        **_checked(tx, fields, hosts),
+        state_reason="Not evaluated yet",
+        state_timestamp=tx.now(),
+    )
+    _record(tx, row, "creation", {"name": row["name"], "type": row["type"], "rule": row["rule"]})
     return row
 
 
-def change(tx: Transaction, alarm_id: str, told: Mapping[str, Any], hosts: Sequence[str]) -> Json:
-    """Replace the attributes of an alarm.
-
-    Raises:
-        InvalidError: its rule or an action cannot be.
-        ForbiddenError: it would be another project's.
-    """
+def change(
+    tx: Transaction, alarm_id: str, fields: Mapping[str, Any], hosts: Sequence[str]
+) -> AlarmRow:
+    """Replace the attributes of an alarm; raises the errors of `create`."""
     old = get(tx, alarm_id)
-    new = {**old, **_checked(tx, told, hosts, old)}
-    changed = {name: value for name, value in new.items() if value != old[name]}
+    stored = dict(old)
+    values = _checked(tx, fields, hosts, old)
+    changed = {name: value for name, value in values.items() if value != stored[name]}
     changed.pop("timestamp", None)
-    if changed:
-        is_it = ALARMS.c.id == alarm_id
-        tx.connection.execute(update(ALARMS).where(is_it).values(new))
-        _note(tx, new, "rule change", changed)
+    if not changed:
+        return old
+    tx.change(ALARMS, alarm_id, **values)
+    new = tx.where(ALARMS, id=alarm_id)[0]
+    _record(tx, new, "rule change", changed)
     return new
 
 
 def remove(tx: Transaction, alarm_id: str) -> None:
-    """Delete an alarm. Its history stays for some time."""
+    """Delete an alarm. Its history stays until `drop_old_history` deletes it."""
     alarm = get(tx, alarm_id)
     tx.connection.execute(delete(ALARMS).where(ALARMS.c.id == alarm_id))
-    _note(tx, alarm, "deletion", {"name": alarm["name"], "state": alarm["state"]})
+    _record(tx, alarm, "deletion", {"name": alarm["name"], "state": alarm["state"]})
+
+
+def drop_old_history(tx: Transaction, before_ms: int) -> int:
+    """Delete some history entries of deleted alarms from before a time; return their number."""
+    is_old = CHANGES.c.timestamp < format_time_ms(before_ms, tx.TIME_FORMAT)
+    is_orphan = CHANGES.c.alarm_id.not_in(select(ALARMS.c.id))
+    ids = tx.column(select(CHANGES.c.id).where(is_old, is_orphan).limit(DROPPED_MAX))
+    tx.remove(CHANGES, *ids)
+    return len(ids)
 
 
 def set_state(tx: Transaction, alarm_id: str, state: str) -> None:
-    """Put an alarm into a state by hand; nobody is called."""
-    _transit(tx, get(tx, alarm_id), state, "Manually set via API")
+    """Set an alarm's state manually, without running its actions."""
+    _set_state(tx, get(tx, alarm_id), state, "Manually set via API")
 
 
 def enabled_ids(tx: Transaction) -> list[str]:
-    """Return the ids of the alarms that are to be judged."""
+    """Return the ids of all enabled alarms."""
     return list(tx.connection.scalars(select(ALARMS.c.id).where(ALARMS.c.enabled)))
 
 
-def judge_one(tx: Transaction, alarm_id: str) -> tuple[Json, str, str] | None:
-    """Judge an alarm by its latest values; nothing is written.
+def evaluate(tx: Transaction, alarm_id: str) -> tuple[AlarmRow, str, str] | None:
+    """Evaluate an alarm on the latest measures, without writing anything.
 
     Returns:
-        The alarm, its new state and the reason if it is to act; otherwise None.
+        The alarm, its state and the reason if its actions are due; otherwise None.
     """
-    alarm = tx.row(select(ALARMS).where(ALARMS.c.id == alarm_id, ALARMS.c.enabled))
+    alarm = tx.row(select(ALARMS).where(ALARMS.c.id == alarm_id, ALARMS.c.enabled), AlarmRow)
     if alarm is None:
         return None
-    state, reason = _judge(tx, alarm)
+    state, reason = _evaluate(tx, alarm)
     is_repeated = alarm["repeat_actions"] and alarm["actions"].get(state)
     return (alarm, state, reason) if state != alarm["state"] or is_repeated else None
 
 
-def act(tx: Transaction, alarm: Json, state: str, reason: str, hosts: Sequence[str]) -> None:
-    """Have an alarm get into a state, and call whom it is to call then."""
-    now = tx.row(select(ALARMS).where(ALARMS.c.id == alarm["id"], ALARMS.c.enabled))
-    if now is None or now["rule"] != alarm["rule"]:
-        return  # it was changed meanwhile, and is judged again soon
-    if state != now["state"]:
-        _transit(tx, now, state, reason)
+def act(tx: Transaction, alarm: AlarmRow, state: str, reason: str, hosts: Sequence[str]) -> None:
+    """Store an alarm's evaluated state, and queue the actions of that state."""
+    current = tx.row(select(ALARMS).where(ALARMS.c.id == alarm["id"], ALARMS.c.enabled), AlarmRow)
+    if current is None or current["rule"] != alarm["rule"]:
+        return  # it changed during the evaluation, and will be evaluated again
+    if state != current["state"]:
+        _set_state(tx, current, state, reason)
     body = {
-        "alarm_id": now["id"],
-        "alarm_name": now["name"],
-        "severity": now["severity"],
-        "previous": now["state"],
+        "alarm_id": current["id"],
+        "alarm_name": current["name"],
+        "severity": current["severity"],
+        "previous": current["state"],
         "current": state,
         "reason": reason,
-        "reason_data": {"type": now["type"]},
+        "reason_data": {"type": current["type"]},
     }
-    for url in now["actions"].get(state, ()):
-        if urlsplit(url).scheme == LOG:
-            log.info("an alarm went off", **body)
+    for url in current["actions"].get(state, ()):
+        if url.lower().startswith(f"{LOG}:"):
+            log.info("alarm notification", **body)
         elif is_allowed(url, hosts):
             tx.connection.execute(insert(CALLS).values(url=url, body=body, due_ms=0))
 
 
 def is_allowed(url: str, hosts: Sequence[str]) -> bool:
-    """Return whether alarms may call an address: only hosts that the operator names."""
+    """Return whether a URL is plain HTTP or HTTPS to one of the hosts that the operator allows."""
     if not (url.isascii() and url.isprintable()) or " " in url:
-        return False  # it would not fit into a request
+        return False  # not valid in a request line
     try:
         parts = urlsplit(url)
         is_plain = parts.scheme in ("http", "https") and parts.username is None
@@ -180,24 +187,24 @@ def is_allowed(url: str, hosts: Sequence[str]) -> bool:
         return False
 
 
-def _judge(tx: Transaction, alarm: Json) -> tuple[str, str]:
-    """Return the state that an alarm is in by its values, and why."""
+def _evaluate(tx: Transaction, alarm: AlarmRow) -> tuple[str, str]:
+    """Evaluate an alarm with its owner's rights; return the state and the reason."""
     owner = Caller(user_id=alarm["user_id"], project_id=alarm["project_id"], is_admin=False)
-    mine = replace(tx, caller=owner)
+    as_owner = replace(tx, caller=owner)
     states, reasons, budget = [], [], Budget()
-    for told in leaves(alarm["rule"]):
-        fields = dict(told)
+    for leaf in leaves(alarm["rule"]):
+        fields = dict(leaf)
         rule = RULES[fields.pop("type", alarm["type"])].model_validate(fields)
         try:
-            values = _values(mine, rule, budget)
+            values = _values(as_owner, rule, budget)
         except Failure as failure:
             states.append(UNKNOWN)
             reasons.append(str(failure))
             continue
-        states.append(judge(rule, values, alarm["state"]))
-        latest = f"{values[-1]:g}" if values else "nothing"
+        states.append(next_state(rule, values, alarm["state"]))
+        latest = f"{values[-1]:g}" if values else "missing"
         limit = f"{rule.comparison_operator} {rule.threshold:g}"
-        reasons.append(f"the latest value is {latest}, and the alarm is for {limit}")
+        reasons.append(f"the latest value is {latest}, and the condition is {limit}")
     return join(alarm["rule"], iter(states)), "; ".join(reasons)[:255]
 
 
@@ -214,43 +221,43 @@ def _values(tx: Transaction, rule: Threshold, budget: Budget) -> list[float]:
         resource = resources.get(tx, rule.resource_type, rule.resource_id)
         metric = metrics.get_named(tx, resource, rule.metric)
         return [value for _, _, value in series.read(tx, metric, method, period, budget)]
-    named: Sequence[Named] = ()
+    operands: Sequence[Operand] = ()
     if isinstance(rule, OfMetrics):
-        asked = [(one, method) for one in rule.metrics]
-        named = aggregates.by_id(tx, asked)
+        selectors = [(one, method) for one in rule.metrics]
+        operands = aggregates.by_id(tx, selectors)
     elif isinstance(rule, OfResources):
-        asked = [(rule.metric, method)]
-        found = aggregates.by_search(tx, rule.resource_type, rule.query, asked)
-        named = [one for _, one in found]
-    if not named:
+        selectors = [(rule.metric, method)]
+        pairs = aggregates.by_search(tx, rule.resource_type, rule.query, selectors)
+        operands = [one for _, one in pairs]
+    if not operands:
         return []
-    tree = ["aggregate", method, ["metric", *map(list, asked)]]
+    tree = ["aggregate", method, ["metric", *map(list, selectors)]]
     filling = Filling(needed_overlap=0.0)
-    (grid,) = aggregates.compute(tx, tree, named, period, filling, budget)
+    (grid,) = aggregates.compute(tx, tree, operands, period, filling, budget)
     return [row[0] for row in grid.rows]
 
 
 def _checked(
     tx: Transaction,
-    told: Mapping[str, Any],
+    fields: Mapping[str, Any],
     hosts: Sequence[str],
-    old: Mapping[str, Any] | None = None,
+    old: AlarmRow | None = None,
 ) -> Json:
-    """Return the columns that follow from what a request says."""
+    """Validate an alarm's attributes from a request, and return its column values."""
     owner = {
-        name: told[name] or (old or {}).get(name) or getattr(tx.caller, name)
+        name: fields[name] or (old and old.get(name)) or getattr(tx.caller, name)
         for name in ("project_id", "user_id")
     }
     if not tx.caller.is_admin and owner["project_id"] != tx.caller.project_id:
-        raise ForbiddenError("Only administrators make alarms for other projects.")
-    for urls in told["actions"].values():
+        raise ForbiddenError("Only administrators can create alarms for other projects.")
+    for urls in fields["actions"].values():
         _check_actions(urls, hosts)
     plain = ("name", "type", "description", "severity", "enabled", "repeat_actions", "state")
     return {
-        **{name: told[name] for name in plain},
+        **{name: fields[name] for name in plain},
         **owner,
-        "actions": told["actions"],
-        "rule": check_rule(told["type"], told["rule"]),
+        "actions": fields["actions"],
+        "rule": check_rule(fields["type"], fields["rule"]),
         "timestamp": tx.now(),
     }
 
@@ -259,22 +266,23 @@ def _check_actions(urls: Sequence[str], hosts: Sequence[str]) -> None:
     if len(urls) > ACTIONS_MAX:
         raise InvalidError(f"An alarm has at most {ACTIONS_MAX} actions for each state.")
     for url in urls:
-        if urlsplit(url).scheme != LOG and (len(url) > 2048 or not is_allowed(url, hosts)):
+        is_log = url.lower().startswith(f"{LOG}:")
+        if len(url) > 2048 or not (is_log or is_allowed(url, hosts)):
             allowed = ", ".join(hosts) or "none"
             raise InvalidError(
-                f"Unsupported action {url[:100]!r}: use log:, or http or https to a host that "
-                f"metering.alarm_hosts names; it names {allowed}."
+                f"Unsupported action {url[:100]!r}: use log:, or http or https to a host in "
+                f"metering.alarm_hosts ({allowed})."
             )
 
 
-def _transit(tx: Transaction, alarm: Json, state: str, reason: str) -> None:
+def _set_state(tx: Transaction, alarm: AlarmRow, state: str, reason: str) -> None:
     values = {"state": state, "state_reason": reason, "state_timestamp": tx.now()}
     tx.connection.execute(update(ALARMS).where(ALARMS.c.id == alarm["id"]).values(values))
-    _note(tx, alarm, "state transition", {"state": state, "transition_reason": reason})
+    _record(tx, alarm, "state transition", {"state": state, "transition_reason": reason})
 
 
-def _note(tx: Transaction, alarm: Json, type_: str, detail: Mapping[str, Any]) -> None:
-    """Keep what became of an alarm."""
+def _record(tx: Transaction, alarm: AlarmRow, type_: str, detail: Mapping[str, Any]) -> None:
+    """Add an entry to an alarm's history, and delete the oldest beyond `CHANGES_MAX`."""
     row = {
         "id": tx.new_id(),
         "alarm_id": alarm["id"],
@@ -285,8 +293,8 @@ def _note(tx: Transaction, alarm: Json, type_: str, detail: Mapping[str, Any]) -
         "timestamp": tx.now(),
     }
     tx.connection.execute(insert(CHANGES).values(row))
-    mine = CHANGES.c.alarm_id == alarm["id"]
-    newest = select(CHANGES.c.timestamp).where(mine).order_by(CHANGES.c.timestamp.desc())
+    of_alarm = CHANGES.c.alarm_id == alarm["id"]
+    newest = select(CHANGES.c.timestamp).where(of_alarm).order_by(CHANGES.c.timestamp.desc())
     if oldest := tx.row(newest.offset(CHANGES_MAX).limit(1)):
         is_old = CHANGES.c.timestamp <= oldest["timestamp"]
-        tx.connection.execute(delete(CHANGES).where(mine, is_old))
+        tx.connection.execute(delete(CHANGES).where(of_alarm, is_old))

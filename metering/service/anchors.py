@@ -1,4 +1,4 @@
-"""Stores the offset of each boot in `metering.service.monotonic_time`."""
+"""Stores one anchor for each boot of the machine; see `metering.service.monotonic_time`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def present(tx: Transaction) -> Anchor:
 
 
 def advance(tx: Transaction) -> Anchor:
-    """Return the anchor of this transaction's moment, and keep it."""
+    """Return the anchor of this transaction's moment, and store it."""
     anchor = present(tx)
     row = {
         "wall_ms": anchor.moment.wall_ms,
@@ -28,23 +28,23 @@ def advance(tx: Transaction) -> Anchor:
         "axis_ms": anchor.axis_ms,
     }
     boot = tx.moment.boot
-    is_it = ANCHORS.c.boot == boot
-    if not tx.connection.execute(update(ANCHORS).where(is_it).values(row)).rowcount:
+    is_row = ANCHORS.c.boot == boot
+    if not tx.connection.execute(update(ANCHORS).where(is_row).values(row)).rowcount:
         tx.connection.execute(insert(ANCHORS).values(boot=boot, **row))
     return anchor
 
 
-def place(tx: Transaction, now: Anchor, moment: Moment) -> int:
-    """Return the place on the axis of a moment that was told; none is in the future."""
+def to_axis(tx: Transaction, now: Anchor, moment: Moment) -> int:
+    """Convert a notification's moment to the monotonic axis, but to no time after `now`."""
     own, _ = _find(tx, moment.boot)
-    return min(now.axis_ms, (own or now).place(moment))
+    return min(now.axis_ms, (own or now).to_axis(moment))
 
 
 def _find(tx: Transaction, boot: str) -> tuple[Anchor | None, Anchor | None]:
-    """Return the anchor of a boot, and the newest of all."""
+    """Return the anchor of a boot, and the newest anchor of any boot."""
     rows = tx.rows(select(ANCHORS).order_by(ANCHORS.c.axis_ms))
-    found = {
+    by_boot = {
         row["boot"]: Anchor(Moment(row["wall_ms"], row["steady_ms"], row["boot"]), row["axis_ms"])
         for row in rows
     }
-    return found.get(boot), next(reversed(found.values()), None)
+    return by_boot.get(boot), next(reversed(by_boot.values()), None)

@@ -1,8 +1,9 @@
-"""Counts what projects use, from what is known of each thing.
+"""Turns the reported changes of metered resources into ledger entries.
 
-Each thing has a tally: all that is known of it, and until when it is counted. Whatever is learned,
-only the difference between the two is written to the ledger. So it makes no difference in which
-order news come, how often, or whether somebody counted in between.
+Each resource has a tally: its known changes, and the time up to which the ledger covers it. For
+each
+new change, only the difference from what the ledger already has is written. So notifications may
+arrive late, twice or out of order.
 """
 
 from __future__ import annotations
@@ -13,35 +14,34 @@ from typing import Any, Final
 
 from sqlalchemy import ColumnElement, delete, insert, select, update
 
-from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.usage import Usage
 from metering import model
+from metering.model import ResourceRow, TallyRow
 from metering.service import anchors, ledger, metrics, policies, resources
 from metering.service.identifiers import counted_ids
 from metering.service.ledger import HOUR_MS, Entry, Total
 from metering.service.monotonic_time import Anchor
-from metering.service.transaction import Transaction, chunks, is_counted, metric_id_of
+from metering.service.transaction import Transaction, chunks, is_cloud_owned, metric_id_of
 from metering.usage.readings import Signer
 from metering.usage.timeline import Change, Span, Timeline, owed
 
 TALLIES = model.tallies
 DAY_MS: Final = 24 * HOUR_MS
 DROPPED_MAX: Final = 500
-"""Things that are forgotten in one transaction."""
+"""Deleted resources that are purged in one transaction."""
 
 log = get_logger()
 
 
 @dataclass(frozen=True, slots=True)
 class Counter:
-    """Counts in one transaction.
+    """Records usage within one transaction.
 
     Attributes:
-        tx: the transaction.
-        signer: seals what is counted.
-        now: the present.
-        units: metric → its unit, of all that the cloud counts.
+        signer: signs the ledger's batches.
+        now: the anchor of the transaction's time.
+        units: the unit of each metered metric, by name.
     """
 
     tx: Transaction
@@ -49,52 +49,52 @@ class Counter:
     now: Anchor
     units: Mapping[str, str]
 
-    def learn(self, usage: Usage, change: Change) -> None:
-        """Take note of a change of one thing, and count the thing until now."""
+    def record(self, usage: Usage, change: Change) -> None:
+        """Record a change of one resource, and bring its ledger entries up to date."""
         (resource_id,) = counted_ids(self.tx, [usage])
-        row = self.tx.row(select(TALLIES).where(TALLIES.c.resource_id == resource_id))
+        row = self.tx.row(select(TALLIES).where(TALLIES.c.resource_id == resource_id), TallyRow)
         old = timeline_of(row) if row else Timeline()
-        known = replace(old.learn(change), until_ms=max(old.until_ms, self.now.axis_ms))
-        if row and known.changes == old.changes and not usage.events:
-            return  # it was told before
+        timeline = replace(old.with_change(change), until_ms=max(old.until_ms, self.now.axis_ms))
+        if row and timeline.changes == old.changes and not usage.events:
+            return  # a duplicate
         events = dict(row["events"]) if row else {}
-        counted = list(pieces(self.now, resource_id, owed(old, known)))
-        counted += self._events(resource_id, usage, events)
+        entries = list(pieces(self.now, resource_id, owed(old, timeline)))
+        entries += self._events(resource_id, usage, events)
         if row or usage.amounts or usage.events:
-            self._show(resource_id, usage, known)
-        self._write(counted)
+            self._show(resource_id, usage, timeline)
+        self._write(entries)
         values = {
             "kind": usage.kind,
-            "changes": [_packed(one) for one in known.settled().changes],
-            "counted_ms": known.until_ms,
+            "changes": [_packed(one) for one in timeline.trimmed().changes],
+            "counted_ms": timeline.until_ms,
             "seen_ms": max(change.at_ms, row["seen_ms"] if row else 0),
             "events": events,
-            "is_over": not known.changes[-1].amounts,
+            "is_over": not timeline.changes[-1].amounts,
         }
         if row:
-            is_it = TALLIES.c.resource_id == resource_id
-            self.tx.connection.execute(update(TALLIES).where(is_it).values(values))
+            is_row = TALLIES.c.resource_id == resource_id
+            self.tx.connection.execute(update(TALLIES).where(is_row).values(values))
         else:
             self.tx.connection.execute(insert(TALLIES).values(resource_id=resource_id, **values))
 
     def count(self, until_ms: int, after: str, limit: int) -> str:
-        """Count some of the things that are there until a time.
+        """Write the usage of the next existing resources to the ledger, up to a time.
 
         Args:
-            until_ms: on the axis of time.
-            after: id of the last thing that was counted; empty to begin.
-            limit: how many.
+            until_ms: a time on the monotonic axis.
+            after: the result of the previous call; empty at first.
+            limit: the number of resources.
 
         Returns:
-            The id of the last thing, or nothing if there are no more.
+            The id of the last resource, or an empty string if no more follow.
         """
         due = (
             TALLIES.c.resource_id > after,
             TALLIES.c.is_over.is_(False),
             TALLIES.c.counted_ms < until_ms,
         )
-        some = select(TALLIES).where(*due).order_by(TALLIES.c.resource_id).limit(limit)
-        rows = self.tx.rows(some)
+        query = select(TALLIES).where(*due).order_by(TALLIES.c.resource_id).limit(limit)
+        rows = self.tx.rows(query, TallyRow)
         if not rows:
             return ""
         self._write(list(_owed_until(self.now, rows, until_ms)))
@@ -107,54 +107,50 @@ class Counter:
         kept = policies.granularities(policies.get(self.tx, policies.USAGE))
         ledger.write(self.tx, self.signer, entries, kept)
 
-    def _events(self, resource_id: str, usage: Usage, known: dict[str, int]) -> Iterator[Entry]:
-        """Yield how many events there were since the last look, and note their totals."""
-        more = {
-            metric: total - known.get(metric, 0) if total >= known.get(metric, 0) else total
+    def _events(self, resource_id: str, usage: Usage, totals: dict[str, int]) -> Iterator[Entry]:
+        """Yield an entry for the events since the last poll, and update the totals in `totals`."""
+        increases = {
+            metric: total - totals.get(metric, 0) if total >= totals.get(metric, 0) else total
             for metric, total in usage.events.items()
         }
-        known.update(usage.events)
-        if any(more.values()):
+        totals.update(usage.events)
+        if any(increases.values()):
             at_ms = self.now.moment.wall_ms
-            yield Entry(resource_id, usage.project_id, at_ms, 0, more)
+            yield Entry(resource_id, usage.project_id, at_ms, 0, increases)
 
-    def _show(self, resource_id: str, usage: Usage, known: Timeline) -> None:
-        """Have a resource in the API for what is counted, with its metrics."""
+    def _show(self, resource_id: str, usage: Usage, timeline: Timeline) -> None:
+        """Create or update the Gnocchi resource and metrics that show a metered resource."""
         tx, table = self.tx, model.resources
-        row = tx.row(select(table).where(table.c.id == resource_id))
-        if row and not is_counted(row):  # somebody took the id of what is the cloud's
-            log.warning("a resource made way for what the cloud counts", resource=resource_id)
+        row = tx.row(select(table).where(table.c.id == resource_id), ResourceRow)
+        if row and not is_cloud_owned(row):  # a tenant created a resource with this id
+            log.warning("deleted a tenant's resource with a metered id", resource=resource_id)
             tx.connection.execute(delete(table).where(table.c.id == resource_id))
             row = None
-        first, latest = known.changes[0], known.changes[-1]
+        first, latest = timeline.changes[0], timeline.changes[-1]
         started_ms, ended_ms = (self.now.wall_ms(one.since_ms) for one in (first, latest))
-        facts: Json = {
+        current: ResourceRow = {
+            "id": resource_id,
             "type": usage.kind,
+            "original_resource_id": row["original_resource_id"] if row else usage.id,
             "project_id": latest.project_id,
             "user_id": usage.user_id or None,
+            "started_at": row["started_at"] if row else started_ms * 1000,
             "ended_at": None if latest.amounts else ended_ms * 1000,
+            "revision_start": row["revision_start"] if row else tx.now_us,
+            "created_by_user_id": "",
+            "created_by_project_id": "",
             "attributes": dict(usage.about),
         }
         if row is None:
-            new: Json = {
-                "id": resource_id,
-                "original_resource_id": usage.id,
-                "started_at": started_ms * 1000,
-                "revision_start": tx.now_us,
-                "created_by_user_id": "",
-                "created_by_project_id": "",
-                **facts,
-            }
-            tx.connection.execute(insert(table).values(new))
-        elif any(row[name] != value for name, value in facts.items()):
-            named = metrics.names_of(tx, [resource_id])[resource_id]
-            resources.revise(tx, row, {**row, **facts}, named)
+            tx.insert(table, **current)
+        elif row != current:
+            resources.revise(tx, row, current, metrics.names_of(tx, [resource_id])[resource_id])
         self._show_metrics(resource_id, {*usage.amounts, *usage.events})
 
     def _show_metrics(self, resource_id: str, names: Iterable[str]) -> None:
         table = model.metrics
         ids = {metric_id_of(resource_id, name): name for name in names}
-        there = set(self.tx.connection.scalars(select(table.c.id).where(table.c.id.in_(ids))))
+        existing = set(self.tx.connection.scalars(select(table.c.id).where(table.c.id.in_(ids))))
         new = [
             {
                 "id": metric_id,
@@ -166,14 +162,14 @@ class Counter:
                 "created_by_project_id": "",
             }
             for metric_id, name in ids.items()
-            if metric_id not in there
+            if metric_id not in existing
         ]
         if new:
             self.tx.connection.execute(insert(table), new)
 
 
 def pieces(now: Anchor, resource_id: str, spans: Iterable[Span]) -> Iterator[Entry]:
-    """Yield spans as they are written: by the wall clock, cut at hours, and long ones at days."""
+    """Yield ledger entries for spans, in wall time and split at hours; long spans at days."""
     for span in spans:
         begin_ms, end_ms = now.wall_ms(span.begin_ms), now.wall_ms(span.end_ms)
         step_ms = HOUR_MS if end_ms - begin_ms <= DAY_MS else DAY_MS
@@ -186,39 +182,38 @@ def pieces(now: Anchor, resource_id: str, spans: Iterable[Span]) -> Iterator[Ent
 
 
 def is_due(tx: Transaction) -> bool:
-    """Return whether something is there that was not counted until the last full hour."""
-    until_ms = anchors.present(tx).seen_ms(tx.moment.wall_ms // HOUR_MS * HOUR_MS)
+    """Return whether the ledger lacks usage of any resource before the last full hour."""
+    until_ms = anchors.present(tx).from_wall_ms(tx.moment.wall_ms // HOUR_MS * HOUR_MS)
     due = TALLIES.c.is_over.is_(False) & (TALLIES.c.counted_ms < until_ms)
     return tx.row(select(TALLIES.c.resource_id).where(due).limit(1)) is not None
 
 
 def pending(tx: Transaction, *conditions: ColumnElement[bool]) -> list[Entry]:
-    """Return what things have used since they were counted last; nothing is written.
+    """Return the usage that is not in the ledger yet, without writing it.
 
     Args:
-        tx: the transaction.
-        conditions: on the table of tallies; without any, all things are meant.
+        conditions: SQL conditions that select tallies; by default all.
     """
     now = anchors.present(tx)
-    rows = tx.rows(select(TALLIES).where(TALLIES.c.is_over.is_(False), *conditions))
+    rows = tx.rows(select(TALLIES).where(TALLIES.c.is_over.is_(False), *conditions), TallyRow)
     return list(_owed_until(now, rows, now.axis_ms))
 
 
 def used(tx: Transaction, month: str, project_id: str | None = None) -> dict[Total, int]:
-    """Return what one project used in a month until now, or all."""
-    found = ledger.totals(tx.connection, month, project_id)
+    """Return the usage in a month so far, of one project or of all."""
+    totals = ledger.totals(tx.connection, month, project_id)
     conditions = []
     if project_id is not None:
-        mine = select(model.resources.c.id).where(model.resources.c.project_id == project_id)
-        conditions.append(TALLIES.c.resource_id.in_(mine))
+        of_project = select(model.resources.c.id).where(model.resources.c.project_id == project_id)
+        conditions.append(TALLIES.c.resource_id.in_(of_project))
     for total, amount in ledger.sum_up(pending(tx, *conditions)).items():
         if total.month == month and project_id in (None, total.project_id):
-            found[total] = found.get(total, 0) + amount
-    return found
+            totals[total] = totals.get(total, 0) + amount
+    return totals
 
 
 def drop_over(tx: Transaction, before_ms: int) -> int:
-    """Forget things that are gone since some time; return how many."""
+    """Purge some resources that were deleted before a time; return their number."""
     is_old = TALLIES.c.is_over.is_(True) & (TALLIES.c.counted_ms < before_ms)
     old = select(TALLIES.c.resource_id).where(is_old).limit(DROPPED_MAX)
     gone = list(tx.connection.scalars(old))
@@ -228,16 +223,16 @@ def drop_over(tx: Transaction, before_ms: int) -> int:
     return len(gone)
 
 
-def timeline_of(row: Json) -> Timeline:
-    """Return what is known of a thing, until it was counted last."""
+def timeline_of(row: TallyRow) -> Timeline:
+    """Return a tally's timeline, up to the time that the ledger covers."""
     return Timeline(tuple(Change(*one) for one in row["changes"]), row["counted_ms"])
 
 
-def _owed_until(now: Anchor, rows: Iterable[Json], until_ms: int) -> Iterator[Entry]:
+def _owed_until(now: Anchor, rows: Iterable[TallyRow], until_ms: int) -> Iterator[Entry]:
     for row in rows:
         old = timeline_of(row)
-        known = replace(old, until_ms=max(old.until_ms, until_ms))
-        yield from pieces(now, row["resource_id"], owed(old, known))
+        extended = replace(old, until_ms=max(old.until_ms, until_ms))
+        yield from pieces(now, row["resource_id"], owed(old, extended))
 
 
 def _packed(change: Change) -> list[Any]:

@@ -1,8 +1,8 @@
-"""Which id a resource gets when the one that was asked for belongs to something else.
+"""Alias ids for resources whose own id is already in use.
 
-Tenants choose the ids of their own resources and of images, so an id alone never proves that two
-things are the same. The one that comes second gets an alias, and is still found by its own id.
-Aliases have a prefix that no other id keeps, so nobody can take one in advance.
+Tenants choose the ids of their Gnocchi resources and of images, so equal ids do not verify that two
+resources are the same. The second one gets an alias, and can still be looked up by its own id. An
+id that starts with the alias prefix is always aliased itself, so nobody can reserve an alias.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from sqlalchemy import select
 
 from atoll.usage import Usage
 from metering import model
-from metering.service.transaction import Transaction, chunks, is_counted, resource_id_of
+from metering.service.transaction import Transaction, chunks, is_cloud_owned, resource_id_of
 
 ALIAS_PREFIX: Final = "a11a5000"
 _CHOSEN_BY_USERS: Final = frozenset({"image"})
@@ -23,22 +23,21 @@ _NAMESPACE: Final = UUID("7c1d52e6-5b0a-4f6e-8d27-3e9a41c6b7f5")
 
 
 def alias_of(owner: str, name: str) -> str:
-    """Return the alias of an id; the owner is a project, or the type of what the cloud counts."""
+    """Return the alias of an id. The owner is a project id, or a metered resource type."""
     return ALIAS_PREFIX + str(uuid5(_NAMESPACE, f"{owner}\0{name}"))[len(ALIAS_PREFIX) :]
 
 
 def counted_ids(tx: Transaction, usages: list[Usage]) -> list[str]:
-    """Return the id of the resource, and so of the tally, under which each thing is counted."""
+    """Return for each usage the id of the Gnocchi resource and tally that it is recorded under."""
     pairs = [(resource_id_of(one.id), alias_of(one.kind, one.id)) for one in usages]
     tallies, table = model.tallies, model.resources
     kinds: dict[str, str] = {}
     holders: dict[str, str | None] = {}  # the id in its service; None for a tenant's resource
     for ids in chunks([id_ for pair in pairs for id_ in pair]):
-        found = select(tallies.c.resource_id, tallies.c.kind).where(tallies.c.resource_id.in_(ids))
-        kinds.update((row.resource_id, row.kind) for row in tx.connection.execute(found))
-        columns = table.c["id", "original_resource_id", "created_by_user_id"]
-        for row in tx.rows(select(*columns).where(table.c.id.in_(ids))):
-            holders[row["id"]] = row["original_resource_id"] if is_counted(row) else None
+        query = select(tallies.c.resource_id, tallies.c.kind).where(tallies.c.resource_id.in_(ids))
+        kinds.update((row.resource_id, row.kind) for row in tx.connection.execute(query))
+        for row in tx.where(table, table.c.id.in_(ids)):
+            holders[row["id"]] = row["original_resource_id"] if is_cloud_owned(row) else None
 
     def is_free(usage: Usage, id_: str) -> bool:
         # An id that the cloud issued displaces a tenant's resource; one that a user chose must not.

@@ -1,7 +1,7 @@
-"""The ledger: readings in sealed batches, and what they sum up to.
+"""The ledger: usage readings in signed batches, and the monthly totals derived from them.
 
-`write` is the only way in. A reading, its part of the project's total and its part of the metric's
-rollups are one transaction, so none can be there without the others.
+Only `write` adds to it. It stores a reading and updates the project's total and the metric's
+rollups in one transaction, so that they always agree.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ from typing import Any, Final, NamedTuple
 
 from sqlalchemy import Connection, delete, func, insert, select, update
 
-from atoll.json_types import Json
 from metering import model
 from metering.service import rollups
 from metering.service.rollups import Measure
@@ -23,11 +22,11 @@ from metering.usage.readings import READINGS_MAX, Batch, Reading, Signer
 READINGS, BATCHES, TOTALS = model.readings, model.batches, model.totals
 HOUR_MS: Final = 3_600_000
 DROPPED_MAX: Final = 500
-"""Batches that are dropped in one transaction."""
+"""Batches that are deleted in one transaction."""
 
 
 class Entry(NamedTuple):
-    """What is to be written: a reading without its number."""
+    """A reading that has not been given its number yet."""
 
     resource_id: str
     project_id: str
@@ -37,7 +36,7 @@ class Entry(NamedTuple):
 
 
 class Total(NamedTuple):
-    """What a total is of."""
+    """The key of a monthly total."""
 
     project_id: str
     month: str
@@ -47,18 +46,16 @@ class Total(NamedTuple):
 def write(
     tx: Transaction, signer: Signer, entries: Sequence[Entry], granularities: Sequence[int]
 ) -> None:
-    """Keep what was counted.
+    """Append entries to the ledger, and update the totals and rollups.
 
     Args:
-        tx: the transaction.
-        signer: seals the batches.
-        entries: none of them spans two months.
-        granularities: lengths of the periods for which rollups are kept, in seconds.
+        entries: none may span two months.
+        granularities: the period lengths of the rollups, in seconds.
     """
     previous = last_batch(tx.connection)
-    for some in chunks(list(entries), READINGS_MAX):
+    for chunk in chunks(list(entries), READINGS_MAX):
         first = previous.last + 1 if previous else 1
-        readings = [Reading(first + index, *entry) for index, entry in enumerate(some)]
+        readings = [Reading(first + index, *entry) for index, entry in enumerate(chunk)]
         previous = signer.seal(previous, readings, tx.moment.wall_ms)
         tx.connection.execute(insert(READINGS), [_columns(one) for one in readings])
         tx.connection.execute(insert(BATCHES).values(_columns(previous)))
@@ -66,11 +63,11 @@ def write(
         _add_totals(tx.connection, sum_up(entries))
         measures = list(measures_of(entries))
         kept = dict.fromkeys({one.metric_id for one in measures}, granularities)
-        rollups.add(tx.connection, measures, kept)
+        rollups.add(tx.connection, rollups.gather(measures, kept))
 
 
 def sum_up(entries: Iterable[Entry | Reading]) -> dict[Total, int]:
-    """Return what readings amount to: units times milliseconds, or events."""
+    """Sum readings by project, month and metric: units times milliseconds, or events."""
     sums: dict[Total, int] = defaultdict(int)
     for entry in entries:
         month = month_of(entry.at_ms)
@@ -80,7 +77,7 @@ def sum_up(entries: Iterable[Entry | Reading]) -> dict[Total, int]:
 
 
 def measures_of(entries: Iterable[Entry | Reading]) -> Iterator[Measure]:
-    """Yield readings as measures of their metrics, which weigh the hours that they lasted."""
+    """Yield readings as measures that are weighted by their duration in hours."""
     for entry in entries:
         weight = entry.duration_ms / HOUR_MS if entry.duration_ms else 1.0
         for metric, amount in entry.amounts.items():
@@ -106,50 +103,50 @@ def read_batches(connection: Connection, after: int, limit: int) -> list[Batch]:
 
 
 def read_readings(connection: Connection, first: int, last: int) -> list[Reading]:
-    """Return the readings with the numbers of a range, as far as they are there."""
-    wanted = select(READINGS).where(READINGS.c.number.between(first, last))
-    return [Reading(*row) for row in connection.execute(wanted.order_by(READINGS.c.number))]
+    """Return the stored readings whose numbers are in an inclusive range."""
+    query = select(READINGS).where(READINGS.c.number.between(first, last))
+    return [Reading(*row) for row in connection.execute(query.order_by(READINGS.c.number))]
 
 
 def totals(connection: Connection, month: str, project_id: str | None = None) -> dict[Total, int]:
-    """Return what was used in a month, by one project or by all."""
-    wanted = select(TOTALS).where(TOTALS.c.month == month)
+    """Return the stored totals of a month, for one project or for all."""
+    query = select(TOTALS).where(TOTALS.c.month == month)
     if project_id is not None:
-        wanted = wanted.where(TOTALS.c.project_id == project_id)
-    ordered = wanted.order_by(TOTALS.c.project_id, TOTALS.c.metric)
+        query = query.where(TOTALS.c.project_id == project_id)
+    ordered = query.order_by(TOTALS.c.project_id, TOTALS.c.metric)
     return {Total(*row[:3]): int(row.amount) for row in connection.execute(ordered)}
 
 
 def drop_old(connection: Connection, before_ms: int) -> int:
-    """Drop some of the batches that were sealed before a time, with their readings.
+    """Delete some batches that were sealed before a time, with their readings.
 
-    The newest of them stays without its readings, so that the chain has a beginning.
+    The newest of them stays without its readings, as the start of the hash chain.
 
     Returns:
-        How many batches were dropped; 0 if there are no more.
+        The number of batches; 0 if none is left to delete.
     """
     is_old = (BATCHES.c.sealed_ms < before_ms) & (func.length(BATCHES.c.digests) > 0)
-    some = select(BATCHES).where(is_old).order_by(BATCHES.c.number).limit(DROPPED_MAX)
-    found = [Batch(*row) for row in connection.execute(some)]
-    if found:
-        last = found[-1]
+    query = select(BATCHES).where(is_old).order_by(BATCHES.c.number).limit(DROPPED_MAX)
+    batches = [Batch(*row) for row in connection.execute(query)]
+    if batches:
+        last = batches[-1]
         is_last = BATCHES.c.number == last.number
         connection.execute(update(BATCHES).where(is_last).values(digests=b""))
         connection.execute(delete(BATCHES).where(BATCHES.c.number < last.number))
         connection.execute(delete(READINGS).where(READINGS.c.number <= last.last))
-    return len(found)
+    return len(batches)
 
 
 def _add_totals(connection: Connection, sums: Mapping[Total, int]) -> None:
-    for some in chunks(sorted(sums)):
-        projects, months = {one.project_id for one in some}, {one.month for one in some}
+    for chunk in chunks(sorted(sums)):
+        projects, months = {one.project_id for one in chunk}, {one.month for one in chunk}
         near = select(TOTALS).where(TOTALS.c.project_id.in_(projects), TOTALS.c.month.in_(months))
         old = {Total(*row[:3]): int(row.amount) for row in connection.execute(near)}
-        for total in some:
-            row: Json = {**total._asdict(), "amount": str(old.get(total, 0) + sums[total])}
+        for total in chunk:
+            row = {**total._asdict(), "amount": str(old.get(total, 0) + sums[total])}
             if total in old:
-                is_it = [TOTALS.c[name] == value for name, value in total._asdict().items()]
-                connection.execute(update(TOTALS).where(*is_it).values(row))
+                is_row = [TOTALS.c[name] == value for name, value in total._asdict().items()]
+                connection.execute(update(TOTALS).where(*is_row).values(row))
             else:
                 connection.execute(insert(TOTALS).values(row))
 

@@ -1,4 +1,4 @@
-"""Archive policies: which rollups of a metric are kept, for how long, and the rules that choose."""
+"""Archive policies, which set a metric's granularities and retention, and the rules for them."""
 
 from __future__ import annotations
 
@@ -11,32 +11,33 @@ from sqlalchemy import delete, insert, select, update
 from atoll.failures import ConflictError, InvalidError
 from atoll.json_types import Json
 from metering import model
-from metering.errors import MissingError, TakenError
+from metering.errors import AlreadyExistsError, NotFoundError
 from metering.measures.rollup import METHODS
 from metering.measures.times import read_duration_s, show_duration
+from metering.model import PolicyRow, RuleRow
 from metering.service.transaction import Transaction
 
 KIND: Final = "Archive policy"
 RULE: Final = "Archive policy rule"
 USAGE: Final = "usage"
-"""The policy of what the cloud counts itself."""
+"""The archive policy of the metrics that the cloud records itself."""
 POINTS_MAX: Final = 1_000_000
 DEFINITIONS_MAX: Final = 16
 _MINUTE_S, _HOUR_S, _DAY_S = 60, 3600, 86_400
 BASIC: Final = ("mean", "min", "max", "sum", "std", "count")
-"""Methods of a policy that names none."""
+"""The default aggregation methods."""
 DEFAULTS: Final[Mapping[str, Sequence[tuple[int, int]]]] = {
     "low": ((5 * _MINUTE_S, 30 * 288),),
     "medium": ((_MINUTE_S, 7 * 1440), (_HOUR_S, 365 * 24)),
     "high": ((1, 3600), (_MINUTE_S, 7 * 1440), (_HOUR_S, 365 * 24)),
     USAGE: ((_HOUR_S, 62 * 24), (_DAY_S, 5 * 365)),
 }
-"""Name → (granularity in seconds, points) of the policies that a new cloud has."""
+"""The default archive policies, as name → (granularity in seconds, points)."""
 
 
 def prepare(tx: Transaction) -> None:
-    """Make the first policies, and the rule that lets metrics without a policy have one."""
-    there = {row["name"] for row in tx.rows(select(model.policies.c.name))}
+    """Create missing default policies, and on the first start the catch-all rule `default`."""
+    existing = {row["name"] for row in tx.rows(select(model.policies.c.name))}
     new = [
         {
             "name": name,
@@ -45,56 +46,52 @@ def prepare(tx: Transaction) -> None:
             "aggregation_methods": list(BASIC),
         }
         for name, definition in DEFAULTS.items()
-        if name not in there
+        if name not in existing
     ]
     if new:
         tx.connection.execute(insert(model.policies), new)
-    if not there:
+    if not existing:
         rule = {"name": "default", "metric_pattern": "*", "archive_policy_name": "low"}
         tx.connection.execute(insert(model.rules).values(rule))
 
 
-def get(tx: Transaction, name: str) -> Json:
-    """Return a policy.
-
-    Raises:
-        MissingError: there is none.
-    """
-    found = tx.row(select(model.policies).where(model.policies.c.name == name))
-    if found is None:
-        raise MissingError(KIND, name)
-    return found
+def get(tx: Transaction, name: str) -> PolicyRow:
+    """Return an archive policy, or raise `NotFoundError`."""
+    policy = tx.row(select(model.policies).where(model.policies.c.name == name), PolicyRow)
+    if policy is None:
+        raise NotFoundError(KIND, name)
+    return policy
 
 
-def list_all(tx: Transaction) -> list[Json]:
+def list_all(tx: Transaction) -> list[PolicyRow]:
     """Return all policies."""
-    return tx.rows(select(model.policies).order_by(model.policies.c.name))
+    return tx.rows(select(model.policies).order_by(model.policies.c.name), PolicyRow)
 
 
-def create(tx: Transaction, told: Mapping[str, Any]) -> Json:
-    """Make a policy.
+def create(tx: Transaction, body: Mapping[str, Any]) -> PolicyRow:
+    """Create an archive policy.
 
     Raises:
-        InvalidError: a definition or method cannot be.
-        TakenError: there is one of that name.
+        InvalidError: a definition or an aggregation method is invalid.
+        AlreadyExistsError: the name is in use.
     """
-    row = {
-        "name": told["name"],
-        "back_window": told["back_window"],
-        "definition": _definition(told["definition"]),
-        "aggregation_methods": _methods(told["aggregation_methods"]),
+    row: PolicyRow = {
+        "name": body["name"],
+        "back_window": body["back_window"],
+        "definition": _definition(body["definition"]),
+        "aggregation_methods": _methods(body["aggregation_methods"]),
     }
     if tx.row(select(model.policies.c.name).where(model.policies.c.name == row["name"])):
-        raise TakenError(KIND, row["name"])
+        raise AlreadyExistsError(KIND, row["name"])
     tx.connection.execute(insert(model.policies).values(row))
     return row
 
 
-def change(tx: Transaction, name: str, definition: Sequence[Mapping[str, Any]]) -> Json:
-    """Change how many periods a policy keeps; the periods stay as long as they are.
+def change(tx: Transaction, name: str, definition: Sequence[Mapping[str, Any]]) -> PolicyRow:
+    """Change how many periods a policy keeps.
 
     Raises:
-        InvalidError: they would not.
+        InvalidError: the new definition has other granularities.
     """
     policy, new = get(tx, name), _definition(definition)
     problem = ""
@@ -105,17 +102,17 @@ def change(tx: Transaction, name: str, definition: Sequence[Mapping[str, Any]]) 
             problem = problem or f"{float(old_s)} granularity interval was changed"
     if problem:
         raise InvalidError(f"{KIND} {name} does not support change: {problem}")
-    is_it = model.policies.c.name == name
-    tx.connection.execute(update(model.policies).where(is_it).values(definition=new))
+    is_row = model.policies.c.name == name
+    tx.connection.execute(update(model.policies).where(is_row).values(definition=new))
     return {**policy, "definition": new}
 
 
 def remove(tx: Transaction, name: str) -> None:
-    """Delete a policy.
+    """Delete an archive policy.
 
     Raises:
-        MissingError: there is none.
-        ConflictError: a metric or a rule needs it.
+        NotFoundError: it does not exist.
+        ConflictError: a metric or a rule uses it.
     """
     get(tx, name)
     for table in (model.metrics, model.rules):
@@ -124,8 +121,8 @@ def remove(tx: Transaction, name: str) -> None:
     tx.connection.execute(delete(model.policies).where(model.policies.c.name == name))
 
 
-def show(policy: Json) -> Json:
-    """Return a policy as Gnocchi shows it."""
+def show(policy: PolicyRow) -> Json:
+    """Return the API view of an archive policy."""
     definition = [
         {
             "granularity": show_duration(granularity_s),
@@ -137,49 +134,50 @@ def show(policy: Json) -> Json:
     return {**policy, "definition": definition}
 
 
-def granularities(policy: Json) -> list[int]:
-    """Return the lengths of the periods that a policy keeps, in seconds."""
+def retention(policy: PolicyRow) -> dict[int, int]:
+    """Return how many periods a policy keeps, by granularity in seconds."""
+    return dict(policy["definition"])
+
+
+def granularities(policy: PolicyRow) -> list[int]:
+    """Return a policy's granularities in seconds, finest first."""
     return [granularity_s for granularity_s, _ in policy["definition"]]
 
 
-def list_rules(tx: Transaction) -> list[Json]:
-    """Return all rules, those with the longest patterns first, as they are tried."""
-    found = tx.rows(select(model.rules))
-    return sorted(found, key=lambda rule: (-len(rule["metric_pattern"]), rule["name"]))
+def list_rules(tx: Transaction) -> list[RuleRow]:
+    """Return all rules in the order in which they are matched: longest pattern first."""
+    rules = tx.rows(select(model.rules), RuleRow)
+    return sorted(rules, key=lambda rule: (-len(rule["metric_pattern"]), rule["name"]))
 
 
-def get_rule(tx: Transaction, name: str) -> Json:
-    """Return a rule.
-
-    Raises:
-        MissingError: there is none.
-    """
-    found = tx.row(select(model.rules).where(model.rules.c.name == name))
-    if found is None:
-        raise MissingError(RULE, name)
-    return found
+def get_rule(tx: Transaction, name: str) -> RuleRow:
+    """Return an archive policy rule, or raise `NotFoundError`."""
+    rule = tx.row(select(model.rules).where(model.rules.c.name == name), RuleRow)
+    if rule is None:
+        raise NotFoundError(RULE, name)
+    return rule
 
 
-def create_rule(tx: Transaction, rule: Json) -> Json:
-    """Make a rule.
+def create_rule(tx: Transaction, rule: RuleRow) -> RuleRow:
+    """Create an archive policy rule.
 
     Raises:
-        TakenError: there is one of that name.
-        InvalidError: there is no such policy.
+        AlreadyExistsError: the name is in use.
+        InvalidError: the archive policy does not exist.
     """
     if tx.row(select(model.rules.c.name).where(model.rules.c.name == rule["name"])):
-        raise TakenError(RULE, rule["name"])
+        raise AlreadyExistsError(RULE, rule["name"])
     _check_policy(tx, rule["archive_policy_name"])
     tx.connection.execute(insert(model.rules).values(rule))
     return rule
 
 
-def rename_rule(tx: Transaction, name: str, new: str) -> Json:
-    """Give a rule another name.
+def rename_rule(tx: Transaction, name: str, new: str) -> RuleRow:
+    """Rename an archive policy rule.
 
     Raises:
-        MissingError: there is none.
-        InvalidError: another rule has that name.
+        NotFoundError: the rule does not exist.
+        InvalidError: the new name is in use.
     """
     rule = get_rule(tx, name)
     if tx.row(select(model.rules.c.name).where(model.rules.c.name == new)):
@@ -190,24 +188,20 @@ def rename_rule(tx: Transaction, name: str, new: str) -> Json:
 
 
 def remove_rule(tx: Transaction, name: str) -> None:
-    """Delete a rule.
-
-    Raises:
-        MissingError: there is none.
-    """
+    """Delete an archive policy rule, or raise `NotFoundError`."""
     get_rule(tx, name)
     tx.connection.execute(delete(model.rules).where(model.rules.c.name == name))
 
 
-def policy_of(tx: Transaction, metric: str, wanted: str | None) -> str:
-    """Return the policy of a new metric: the one that is asked for, or what a rule says.
+def policy_of(tx: Transaction, metric: str, requested: str | None) -> str:
+    """Return a new metric's archive policy: the requested one, or that of a matching rule.
 
     Raises:
-        InvalidError: there is no such policy, or no rule for such a name.
+        InvalidError: the policy does not exist, or no rule matches the metric's name.
     """
-    if wanted is not None:
-        _check_policy(tx, wanted)
-        return wanted
+    if requested is not None:
+        _check_policy(tx, requested)
+        return requested
     for rule in list_rules(tx):
         if fnmatchcase(metric, rule["metric_pattern"]):
             return str(rule["archive_policy_name"])
@@ -222,23 +216,25 @@ def _check_policy(tx: Transaction, name: str) -> None:
         raise InvalidError(f"{KIND} {name} does not exist")
 
 
-def _definition(told: Sequence[Mapping[str, Any]]) -> list[list[int]]:
-    """Return [granularity in seconds, points] of each rollup, the finest first."""
-    if not 1 <= len(told) <= DEFINITIONS_MAX:
+def _definition(items: Sequence[Mapping[str, Any]]) -> list[tuple[int, int]]:
+    """Validate a policy's definition; return (granularity in seconds, points), finest first."""
+    if not 1 <= len(items) <= DEFINITIONS_MAX:
         raise InvalidError(f"An archive policy has 1 to {DEFINITIONS_MAX} definitions.")
-    found = [_one_definition(one) for one in told]
-    if len({granularity_s for granularity_s, _ in found}) < len(found):
-        raise InvalidError("Each granularity of an archive policy can stand only once.")
-    return sorted(found)
+    parsed = [_one_definition(one) for one in items]
+    if len({granularity_s for granularity_s, _ in parsed}) < len(parsed):
+        raise InvalidError("Each granularity of an archive policy may appear only once.")
+    return sorted(parsed)
 
 
-def _one_definition(told: Mapping[str, Any]) -> list[int]:
-    known = {name: value for name, value in told.items() if value is not None}
-    if len(known) < 2:
+def _one_definition(item: Mapping[str, Any]) -> tuple[int, int]:
+    values = {name: value for name, value in item.items() if value is not None}
+    if len(values) < 2:
         raise InvalidError("A definition needs two of granularity, points and timespan.")
-    points = known.get("points")
+    points = values.get("points")
     seconds = {
-        name: read_duration_s(known[name]) for name in ("granularity", "timespan") if name in known
+        name: read_duration_s(values[name])
+        for name in ("granularity", "timespan")
+        if name in values
     }
     if any(value <= 0 for value in (*seconds.values(), 1 if points is None else points)):
         raise InvalidError("Granularity, points and timespan must be greater than 0.")
@@ -246,7 +242,9 @@ def _one_definition(told: Mapping[str, Any]) -> list[int]:
         seconds["granularity"] = seconds["timespan"] / (points or 1)
     granularity_s = seconds["granularity"]
     if granularity_s != int(granularity_s) or granularity_s >= 2**31:
-        raise InvalidError(f"A granularity is in whole seconds, not {granularity_s:g}.")
+        raise InvalidError(
+            f"A granularity must be a whole number of seconds, not {granularity_s:g}."
+        )
     number = (
         int(seconds["timespan"] // granularity_s) if "timespan" in seconds else int(points or 0)
     )
@@ -254,18 +252,18 @@ def _one_definition(told: Mapping[str, Any]) -> list[int]:
         raise InvalidError("The timespan is not granularity times points.")
     if not 1 <= number <= POINTS_MAX:
         raise InvalidError(f"A definition has 1 to {POINTS_MAX} points, not {number}.")
-    return [int(granularity_s), number]
+    return int(granularity_s), number
 
 
-def _methods(told: Sequence[str] | None) -> list[str]:
-    """Return aggregation methods; as in Gnocchi, "-std" leaves one out of the usual ones."""
-    wanted = list(told or BASIC)
-    if all(name.startswith("-") for name in wanted):
-        left_out = {name.removeprefix("-") for name in wanted}
-        wanted = [name for name in BASIC if name not in left_out]
-    for name in wanted:
+def _methods(requested: Sequence[str] | None) -> list[str]:
+    """Validate aggregation methods. As in Gnocchi, "-std" removes one from the defaults."""
+    methods = list(requested or BASIC)
+    if all(name.startswith("-") for name in methods):
+        left_out = {name.removeprefix("-") for name in methods}
+        methods = [name for name in BASIC if name not in left_out]
+    for name in methods:
         if name not in METHODS:
             raise InvalidError(
-                f"Aggregation method {name[:50]!r} is not there; there are {', '.join(METHODS)}."
+                f"Aggregation method {name[:50]!r} is not supported; use {', '.join(METHODS)}."
             )
-    return list(dict.fromkeys(wanted))
+    return list(dict.fromkeys(methods))

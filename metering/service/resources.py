@@ -1,236 +1,242 @@
-"""Resources: things that metrics are about, with what they were before they were changed."""
+"""Gnocchi's resources, which own metrics, and their revision history."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from sqlalchemy import ColumnElement, delete, insert, select, true, update
 
 from atoll.failures import ForbiddenError, InvalidError
 from atoll.json_types import Json
 from atoll.listing import Page
-from atoll.sql.paging import Rows, read_page
 from metering import model
-from metering.errors import CountedError, MissingError, NotYoursError, TakenError
+from metering.errors import AlreadyExistsError, CloudOwnedError, NotFoundError, NotOwnerError
 from metering.measures.times import read_time_s, show_time_us
+from metering.model import ResourceRow
 from metering.service import metrics, types
 from metering.service.identifiers import ALIAS_PREFIX, alias_of
-from metering.service.transaction import Transaction, creator_of, is_counted, resource_id_of
+from metering.service.transaction import Transaction, creator_of, is_cloud_owned, resource_id_of
 
 KIND: Final = "Resource"
 RESOURCES = model.resources
 REVISIONS_MAX: Final = 100
-"""Earlier versions that are kept of a resource."""
-_TIMES: Final = ("started_at", "ended_at")
-_OWN: Final = ("project_id", "user_id", *_TIMES)
-"""What a client may say of any resource."""
+"""Earlier revisions that are kept for each resource."""
+_OWN: Final = ("project_id", "user_id", "started_at", "ended_at")
+"""The writable attributes that resources of all types have."""
 
 
-def get(tx: Transaction, type_: str, name: str) -> Json:
-    """Return a resource that the caller sees, by its id or by what its creator calls it.
+class _BaseAttributes(TypedDict, total=False):
+    project_id: str | None
+    user_id: str | None
+    started_at: int
+    ended_at: int | None
+
+
+def get(tx: Transaction, type_: str, name: str) -> ResourceRow:
+    """Return a resource by its UUID, or by the id that its creator gave it.
 
     Raises:
-        MissingError: there is none of this type.
+        NotFoundError: the caller sees no such resource of this type.
     """
     if type_ != types.GENERIC:
         types.get(tx, type_)
-    named = resource_id_of(name, creator_of(tx.caller))
-    is_cloud_owned = RESOURCES.c.created_by_user_id == ""
-    ways = (
-        RESOURCES.c.id == alias_of(tx.caller.project_id, named),
-        RESOURCES.c.id == named,
-        is_cloud_owned & (RESOURCES.c.id == resource_id_of(name)),
-        is_cloud_owned
+    resource_id = resource_id_of(name, creator_of(tx.caller))
+    of_cloud = RESOURCES.c.created_by_user_id == ""
+    matches = (
+        RESOURCES.c.id == alias_of(tx.caller.project_id, resource_id),
+        RESOURCES.c.id == resource_id,
+        of_cloud & (RESOURCES.c.id == resource_id_of(name)),
+        of_cloud
         & RESOURCES.c.id.startswith(ALIAS_PREFIX)
         & (RESOURCES.c.original_resource_id == name),
     )
-    for is_it in ways:
-        if found := tx.row(select(RESOURCES).where(is_it, of_type(type_), tx.sees(RESOURCES))):
-            return found
-    raise MissingError(KIND, named)
+    for is_row in matches:
+        query = select(RESOURCES).where(is_row, of_type(type_), tx.sees(RESOURCES))
+        if resource := tx.row(query, ResourceRow):
+            return resource
+    raise NotFoundError(KIND, resource_id)
 
 
 def of_type(type_: str) -> ColumnElement[bool]:
-    """Return the condition of a type; all resources are generic."""
+    """Return the SQL condition for the resources of a type; `generic` matches all."""
     return true() if type_ == types.GENERIC else RESOURCES.c.type == type_
 
 
-def find(tx: Transaction, type_: str, page: Page, *conditions: ColumnElement[bool]) -> Rows:
-    """Return a page of the resources that the caller sees.
+def find(
+    tx: Transaction, type_: str, page: Page, *conditions: ColumnElement[bool]
+) -> tuple[list[ResourceRow], str]:
+    """Return a page of the resources that the caller may see, and the next page's marker.
 
     Raises:
-        MissingError: there is no such type.
+        NotFoundError: the resource type does not exist.
     """
     types.get(tx, type_)
-    wanted = select(RESOURCES).where(of_type(type_), tx.sees(RESOURCES), *conditions)
-    return read_page(tx.connection, wanted, RESOURCES, page)
+    return tx.find_page(RESOURCES, page, of_type(type_), tx.sees(RESOURCES), *conditions)
 
 
-def create(tx: Transaction, type_: str, told: Mapping[str, Any]) -> Json:
-    """Make a resource, with its metrics.
+def create(tx: Transaction, type_: str, body: Mapping[str, Any]) -> ResourceRow:
+    """Create a resource with its metrics.
 
     Args:
-        tx: the transaction.
-        type_: its type.
-        told: its `id`, attributes, and `metrics`: name → id, or what a new one is to be.
+        body: its `id`, its attributes and its `metrics` (see `set_metrics`).
 
     Raises:
-        InvalidError: an attribute cannot be.
-        ForbiddenError: it would be another project's.
-        TakenError: there is one of that id.
+        InvalidError: an attribute is invalid.
+        ForbiddenError: it would belong to another project.
+        AlreadyExistsError: the id is in use.
     """
     kind = types.get(tx, type_)
-    name = told.get("id")
+    name = body.get("id")
     if not isinstance(name, str) or not name or len(name) > 255 or "/" in name:
-        raise InvalidError("Invalid input: a resource has an id of 1 to 255 letters, without '/'.")
+        raise InvalidError(
+            "Invalid input: a resource needs an id of 1 to 255 characters, without '/'."
+        )
     resource_id = _new_id(tx, name)
     tx.check_quota("resources", RESOURCES)
-    own, attributes = _split(tx, told)
-    row = {
+    own, attributes = _split(tx, body)
+    row: ResourceRow = {
         "id": resource_id,
         "type": type_,
         "original_resource_id": name,
-        "project_id": None,
-        "user_id": None,
-        "started_at": tx.now_us,
-        "ended_at": None,
-        **own,
+        "project_id": own.get("project_id"),
+        "user_id": own.get("user_id"),
+        "started_at": own.get("started_at", tx.now_us),
+        "ended_at": own.get("ended_at"),
         "revision_start": tx.now_us,
         **tx.created(),
         "attributes": types.fill(kind, attributes),
     }
     _check_times(row)
     tx.connection.execute(insert(RESOURCES).values(row))
-    set_metrics(tx, row, told.get("metrics") or {})
+    set_metrics(tx, row, body.get("metrics") or {})
     return row
 
 
 def _new_id(tx: Transaction, name: str) -> str:
-    """Return the id of a new resource: an alias, if another project holds the one it asks for.
+    """Return the id for a new resource, or an alias if another project uses the requested one.
 
     Raises:
-        TakenError: the caller sees a resource of that id.
+        AlreadyExistsError: the caller already sees a resource with this id.
     """
     own = resource_id_of(name, creator_of(tx.caller))
     alias = alias_of(tx.caller.project_id, own)
     ids = select(RESOURCES.c.id)
     if tx.row(ids.where(RESOURCES.c.id.in_((own, alias)), tx.sees(RESOURCES))):
-        raise TakenError(KIND, name)
+        raise AlreadyExistsError(KIND, name)
     is_held = own.startswith(ALIAS_PREFIX) or tx.row(ids.where(RESOURCES.c.id == own))
     return alias if is_held else own
 
 
-def change(tx: Transaction, resource: Json, told: Mapping[str, Any]) -> Json:
-    """Change attributes of a resource; what it was is kept as an earlier revision.
+def change(tx: Transaction, resource: ResourceRow, body: Mapping[str, Any]) -> ResourceRow:
+    """Update a resource, and keep its previous state as a revision.
 
     Raises:
-        InvalidError: an attribute cannot be.
-        CountedError: it is the cloud's own.
+        InvalidError: an attribute is invalid.
+        CloudOwnedError: the cloud meters the resource.
     """
     check_change(tx, resource)
-    own, attributes = _split(tx, told)
+    own, attributes = _split(tx, body)
     kind = types.get(tx, resource["type"])
     filled = types.fill(kind, attributes, resource["attributes"])
-    new = {**resource, **own, "attributes": filled}
+    new: ResourceRow = {**resource, **own, "attributes": filled}
     _check_times(new)
     old_metrics = metrics.names_of(tx, [resource["id"]])[resource["id"]]
-    if told.get("metrics") is not None:
-        wanted = told["metrics"]
-        _check_metrics(wanted)
-        gone = [name for name in old_metrics if name not in wanted]
+    if body.get("metrics") is not None:
+        desired = body["metrics"]
+        _check_metrics(desired)
+        gone = [name for name in old_metrics if name not in desired]
         for name in gone:
             metrics.remove(tx, metrics.get_named(tx, resource, name))
-        set_metrics(tx, resource, {k: v for k, v in wanted.items() if v != old_metrics.get(k)})
+        set_metrics(tx, resource, {k: v for k, v in desired.items() if v != old_metrics.get(k)})
     if new != resource:
         new = revise(tx, resource, new, old_metrics)
     return new
 
 
-def revise(tx: Transaction, old: Json, new: Json, old_metrics: Mapping[str, str]) -> Json:
-    """Keep what a resource was, and replace it by what it is now."""
+def revise(
+    tx: Transaction, old: ResourceRow, new: ResourceRow, old_metrics: Mapping[str, str]
+) -> ResourceRow:
+    """Store a resource's new state, and move the old one to its history."""
     new = {**new, "revision_start": max(tx.now_us, old["revision_start"] + 1)}
     table = model.revisions
     content = {**old, "metrics": dict(old_metrics)}
     row = {"resource_id": old["id"], "revision_end": new["revision_start"], "content": content}
     tx.connection.execute(insert(table).values(row))
-    mine = table.c.resource_id == old["id"]
-    numbers = select(table.c.number).where(mine).order_by(table.c.number.desc())
+    of_resource = table.c.resource_id == old["id"]
+    numbers = select(table.c.number).where(of_resource).order_by(table.c.number.desc())
     if oldest := tx.row(numbers.offset(REVISIONS_MAX).limit(1)):
-        tx.connection.execute(delete(table).where(mine, table.c.number <= oldest["number"]))
+        tx.connection.execute(delete(table).where(of_resource, table.c.number <= oldest["number"]))
     tx.connection.execute(update(RESOURCES).where(RESOURCES.c.id == old["id"]).values(new))
     return new
 
 
-def remove(tx: Transaction, resource: Json) -> None:
-    """Delete a resource with its metrics.
-
-    Raises:
-        CountedError: it is the cloud's own.
-    """
+def remove(tx: Transaction, resource: ResourceRow) -> None:
+    """Delete a resource with its metrics; raises the errors of `check_change`."""
     check_change(tx, resource)
     tx.connection.execute(delete(RESOURCES).where(RESOURCES.c.id == resource["id"]))
 
 
-def check_change(tx: Transaction, resource: Json) -> None:
-    """See that the caller may change a resource that they see.
+def check_change(tx: Transaction, resource: ResourceRow) -> None:
+    """Check that the caller may change a resource.
 
     Raises:
-        CountedError: it is the cloud's own.
-        NotYoursError: another project made it.
+        CloudOwnedError: the cloud meters it.
+        NotOwnerError: another project created it.
     """
-    if is_counted(resource):
-        raise CountedError(KIND, resource["original_resource_id"])
+    if is_cloud_owned(resource):
+        raise CloudOwnedError(KIND, resource["original_resource_id"])
     if not tx.may_change(resource):
-        raise NotYoursError(KIND, resource["id"])
+        raise NotOwnerError(KIND, resource["id"])
 
 
-def set_metrics(tx: Transaction, resource: Json, wanted: Mapping[str, Any]) -> None:
-    """Give a resource metrics: by name, the id of one that is there, or what it is to be.
+def set_metrics(tx: Transaction, resource: ResourceRow, desired: Mapping[str, Any]) -> None:
+    """Add metrics to a resource.
+
+    Args:
+        desired: maps each name to the id of an existing metric, or to the fields of a new one.
 
     Raises:
-        InvalidError: it is neither.
-        ConflictError: it has one of that name.
+        InvalidError: a value is neither.
+        ConflictError: the resource already has a metric with one of the names.
     """
-    _check_metrics(wanted)
-    for name, told in wanted.items():
-        if isinstance(told, str):
-            metrics.adopt(tx, resource["id"], name, told)
+    _check_metrics(desired)
+    for name, metric in desired.items():
+        if isinstance(metric, str):
+            metrics.adopt(tx, resource["id"], name, metric)
         else:
-            metrics.create(tx, {**told, "name": name}, resource["id"])
+            metrics.create(tx, {**metric, "name": name}, resource["id"])
 
 
-def history(tx: Transaction, resource: Json) -> list[Json]:
-    """Return all that is kept of what a resource was, oldest first, and what it is."""
+def history(tx: Transaction, resource: ResourceRow) -> list[Json]:
+    """Return the API views of a resource's revisions, oldest first, including the current one."""
     table = model.revisions
     old = select(table).where(table.c.resource_id == resource["id"]).order_by(table.c.number)
-    shown = [
+    views = [
         _show(row["content"], row["content"]["metrics"], row["revision_end"])
         | row["content"]["attributes"]
         for row in tx.rows(old)
     ]
-    return [*shown, *show(tx, [resource])]
+    return [*views, *show(tx, [resource])]
 
 
-def show(tx: Transaction, rows: Iterable[Json], type_: str = "") -> list[Json]:
-    """Return resources as Gnocchi shows them, with their metrics.
+def show(tx: Transaction, rows: Iterable[ResourceRow], type_: str = "") -> list[Json]:
+    """Return the API views of resources.
 
     Args:
-        tx: the transaction.
-        rows: the resources.
-        type_: whose attributes are shown; by default those of each resource's own.
+        type_: the type whose attributes are included; by default each resource's own.
     """
     rows = list(rows)
     named = metrics.names_of(tx, [row["id"] for row in rows])
-    kinds = types.all_by_name(tx)
+    kinds = types.by_name(tx, {type_ or row["type"] for row in rows})
     return [
         _show(row, named[row["id"]], None)
-        | types.shown(kinds[type_ or row["type"]], row["attributes"])
+        | types.attribute_values(kinds[type_ or row["type"]], row["attributes"])
         for row in rows
     ]
 
 
-def _show(row: Json, named: Mapping[str, str], revision_end: int | None) -> Json:
+def _show(row: ResourceRow, named: Mapping[str, str], revision_end: int | None) -> Json:
     return {
         "id": row["id"],
         "type": row["type"],
@@ -246,55 +252,58 @@ def _show(row: Json, named: Mapping[str, str], revision_end: int | None) -> Json
     }
 
 
-def _split(tx: Transaction, told: Mapping[str, Any]) -> tuple[Json, Json]:
-    """Return what a request says of any resource, and the attributes of its type."""
-    own: Json = {}
+def _split(tx: Transaction, body: Mapping[str, Any]) -> tuple[_BaseAttributes, Json]:
+    """Split a request body into the attributes of all resources, and those of its type."""
     for name in _OWN:
-        if name not in told:
-            continue
-        value = told[name]
+        value = body.get(name)
         if value is not None and not (isinstance(value, str) and len(value) <= 255):
-            raise InvalidError(f"Invalid input: {name} must be a text of at most 255 letters.")
-        if name in _TIMES and value is not None:
-            value = round(read_time_s(value, tx.moment.wall_ms / 1000) * 1_000_000)
-        own[name] = value
+            raise InvalidError(f"Invalid input: {name} must be a string of at most 255 characters.")
+
+    def time_us(text: str) -> int:
+        return round(read_time_s(text, tx.now_ms / 1000) * 1_000_000)
+
+    own: _BaseAttributes = {}
+    if "project_id" in body:
+        own["project_id"] = body["project_id"]
+    if "user_id" in body:
+        own["user_id"] = body["user_id"]
+    if "started_at" in body:
+        if body["started_at"] is None:
+            raise InvalidError("Invalid input: started_at cannot be null.")
+        own["started_at"] = time_us(body["started_at"])
+    if "ended_at" in body:
+        own["ended_at"] = None if body["ended_at"] is None else time_us(body["ended_at"])
     if not tx.caller.is_admin and own.get("project_id") not in (None, tx.caller.project_id):
         raise ForbiddenError("Only administrators can assign a resource to another project.")
-    rest = {name: value for name, value in told.items() if name not in (*_OWN, "id", "metrics")}
+    rest = {name: value for name, value in body.items() if name not in (*_OWN, "id", "metrics")}
     return own, rest
 
 
-def _check_times(row: Json) -> None:
-    if row["started_at"] is None:
-        raise InvalidError("Invalid input: started_at cannot be null.")
+def _check_times(row: ResourceRow) -> None:
     if row["ended_at"] is not None and row["ended_at"] < row["started_at"]:
         raise InvalidError("Start timestamp cannot be after end timestamp")
 
 
-def _check_metrics(wanted: Any) -> None:
+def _check_metrics(desired: Any) -> None:
     fields = {"archive_policy_name", "unit", "name"}
-    is_good = isinstance(wanted, Mapping) and all(
-        isinstance(told, str)
+    is_valid = isinstance(desired, Mapping) and all(
+        isinstance(metric, str)
         or (
-            isinstance(told, Mapping)
-            and told.keys() <= fields
-            and all(value is None or isinstance(value, str) for value in told.values())
+            isinstance(metric, Mapping)
+            and metric.keys() <= fields
+            and all(value is None or isinstance(value, str) for value in metric.values())
         )
-        for told in wanted.values()
+        for metric in desired.values()
     )
-    if not is_good:
+    if not is_valid:
         raise InvalidError(
-            "Invalid input: metrics are names with the id of a metric, or with the "
+            "Invalid input: metrics must map each name to the id of a metric, or to the "
             "archive_policy_name and unit of a new one."
         )
 
 
-def delete_many(tx: Transaction, found: Sequence[Json]) -> int:
-    """Delete resources; return how many.
-
-    Raises:
-        CountedError: one is the cloud's own. Then all stay.
-    """
-    for resource in found:
+def delete_many(tx: Transaction, rows: Sequence[ResourceRow]) -> int:
+    """Delete resources, all or none; return their number."""
+    for resource in rows:
         remove(tx, resource)
-    return len(found)
+    return len(rows)

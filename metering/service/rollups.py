@@ -1,34 +1,38 @@
-"""Rollups in the tables: measures are added to them, read back, and dropped when they are old."""
+"""Stores rollups: merges new measures into them, reads them, and deletes expired ones."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import fields
-from typing import NamedTuple
+from operator import itemgetter
+from typing import NamedTuple, TypeAlias
 
 from sqlalchemy import Connection, and_, bindparam, delete, func, insert, select, update
 
 from metering import model
 from metering.measures.budget import Budget
-from metering.measures.rollup import Rollup, join, of_measure
+from metering.measures.rollup import Rollup, join, of_measure, of_samples
 from metering.service.transaction import chunks
 
 ROLLUPS = model.rollups
 METRICS_MAX = 500
-"""Metrics that are looked at in one transaction for what is too old."""
+"""Metrics whose expired rollups are deleted in one transaction."""
 WEIGHT_MIN = 1e-9
-"""What is left of a period whose measures were all withdrawn weighs less."""
+"""A lower weight is the rounding error that remains when all measures were cancelled."""
 _DATES_S = (-62_135_596_800, 253_402_300_799)
-"""The years 1 to 9999. Older versions stored periods beyond them, which have no date."""
+"""The years 1 to 9999. Older releases stored periods outside, which cannot be formatted."""
 _VALUES = tuple(field.name for field in fields(Rollup))
+
+Sample: TypeAlias = tuple[int, float]
+"""A posted measure: its timestamp in milliseconds since 1970, and its value."""
 
 
 class Measure(NamedTuple):
-    """A measure of a metric.
+    """A weighted measure of a metric.
 
     Attributes:
-        at_ms: when, since 1970.
-        value: what was measured.
+        at_ms: its timestamp, since 1970.
         weight: see `metering.measures.rollup`.
     """
 
@@ -38,56 +42,70 @@ class Measure(NamedTuple):
     weight: float = 1.0
 
 
-class Place(NamedTuple):
-    """A period of a metric."""
+class RollupKey(NamedTuple):
+    """The primary key of a rollup: one period of one metric."""
 
     metric_id: str
     granularity_s: int
     begin_s: int
 
 
-def add(
-    connection: Connection,
-    measures: Iterable[Measure],
-    granularities: Mapping[str, Sequence[int]],
-) -> None:
-    """Add measures to the rollups of their metrics.
-
-    Args:
-        measures: of any metrics and times.
-        granularities: id of a metric → lengths of the periods that are kept, in seconds.
-    """
-    new = gather(measures, granularities)
+def add(connection: Connection, new: Mapping[RollupKey, Rollup]) -> None:
+    """Merge rollups into the stored ones."""
     if not new:
         return
     old = _find(connection, new)
     changed = [
-        {f"its_{name}": value for name, value in place._asdict().items()}
-        | _values(join(old[place], new[place]))
-        for place in new
-        if place in old
+        {f"its_{name}": value for name, value in key._asdict().items()}
+        | _values(join(old[key], new[key]))
+        for key in new
+        if key in old
     ]
     if changed:
-        is_it = and_(*(ROLLUPS.c[name] == bindparam(f"its_{name}") for name in Place._fields))
-        connection.execute(update(ROLLUPS).where(is_it), changed)
-    added = [place._asdict() | _values(rollup) for place, rollup in new.items() if place not in old]
+        is_row = and_(*(ROLLUPS.c[name] == bindparam(f"its_{name}") for name in RollupKey._fields))
+        connection.execute(update(ROLLUPS).where(is_row), changed)
+    added = [key._asdict() | _values(rollup) for key, rollup in new.items() if key not in old]
     if added:
         connection.execute(insert(ROLLUPS), added)
 
 
 def gather(
     measures: Iterable[Measure], granularities: Mapping[str, Sequence[int]]
-) -> dict[Place, Rollup]:
-    """Return the rollups of some measures; see `add`."""
-    found: dict[Place, Rollup] = {}
+) -> dict[RollupKey, Rollup]:
+    """Aggregate weighted measures into rollups. `granularities` are in seconds, by metric id."""
+    rollups: dict[RollupKey, Rollup] = {}
     for measure in measures:
-        one = of_measure(measure.at_ms, measure.value, measure.weight)
+        single = of_measure(measure.at_ms, measure.value, measure.weight)
         for length_s in granularities[measure.metric_id]:
             begin_s = measure.at_ms // 1000 // length_s * length_s
-            place = Place(measure.metric_id, length_s, begin_s)
-            known = found.get(place)
-            found[place] = one if known is None else join(known, one)
-    return found
+            key = RollupKey(measure.metric_id, length_s, begin_s)
+            old = rollups.get(key)
+            rollups[key] = single if old is None else join(old, single)
+    return rollups
+
+
+def gather_posted(
+    metric_id: str, samples: Iterable[Sample], kept: Mapping[int, int], now_s: int
+) -> Iterator[tuple[RollupKey, Rollup]]:
+    """Aggregate one metric's posted measures, except those that `trim` would delete at once.
+
+    Args:
+        kept: the archive policy, as granularity in seconds → number of periods.
+    """
+    ordered = sorted(samples, key=itemgetter(0))
+    times_ms, values = [at_ms for at_ms, _ in ordered], [value for _, value in ordered]
+    for length_s, points in kept.items():
+        length_ms = length_s * 1000
+        start = 0
+        if begun := bisect_left(times_ms, (now_s // length_s + 1) * length_ms):
+            newest = times_ms[begun - 1] // length_ms
+            start = bisect_left(times_ms, (newest - points + 1) * length_ms)
+        while start < len(times_ms):
+            period = times_ms[start] // length_ms
+            stop = bisect_left(times_ms, (period + 1) * length_ms, start)
+            key = RollupKey(metric_id, length_s, period * length_s)
+            yield key, of_samples(times_ms[start:stop], values[start:stop])
+            start = stop
 
 
 def read(
@@ -98,49 +116,47 @@ def read(
     stop_s: float | None = None,
     budget: Budget | None = None,
 ) -> dict[str, list[tuple[int, Rollup]]]:
-    """Return the rollups of metrics, each with the second at which its period begins.
+    """Return each metric's rollups with the start of their period, in order.
 
     Args:
-        metric_ids: ids of the metrics.
-        granularity_s: length of the periods.
-        start_s: leaves out periods that end before it.
-        stop_s: leaves out periods that begin then or later.
-        budget: is charged before anything is loaded.
+        start_s: excludes periods that end before this time.
+        stop_s: excludes periods that start at or after this time.
+        budget: is charged before any row is loaded.
     """
-    found: dict[str, list[tuple[int, Rollup]]] = {metric_id: [] for metric_id in metric_ids}
-    wanted = select(ROLLUPS).where(
+    by_metric: dict[str, list[tuple[int, Rollup]]] = {metric_id: [] for metric_id in metric_ids}
+    query = select(ROLLUPS).where(
         ROLLUPS.c.granularity_s == granularity_s,
         ROLLUPS.c.weight > WEIGHT_MIN,
         ROLLUPS.c.begin_s.between(*_DATES_S),
     )
     if start_s is not None:
-        wanted = wanted.where(ROLLUPS.c.begin_s > start_s - granularity_s)
+        query = query.where(ROLLUPS.c.begin_s > start_s - granularity_s)
     if stop_s is not None:
-        wanted = wanted.where(ROLLUPS.c.begin_s < stop_s)
-    queries = [wanted.where(ROLLUPS.c.metric_id.in_(ids)) for ids in chunks(list(found))]
+        query = query.where(ROLLUPS.c.begin_s < stop_s)
+    queries = [query.where(ROLLUPS.c.metric_id.in_(ids)) for ids in chunks(list(by_metric))]
     if budget is not None:
-        for these in queries:
-            first = these.with_only_columns(ROLLUPS.c.begin_s).limit(budget.points_left + 1)
+        for chunk_query in queries:
+            first = chunk_query.with_only_columns(ROLLUPS.c.begin_s).limit(budget.points_left + 1)
             budget.read(connection.scalar(select(func.count()).select_from(first.subquery())) or 0)
-    for these in queries:
-        for row in connection.execute(these.order_by(ROLLUPS.c.begin_s)):
-            found[row.metric_id].append((row.begin_s, _rollup(row)))
-    return found
+    for chunk_query in queries:
+        for row in connection.execute(chunk_query.order_by(ROLLUPS.c.begin_s)):
+            by_metric[row.metric_id].append((row.begin_s, _rollup(row)))
+    return by_metric
 
 
 def trim(
     connection: Connection, policy: str, kept: Mapping[int, int], now_s: int, *metric_ids: str
 ) -> int:
-    """Drop periods that are older than an archive policy keeps them; return how many.
+    """Delete the periods that have expired under an archive policy; return their number.
 
-    What counts is the age against the newest period of the same metric that has begun, so that a
-    measure in the future makes nothing expire.
+    A period's age is relative to the metric's newest period that has begun, so that a measure in
+    the
+    future makes nothing expire.
 
     Args:
-        policy: name of the policy.
+        policy: the archive policy's name.
         kept: granularity in seconds → number of periods.
-        now_s: the present.
-        metric_ids: look at these metrics only.
+        metric_ids: restricts the deletion to these metrics.
     """
     dropped = 0
     newest = func.max(ROLLUPS.c.begin_s)
@@ -172,20 +188,19 @@ def trim(
 def drop_old(
     connection: Connection, policy: str, kept: Mapping[int, int], now_s: int, after: str
 ) -> str:
-    """Drop what is too old of some metrics that always have measures of the present.
+    """Delete the expired periods of the next metrics of a policy. Age is relative to `now_s`.
 
     Args:
-        policy: name of the metrics' archive policy.
+        policy: the archive policy's name.
         kept: granularity in seconds → number of periods.
-        now_s: the present.
-        after: id of the last metric that was looked at; empty to begin.
+        after: the result of the previous call; empty at first.
 
     Returns:
-        The id of the last metric, or nothing if there are no more.
+        The id of the last metric, or an empty string if no more follow.
     """
     table = model.metrics
-    some = select(table.c.id).where(table.c.archive_policy_name == policy, table.c.id > after)
-    ids = list(connection.scalars(some.order_by(table.c.id).limit(METRICS_MAX)))
+    query = select(table.c.id).where(table.c.archive_policy_name == policy, table.c.id > after)
+    ids = list(connection.scalars(query.order_by(table.c.id).limit(METRICS_MAX)))
     for granularity_s, points in kept.items():
         is_old = and_(
             ROLLUPS.c.metric_id.in_(ids),
@@ -196,18 +211,18 @@ def drop_old(
     return ids[-1] if len(ids) == METRICS_MAX else ""
 
 
-def _find(connection: Connection, places: Iterable[Place]) -> dict[Place, Rollup]:
-    """Return those of some rollups that are there."""
-    wanted = set(places)
-    times = [place.begin_s for place in wanted]
-    found = {}
-    for ids in chunks(sorted({place.metric_id for place in wanted})):
+def _find(connection: Connection, keys: Iterable[RollupKey]) -> dict[RollupKey, Rollup]:
+    """Return the stored rollups with the given keys."""
+    unique = set(keys)
+    times = [key.begin_s for key in unique]
+    stored = {}
+    for ids in chunks(sorted({key.metric_id for key in unique})):
         near = and_(ROLLUPS.c.metric_id.in_(ids), ROLLUPS.c.begin_s.between(min(times), max(times)))
         for row in connection.execute(select(ROLLUPS).where(near)):
-            place = Place(row.metric_id, row.granularity_s, row.begin_s)
-            if place in wanted:
-                found[place] = _rollup(row)
-    return found
+            key = RollupKey(row.metric_id, row.granularity_s, row.begin_s)
+            if key in unique:
+                stored[key] = _rollup(row)
+    return stored
 
 
 def _rollup(row: object) -> Rollup:

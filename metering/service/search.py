@@ -1,10 +1,9 @@
-"""Conditions for resources, as clients write them: in JSON, or in words.
+"""Translates Gnocchi's search filters to SQL conditions. A filter is JSON or a query string.
 
     {"and": [{"=": {"project_id": "demo"}}, {"like": {"display_name": "web%"}}]}
     project_id = "demo" and (display_name like "web%" or not ended_at != null)
 
-Both become a condition on the table of resources, so that the database does the search. What users
-write reaches it as parameters only.
+Values from clients reach the database only as bound parameters.
 """
 
 from __future__ import annotations
@@ -49,26 +48,27 @@ _TOKEN: Final = re.compile(
 )
 
 
-def condition(tx: Transaction, told: object, sides: Sides | None = None) -> ColumnElement[bool]:
-    """Return the condition of an expression in JSON, or in words; an empty one is always true.
+def condition(
+    tx: Transaction, expression: object, sides: Sides | None = None
+) -> ColumnElement[bool]:
+    """Return the SQL condition for a search filter. An empty filter matches everything.
 
     Args:
-        tx: the transaction.
-        told: the expression.
-        sides: returns the column of an attribute, and a value as that column has it; by default
-            those of resources.
+        expression: the filter, as parsed JSON or as a query string.
+        sides: maps an attribute name and a value to a column and a value of its type; by default
+            for the table of resources.
 
     Raises:
-        InvalidError: it is none.
+        InvalidError: the filter is malformed, or exceeds a limit.
     """
-    tree = _parse(told) if isinstance(told, str) else told
+    tree = _parse(expression) if isinstance(expression, str) else expression
     if tree in ({}, None):
         return true()
     return _Builder(sides or partial(_sides, tx)).build(tree, 0)
 
 
 class _Builder:
-    """Makes conditions of a tree, and counts them."""
+    """Builds the SQL condition for a filter's tree, and enforces the limits on its size."""
 
     def __init__(self, sides: Sides) -> None:
         self._sides = sides
@@ -103,8 +103,10 @@ class _Builder:
                 raise InvalidError(f"'in' takes a list of at most {CONDITIONS_MAX} values.")
             return or_(false(), *(self._compare("=", name, one) for one in value))
         if operator not in _COMPARISONS:
-            there_are = ", ".join((*_COMPARISONS, "in", "and", "or", "not"))
-            raise InvalidError(f"Operator {operator[:20]!r} is not there; there are {there_are}.")
+            supported = ", ".join((*_COMPARISONS, "in", "and", "or", "not"))
+            raise InvalidError(
+                f"Operator {operator[:20]!r} is not supported; use one of {supported}."
+            )
         self._comparisons_left -= 1
         if self._comparisons_left < 0:
             raise InvalidError(f"This search has more than {COMPARISONS_MAX} comparisons.")
@@ -112,14 +114,14 @@ class _Builder:
         if isinstance(value, Mapping | list) or (
             is_ordered and (value is None or isinstance(value, bool))
         ):
-            raise InvalidError(f"The value for {name[:64]!r} must be a text or a number.")
+            raise InvalidError(f"The value for {name[:64]!r} must be a string or a number.")
         if len(str(value)) > VALUE_LENGTH_MAX:
             raise InvalidError(f"A value in a search has at most {VALUE_LENGTH_MAX} characters.")
         return _COMPARISONS[operator](*self._sides(name, value))
 
 
 def _sides(tx: Transaction, name: str, value: Any) -> tuple[ColumnElement[Any], Any]:
-    """Return the column of a resource's attribute, and the value as the column has it."""
+    """Return the column of a resource's attribute, and the value converted to its type."""
     if name in _TIMES and value is not None:
         time_s = read_time_s(value, tx.moment.wall_ms / 1000)
         return resources.c[name], round(time_s * 1_000_000)
@@ -140,7 +142,7 @@ def _sides(tx: Transaction, name: str, value: Any) -> tuple[ColumnElement[Any], 
 
 
 def _parse(text: str) -> Any:
-    """Return the tree of an expression in words."""
+    """Parse a query string into the JSON form of a filter."""
     tokens, position = [], 0
     text = text.strip()
     while position < len(text):
@@ -160,7 +162,7 @@ def _parse(text: str) -> Any:
 
 
 class _Parser:
-    """Reads tokens: "or" binds least, then "and", then "not"."""
+    """A recursive descent parser for query strings. "not" binds most, then "and", then "or"."""
 
     def __init__(self, tokens: list[tuple[str, str]]) -> None:
         self._tokens = tokens
@@ -201,11 +203,11 @@ class _Parser:
     def _values(self) -> list[Any]:
         if not self._take("["):
             raise InvalidError("'in' takes a list such as [a, b].")
-        found = []
+        values = []
         while not self._take("]"):
-            found.append(self._value())
+            values.append(self._value())
             self._take(",")
-        return found
+        return values
 
     def _value(self) -> Any:
         kind, text = self._next()
@@ -227,7 +229,7 @@ class _Parser:
         return self._tokens[self._at - 1]
 
     def _take(self, word: str) -> bool:
-        """Go on if the next token is this one."""
+        """Consume the next token if it is the given keyword or sign."""
         if self._at < len(self._tokens):
             kind, text = self._tokens[self._at]
             if kind != "quoted" and _NAMES.get(text.lower(), text.lower()) == word:

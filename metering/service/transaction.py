@@ -2,28 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 from uuid import UUID, uuid5
 
 from sqlalchemy import ColumnElement, Table, or_, true
 
-from atoll.json_types import Json
+from atoll.listing import Page
 from atoll.quotas import check_quota
 from atoll.sql import transaction
+from atoll.sql.paging import read_page
 from atoll.sql.transaction import Caller
+from atoll.sql.typed_table import RowT, TypedTable
 from atoll.times import TimeFormat
 from atoll.world import Moment
-from metering.errors import TooManyThingsError
+from metering.errors import QuotaExceededError
+from metering.model import OwnedRow
 
+T = TypeVar("T")
 _NAMESPACE = UUID("51f8c3a4-0f43-4e0c-9a3b-5d7f6f1c2b60")
 
 
 @dataclass(kw_only=True, eq=False)
 class Transaction(transaction.Transaction):
-    """A transaction.
+    """A transaction on metering's tables.
 
     Attributes:
         moment: the transaction's time on both the wall clock and the monotonic clock.
@@ -40,24 +43,32 @@ class Transaction(transaction.Transaction):
 
     @property
     def now_us(self) -> int:
-        """The time in microseconds since 1970, as resources have it."""
+        """The transaction's time in microseconds since 1970, the unit of resources' timestamps."""
         return self.moment.wall_ms * 1000
 
-    def created(self) -> Json:
-        """Return the columns that say who made something."""
+    def created(self) -> OwnedRow:
+        """Return the column values that record the caller as a row's creator."""
         return {
             "created_by_user_id": self.caller.user_id,
             "created_by_project_id": self.caller.project_id,
         }
 
+    def find_page(
+        self, table: TypedTable[RowT], page: Page, *conditions: ColumnElement[bool]
+    ) -> tuple[list[RowT], str]:
+        """Return a page of the rows that meet the conditions, and the next page's marker."""
+        rows = read_page(self.connection, table.select().where(*conditions), table, page)
+        entries: list[Any] = [dict(row) for row in rows.entries]
+        return entries, rows.next_marker
+
     def check_quota(self, quota: str, table: Table, owner: str = "created_by_project_id") -> None:
-        """Raise `TooManyThingsError` unless the caller's project may add a row to a table."""
+        """Raise `QuotaExceededError` unless the caller's project may add a row to a table."""
         count = partial(self.count, table, **{owner: self.caller.project_id})
         limits = self.caller.quotas
-        check_quota(limits, quota, count, lambda *_: TooManyThingsError(quota, limits[quota]))
+        check_quota(limits, quota, count, lambda *_: QuotaExceededError(quota, limits[quota]))
 
     def sees(self, table: Table) -> ColumnElement[bool]:
-        """Return the condition of what the caller sees: their project's, and what it made."""
+        """Return the SQL condition for rows that the caller's project owns or created."""
         if self.caller.is_admin:
             return true()
         mine = self.caller.project_id
@@ -66,8 +77,8 @@ class Transaction(transaction.Transaction):
             ways.append(table.c.project_id == mine)
         return or_(*ways)
 
-    def may_change(self, row: Json) -> bool:
-        """Return whether the caller may change what somebody made."""
+    def may_change(self, row: OwnedRow) -> bool:
+        """Return whether the caller is an administrator, or in the project that created a row."""
         return self.caller.is_admin or row["created_by_project_id"] == self.caller.project_id
 
 
@@ -76,13 +87,13 @@ def creator_of(caller: Caller) -> str:
     return f"{caller.user_id}:{caller.project_id}" if caller.user_id else ""
 
 
-def is_counted(row: Mapping[str, Any]) -> bool:
-    """Return whether the cloud itself made and counts something, so that nobody may change it."""
+def is_cloud_owned(row: OwnedRow) -> bool:
+    """Return whether the cloud itself created a row, which makes it read-only for users."""
     return not row["created_by_user_id"]
 
 
 def resource_id_of(name: str, creator: str = "") -> str:
-    """Return the id of a resource that its creator calls so: the name itself, if it is a UUID."""
+    """Return the UUID for a client's resource id. Other strings are hashed with the creator."""
     try:
         return str(UUID(name))
     except ValueError:
@@ -90,10 +101,10 @@ def resource_id_of(name: str, creator: str = "") -> str:
 
 
 def metric_id_of(resource_id: str, name: str) -> str:
-    """Return the id of a metric that the cloud itself counts."""
+    """Return the id of a metric of a metered resource."""
     return str(uuid5(UUID(resource_id), name))
 
 
-def chunks(values: list[Any], length: int = 500) -> list[list[Any]]:
-    """Return a list in pieces, each short enough for one query."""
+def chunks(values: list[T], length: int = 500) -> list[list[T]]:
+    """Split a list into chunks that are short enough for one SQL statement."""
     return [values[start : start + length] for start in range(0, len(values), length)]

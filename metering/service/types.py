@@ -1,9 +1,9 @@
-"""Resource types: which attributes resources have beside those that all of them have."""
+"""Resource types, which define the attributes that resources have beyond the generic ones."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 from uuid import UUID
 
@@ -12,9 +12,10 @@ from sqlalchemy import ColumnElement, delete, insert, select, update
 from atoll.failures import ConflictError, InvalidError
 from atoll.json_types import Json
 from metering import model
-from metering.errors import CountedError, MissingError, NotYoursError, TakenError
+from metering.errors import AlreadyExistsError, CloudOwnedError, NotFoundError, NotOwnerError
 from metering.measures.times import read_time_s, show_time
-from metering.service.transaction import Transaction, is_counted
+from metering.model import TypeRow
+from metering.service.transaction import Transaction, is_cloud_owned
 
 KIND: Final = "Resource type"
 GENERIC: Final = "generic"
@@ -27,64 +28,60 @@ KINDS: Final[Mapping[str, Mapping[str, Any]]] = {
     "bool": {},
     "datetime": {},
 }
-"""Type of an attribute → its options, with their defaults."""
+"""The attribute types, each with its options and their defaults."""
 _TAKEN: Final = frozenset((*model.resources.c.keys(), "metrics", "creator", "revision_end"))
 
 
 def prepare(tx: Transaction, kind: str, attributes: Sequence[str]) -> None:
-    """Have the type of what the cloud counts itself; its attributes are texts."""
+    """Create or extend the type of a metered resource. Its attributes are optional strings."""
     texts = {name: {"type": "string", "required": False, **KINDS["string"]} for name in attributes}
-    is_it = model.types.c.name == kind
-    found = tx.row(select(model.types).where(is_it))
-    if found is None:
+    is_row = model.types.c.name == kind
+    type_row = tx.row(select(model.types).where(is_row), TypeRow)
+    if type_row is None:
         new = {"name": kind, "attributes": texts, "is_shared": True}
         tx.connection.execute(insert(model.types).values(new))
-    elif not found["is_shared"]:  # a tenant took the name before the cloud counted such things
-        merged = {**found["attributes"], **texts}
+    elif not type_row["is_shared"]:  # a tenant took the name before this type was metered
+        merged = {**type_row["attributes"], **texts}
         taken = {"attributes": merged, "is_shared": True, **dict.fromkeys(tx.created(), "")}
-        tx.connection.execute(update(model.types).where(is_it).values(taken))
-    elif not texts.keys() <= found["attributes"].keys():
-        merged = {**found["attributes"], **texts}
-        tx.connection.execute(update(model.types).where(is_it).values(attributes=merged))
+        tx.connection.execute(update(model.types).where(is_row).values(taken))
+    elif not texts.keys() <= type_row["attributes"].keys():
+        merged = {**type_row["attributes"], **texts}
+        tx.connection.execute(update(model.types).where(is_row).values(attributes=merged))
 
 
-def get(tx: Transaction, name: str) -> Json:
-    """Return a type that the caller sees.
-
-    Raises:
-        MissingError: there is none.
-    """
-    found = tx.row(select(model.types).where(model.types.c.name == name, _seen(tx)))
-    if found is None:
-        raise MissingError(KIND, name)
-    return found
+def get(tx: Transaction, name: str) -> TypeRow:
+    """Return a resource type; raise `NotFoundError` unless the caller may see it."""
+    type_row = tx.row(select(model.types).where(model.types.c.name == name, _visible(tx)), TypeRow)
+    if type_row is None:
+        raise NotFoundError(KIND, name)
+    return type_row
 
 
-def find(tx: Transaction) -> list[Json]:
-    """Return the types that the caller sees."""
-    return tx.rows(select(model.types).where(_seen(tx)).order_by(model.types.c.name))
+def find(tx: Transaction) -> list[TypeRow]:
+    """Return the resource types that the caller may see."""
+    return tx.rows(select(model.types).where(_visible(tx)).order_by(model.types.c.name), TypeRow)
 
 
-def all_by_name(tx: Transaction) -> dict[str, Json]:
-    """Return all types, to show resources with."""
-    return {row["name"]: row for row in tx.rows(select(model.types))}
+def by_name(tx: Transaction, names: Collection[str]) -> dict[str, TypeRow]:
+    """Return the resource types with the given names, whoever created them."""
+    return {row["name"]: row for row in tx.where(model.types, model.types.c.name.in_(names))}
 
 
-def create(tx: Transaction, name: str, attributes: Mapping[str, Mapping[str, Any]]) -> Json:
-    """Make a type.
+def create(tx: Transaction, name: str, attributes: Mapping[str, Mapping[str, Any]]) -> TypeRow:
+    """Create a resource type.
 
     Raises:
-        InvalidError: an attribute cannot be.
-        TakenError: there is one of that name.
+        InvalidError: an attribute's definition is invalid.
+        AlreadyExistsError: the name is in use.
     """
-    row = {
+    row: TypeRow = {
         "name": name,
         "attributes": _definitions(attributes),
         "is_shared": tx.caller.is_admin,
         **tx.created(),
     }
     if tx.row(select(model.types.c.name).where(model.types.c.name == name)):
-        raise TakenError(KIND, name)
+        raise AlreadyExistsError(KIND, name)
     tx.check_quota("resource_types", model.types)
     tx.connection.execute(insert(model.types).values(row))
     return row
@@ -92,33 +89,37 @@ def create(tx: Transaction, name: str, attributes: Mapping[str, Mapping[str, Any
 
 def change(
     tx: Transaction, name: str, added: Mapping[str, Mapping[str, Any]], dropped: Sequence[str]
-) -> Json:
-    """Add attributes to a type, or drop some.
+) -> TypeRow:
+    """Add attributes to a resource type, or remove some.
 
     Raises:
-        MissingError: there is no such type or attribute.
-        InvalidError: a new attribute cannot be, or has no value for the resources that are there.
+        NotFoundError: the type or a removed attribute does not exist.
+        InvalidError: a definition is invalid, or a required attribute has no `options.fill`.
     """
-    found = _own(tx, name)
-    attributes = dict(found["attributes"])
-    for one in dropped:
-        if attributes.pop(one, None) is None:
-            raise MissingError("Attribute", one)
-    for one, definition in _definitions(added).items():
+    type_row = _own(tx, name)
+    attributes = dict(type_row["attributes"])
+    for attribute in dropped:
+        if attributes.pop(attribute, None) is None:
+            raise NotFoundError("Attribute", attribute)
+    for attribute, definition in _definitions(added).items():
         if definition["required"] and "fill" not in definition:
-            raise InvalidError(f"The new attribute {one} is required, so it needs options.fill.")
-        attributes[one] = definition
-    is_it = model.types.c.name == name
-    tx.connection.execute(update(model.types).where(is_it).values(attributes=attributes))
-    return {**found, "attributes": attributes}
+            raise InvalidError(
+                f"The new attribute {attribute} is required, so it needs options.fill."
+            )
+        attributes[attribute] = definition
+    if len(attributes) > max(ATTRIBUTES_MAX, len(type_row["attributes"])):
+        raise InvalidError(f"A resource type has at most {ATTRIBUTES_MAX} attributes.")
+    is_row = model.types.c.name == name
+    tx.connection.execute(update(model.types).where(is_row).values(attributes=attributes))
+    return {**type_row, "attributes": attributes}
 
 
 def remove(tx: Transaction, name: str) -> None:
-    """Delete a type.
+    """Delete a resource type.
 
     Raises:
-        MissingError: there is none.
-        ConflictError: there are resources of it.
+        NotFoundError: it does not exist.
+        ConflictError: resources of this type exist.
     """
     _own(tx, name)
     if tx.row(select(model.resources.c.id).where(model.resources.c.type == name).limit(1)):
@@ -127,112 +128,107 @@ def remove(tx: Transaction, name: str) -> None:
 
 
 def forget(tx: Transaction, project_id: str) -> None:
-    """Delete the types that a project made and no resource has."""
+    """Delete a project's resource types, except those that resources still have."""
     used = select(model.resources.c.type)
-    mine = model.types.c.created_by_project_id == project_id
-    tx.connection.execute(delete(model.types).where(mine, model.types.c.name.not_in(used)))
+    of_project = model.types.c.created_by_project_id == project_id
+    tx.connection.execute(delete(model.types).where(of_project, model.types.c.name.not_in(used)))
 
 
-def show(found: Json) -> Json:
-    """Return a type as Gnocchi shows it."""
+def show(type_row: TypeRow) -> Json:
+    """Return the API view of a resource type."""
     attributes = {
         name: {option: value for option, value in definition.items() if option != "fill"}
-        for name, definition in found["attributes"].items()
+        for name, definition in type_row["attributes"].items()
     }
-    return {"name": found["name"], "attributes": attributes, "state": "active"}
+    return {"name": type_row["name"], "attributes": attributes, "state": "active"}
 
 
-def fill(found: Json, told: Mapping[str, Any], old: Mapping[str, Any] | None = None) -> Json:
-    """Return the attributes of a resource of a type.
+def fill(type_row: TypeRow, body: Mapping[str, Any], old: Mapping[str, Any] | None = None) -> Json:
+    """Validate a resource's attributes against its type, and return them.
 
     Args:
-        found: the type.
-        told: what a request says of them.
-        old: what they were, if the resource is there already.
+        body: the attributes in the request.
+        old: the stored attributes, if this is an update.
 
     Raises:
-        InvalidError: an attribute is unknown, missing, or has a value that it cannot have.
+        InvalidError: an attribute is unknown, missing or has an invalid value.
     """
-    definitions = found["attributes"]
-    for name in told:
+    definitions = type_row["attributes"]
+    for name in body:
         if name not in definitions:
-            raise InvalidError(f"Invalid input: {found['name']} has no attribute {name[:64]!r}")
+            raise InvalidError(f"Invalid input: {type_row['name']} has no attribute {name[:64]!r}")
     values = {} if old is None else dict(old)
     for name, definition in definitions.items():
-        if name in told:
-            values[name] = _value(name, definition, told[name])
+        if name in body:
+            values[name] = _value(name, definition, body[name])
         elif name not in values and definition["required"] and "fill" not in definition:
             raise InvalidError(f"Invalid input: required key not provided: {name}")
     return values
 
 
-def shown(found: Json, attributes: Mapping[str, Any]) -> Json:
-    """Return the attributes of a resource, with those that the type got later."""
+def attribute_values(type_row: TypeRow, attributes: Mapping[str, Any]) -> Json:
+    """Return a resource's attributes, with fill values for those that its type gained later."""
     return {
         name: attributes.get(name, definition.get("fill"))
-        for name, definition in found["attributes"].items()
+        for name, definition in type_row["attributes"].items()
     }
 
 
-def _seen(tx: Transaction) -> ColumnElement[bool]:
+def _visible(tx: Transaction) -> ColumnElement[bool]:
     return tx.sees(model.types) | model.types.c.is_shared
 
 
-def _own(tx: Transaction, name: str) -> Json:
-    """Return a type that the caller may change.
+def _own(tx: Transaction, name: str) -> TypeRow:
+    """Return a resource type that the caller may change.
 
     Raises:
-        MissingError: there is none.
-        CountedError: it is the cloud's own.
-        NotYoursError: another project made it.
+        NotFoundError: it does not exist.
+        CloudOwnedError: the cloud meters it.
+        NotOwnerError: another project created it.
     """
-    found = get(tx, name)
-    if is_counted(found):
-        raise CountedError(KIND, name)
-    if not tx.may_change(found):
-        raise NotYoursError(KIND, name)
-    return found
+    type_row = get(tx, name)
+    if is_cloud_owned(type_row):
+        raise CloudOwnedError(KIND, name)
+    if not tx.may_change(type_row):
+        raise NotOwnerError(KIND, name)
+    return type_row
 
 
 def _definitions(attributes: Mapping[str, Mapping[str, Any]]) -> Json:
     if len(attributes) > ATTRIBUTES_MAX:
         raise InvalidError(f"A resource type has at most {ATTRIBUTES_MAX} attributes.")
-    return {name: _definition(name, told) for name, told in attributes.items()}
+    return {name: _definition(name, schema) for name, schema in attributes.items()}
 
 
-def _definition(name: str, told: Mapping[str, Any]) -> Json:
-    """Return an attribute's definition with all of its options."""
+def _definition(name: str, schema: Mapping[str, Any]) -> Json:
+    """Validate an attribute's definition, and return it with its defaults filled in."""
     if not name.isidentifier() or len(name) > 64 or name in _TAKEN:
         raise InvalidError(f"Invalid name of an attribute: {name[:64]!r}")
-    options = KINDS.get(str(told.get("type")))
+    options = KINDS.get(str(schema.get("type")))
     if options is None:
         raise InvalidError(f"The type of attribute {name} must be one of {', '.join(KINDS)}.")
     known = {"type", "required", "options", *options}
-    if unknown := told.keys() - known:
+    if unknown := schema.keys() - known:
         raise InvalidError(f"Attribute {name} has an unknown option: {min(unknown)[:64]!r}")
-    bounds = {option: told.get(option, default) for option, default in options.items()}
+    bounds = {option: schema.get(option, default) for option, default in options.items()}
     for option, value in bounds.items():
         is_length = option.endswith("length")
         if value is not None and type(value) not in ((int,) if is_length else (int, float)):
             raise InvalidError(f"The {option} of attribute {name} must be a number.")
         if is_length and not 0 <= value <= TEXT_LENGTH_MAX:
-            raise InvalidError(f"The {option} of attribute {name} is 0 to {TEXT_LENGTH_MAX}.")
-    required = told.get("required", True)
+            raise InvalidError(f"The {option} of attribute {name} must be 0 to {TEXT_LENGTH_MAX}.")
+    required = schema.get("required", True)
     if not isinstance(required, bool):
-        raise InvalidError(f"Whether attribute {name} is required must be true or false.")
-    definition = {"type": told["type"], "required": required, **bounds}
-    extra = told.get("options") or {}
+        raise InvalidError(f"The option 'required' of attribute {name} must be a boolean.")
+    definition = {"type": schema["type"], "required": required, **bounds}
+    extra = schema.get("options") or {}
     if isinstance(extra, Mapping) and extra.get("fill") is not None:
         definition["fill"] = _value(name, definition, extra["fill"])
     return definition
 
 
 def _value(name: str, definition: Mapping[str, Any], value: Any) -> Any:
-    """Return the value of an attribute.
-
-    Raises:
-        InvalidError: it cannot have that.
-    """
+    """Return an attribute's value in normal form, or raise `InvalidError`."""
     if value is None:
         if definition["required"]:
             raise InvalidError(f"Invalid input: {name} cannot be null")

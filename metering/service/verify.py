@@ -1,4 +1,4 @@
-"""Proves the ledger: that no reading was changed, removed or inserted, and that sums are right."""
+"""Verifies the ledger: no reading was changed, removed or inserted, and the sums match."""
 
 from __future__ import annotations
 
@@ -17,30 +17,29 @@ from metering.service.transaction import Transaction, chunks
 from metering.usage.readings import Batch, Reading, Signer
 
 BATCHES_AT_ONCE: Final = 20
-"""In one transaction, so that a long ledger needs no long one."""
+"""Batches to verify in one transaction, so that a long ledger needs no long transaction."""
 DAY_S: Final = DAY_MS // 1000
 
 
-class Proof:
-    """Goes through the ledger batch by batch, and then compares the sums.
+class Verifier:
+    """Verifies the ledger batch by batch, and then compares the totals and rollups.
 
     Attributes:
-        complaints: what is wrong, in sentences that name it.
-        batches: how many were looked at.
-        readings: how many were looked at.
-        dropped: how many were too old to be kept.
-        head: number and digest of the newest batch.
+        problems: one message for each problem found.
+        batches: the number of verified batches.
+        readings: the number of verified readings.
+        dropped: the number of readings that have expired and were deleted.
+        head: the number and digest of the newest batch.
     """
 
     def __init__(self, signer: Signer, known_head: str, keep_days: int) -> None:
-        """Begin before the first batch.
+        """Start before the first batch.
 
         Args:
-            signer: knows the cluster's key.
-            known_head: what `head` was at some time, if that was noted.
-            keep_days: after which readings may be dropped.
+            known_head: the `head` of an earlier run, which the chain must contain; or empty.
+            keep_days: the age from which readings may have been deleted.
         """
-        self.complaints: list[str] = []
+        self.problems: list[str] = []
         self.batches = self.readings = self.dropped = 0
         self.head = ""
         self._signer = signer
@@ -51,52 +50,52 @@ class Proof:
         self._days: dict[str, dict[int, float]] = defaultdict(lambda: defaultdict(float))
         self._since_ms = 0
 
-    def go_on(self, tx: Transaction) -> bool:
-        """Look at some more batches; return whether there are more."""
+    def verify_next(self, tx: Transaction) -> bool:
+        """Verify the next batches; return whether more follow."""
         after = self._previous.number if self._previous else 0
-        found = ledger.read_batches(tx.connection, after, BATCHES_AT_ONCE)
-        for batch in found:
-            self._look_at(tx, batch)
-        if len(found) == BATCHES_AT_ONCE:
+        batches = ledger.read_batches(tx.connection, after, BATCHES_AT_ONCE)
+        for batch in batches:
+            self._verify_batch(tx, batch)
+        if len(batches) == BATCHES_AT_ONCE:
             return True
         self._find_strays(tx)
         self._compare_totals(tx)
         self._compare_rollups(tx)
         if self._known_head:
             number = self._known_head.partition(":")[0]
-            self.complaints.append(f"batch {number} is not the one that was noted, or was removed")
+            self.problems.append(f"batch {number} does not match the given head, or was removed")
         return False
 
-    def _look_at(self, tx: Transaction, batch: Batch) -> None:
+    def _verify_batch(self, tx: Transaction, batch: Batch) -> None:
         previous = self._previous
         expected = previous.number + 1 if previous else 1
         if previous is None and not batch.digests:
-            self.dropped = batch.last  # this is where the chain begins now
+            self.dropped = batch.last  # the chain starts here, after expired batches
         elif batch.number != expected:
-            self.complaints.append(f"batches from {expected} to {batch.number - 1} were removed")
+            self.problems.append(f"batches from {expected} to {batch.number - 1} were removed")
         elif batch.previous != (previous.digest() if previous else b""):
-            self.complaints.append(f"batch {batch.number} does not follow the one before it")
+            self.problems.append(f"batch {batch.number} does not follow the one before it")
         if not self._signer.is_genuine(batch):
-            self.complaints.append(f"batch {batch.number} was not signed by this cluster")
+            self.problems.append(f"batch {batch.number} was not signed by this cluster")
         self.head = f"{batch.number}:{batch.digest().hex()}"
         if self.head == self._known_head:
             self._known_head = ""
         self._previous = batch
         self.batches += 1
-        self._look_into(tx, batch)
+        self._verify_readings(tx, batch)
 
-    def _look_into(self, tx: Transaction, batch: Batch) -> None:
-        found = ledger.read_readings(tx.connection, batch.first, batch.last)
+    def _verify_readings(self, tx: Transaction, batch: Batch) -> None:
+        readings = ledger.read_readings(tx.connection, batch.first, batch.last)
         if not batch.digests:
             is_old = batch.sealed_ms < tx.moment.wall_ms - self._keep_days * DAY_MS
             if not is_old:
-                self.complaints.append(f"the readings of batch {batch.number} were removed")
-            self.complaints += [f"reading {one.number} was inserted" for one in found]
+                self.problems.append(f"the readings of batch {batch.number} were removed")
+            self.problems += [f"reading {one.number} was inserted" for one in readings]
             self._since_ms = max(self._since_ms, batch.sealed_ms)
             return
-        self.complaints += batch.find_changes(found)
+        self.problems += batch.find_changes(readings)
         self.readings += batch.count
-        self._add(found)
+        self._add(readings)
 
     def _add(self, readings: list[Reading]) -> None:
         for total, amount in ledger.sum_up(readings).items():
@@ -106,15 +105,15 @@ class Proof:
             self._days[measure.metric_id][begin_s] += measure.value * measure.weight
 
     def _find_strays(self, tx: Transaction) -> None:
-        """Complain of readings that belong to no batch."""
+        """Report readings that belong to no batch."""
         last = self._previous.last if self._previous else 0
         is_stray = (READINGS.c.number > last) | (READINGS.c.number < 1)
         strays = select(READINGS.c.number).where(is_stray).order_by(READINGS.c.number).limit(100)
         for number in tx.connection.scalars(strays):
-            self.complaints.append(f"reading {number} was inserted")
+            self.problems.append(f"reading {number} was inserted")
 
     def _compare_totals(self, tx: Transaction) -> None:
-        """Compare the totals of all months whose readings are all there."""
+        """Compare the totals with the readings, for months in which no reading has expired."""
         since = ledger.month_of(self._since_ms) if self._since_ms else ""
         table = model.totals
         stored = {
@@ -124,13 +123,13 @@ class Proof:
         proven = {total: amount for total, amount in self._totals.items() if total.month > since}
         for total in sorted(stored.keys() | proven.keys()):
             if stored.get(total, 0) != proven.get(total, 0):
-                self.complaints.append(
+                self.problems.append(
                     f"the total of {total.metric} of project {total.project_id} in {total.month} "
                     f"is {stored.get(total, 0)}, and its readings amount to {proven.get(total, 0)}"
                 )
 
     def _compare_rollups(self, tx: Transaction) -> None:
-        """Compare the rollups of days that the API shows, where all readings are there."""
+        """Compare the daily rollups with the readings, for days on which no reading has expired."""
         for ids in chunks(sorted(self._days)):
             for metric_id, kept in rollups.read(tx.connection, ids, DAY_S).items():
                 stored = {at_s: rollup.total for at_s, rollup in kept}
@@ -139,7 +138,7 @@ class Proof:
                 for at_s in sorted(stored.keys() | proven.keys()):
                     amounts = stored.get(at_s, 0.0), proven.get(at_s, 0.0)
                     if at_s >= first_s and not math.isclose(*amounts, rel_tol=1e-6, abs_tol=1e-6):
-                        self.complaints.append(
+                        self.problems.append(
                             f"the rollup of metric {metric_id} for {show_time(at_s)[:10]} is "
                             f"{amounts[0]:g}, and its readings amount to {amounts[1]:g}"
                         )

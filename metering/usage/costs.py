@@ -1,4 +1,4 @@
-"""What usage comes to: in units that people read, and in money."""
+"""Converts usage totals to billing units and costs."""
 
 from __future__ import annotations
 
@@ -12,19 +12,17 @@ from metering.sources import Meter
 
 CENTS: Final = Decimal("0.01")
 _UNKNOWN: Final = Meter(unit="")
-"""Of a metric that was counted once, and whose plug-in is gone."""
+"""The meter of a metric whose plug-in has been removed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cost:
-    """What a project used of something in a month.
+    """A project's usage of one metric in one month, with its price.
 
     Attributes:
-        month: "2026-12", in UTC.
-        metric: what was used.
-        quantity: how much.
-        unit: of the quantity, such as "GiB*h".
-        price: of one unit; 0 if it is free.
+        month: such as "2026-12", in UTC.
+        unit: the unit of `quantity`, such as "GiB*h".
+        price: the price of one unit; 0 if the metric is free.
     """
 
     project_id: str
@@ -36,14 +34,14 @@ class Cost:
 
     @property
     def amount(self) -> Decimal:
-        """What it costs, in the currency of `metering.currency`."""
+        """The cost, in the currency of `metering.currency`."""
         return self.quantity * self.price
 
 
 def costs(
     totals: Mapping[Total, int], meters: Mapping[str, Meter], prices: Mapping[str, float]
 ) -> list[Cost]:
-    """Return what totals come to, by project and metric."""
+    """Return the costs of usage totals, sorted by project and metric."""
     return [
         _cost(total, amount, meters.get(total.metric, _UNKNOWN), prices.get(total.metric, 0.0))
         for total, amount in sorted(totals.items())
@@ -51,9 +49,9 @@ def costs(
     ]
 
 
-def total_of(found: Iterable[Cost]) -> Decimal:
-    """Return what all of it costs, in cents."""
-    return sum((cost.amount for cost in found), Decimal()).quantize(CENTS)
+def total_of(items: Iterable[Cost]) -> Decimal:
+    """Return the sum of costs, rounded to two decimal places."""
+    return sum((cost.amount for cost in items), Decimal()).quantize(CENTS)
 
 
 def _cost(total: Total, amount: int, meter: Meter, price: float) -> Cost:

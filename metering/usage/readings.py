@@ -1,9 +1,9 @@
-"""Readings and the batches that seal them: what is signed, byte by byte. No database, no clock.
+"""The signed format of the ledger: readings, and the batches that seal them. No I/O.
 
-A reading says that a project had amounts of something for a time. Readings have consecutive
-numbers and are never changed; a wrong one is withdrawn by another with a negative duration. A batch
-has a digest for each of its readings, and a signature over them and the batch before it. So any
-changed, removed or inserted reading can be named, and none of an older batch can be replaced.
+A reading records a project's usage of a resource during a time span. Readings are numbered
+consecutively and never changed; a wrong one is cancelled by another with a negative duration. A
+batch holds a digest of each of its readings, and a signature over these and the previous batch. So
+verification can name every changed, removed or inserted reading.
 """
 
 from __future__ import annotations
@@ -19,22 +19,19 @@ VERSION: Final = 1
 MAGIC: Final = b"atoll readings"
 DIGEST_BYTES: Final = 16
 READINGS_MAX: Final = 2000
-"""In one batch, whose digests then fit into one value of any database."""
+"""Readings in one batch, so that its digests fit into one column of any database."""
 _KEY_CONTEXT: Final = "atoll 2026-12 metering: signs readings"
 
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """What a project had of something for a time.
+    """A project's usage of one resource during a time span.
 
     Attributes:
         number: consecutive over all readings, from 1.
-        resource_id: the thing.
-        project_id: who had it.
-        at_ms: when the time began, since 1970.
-        duration_ms: how long it was; negative if it withdraws another reading, and 0 if it counts
-            events, which have no duration.
-        amounts: metric → how much, in whole units.
+        at_ms: the start of the span, since 1970.
+        duration_ms: negative if the reading cancels an earlier one, and 0 if it counts events.
+        amounts: the amount of each metric, in whole units.
     """
 
     number: int
@@ -45,25 +42,24 @@ class Reading:
     amounts: Mapping[str, int]
 
     def digest(self) -> bytes:
-        """Return what a batch keeps of it."""
-        facts = (self.number, self.resource_id, self.project_id, self.at_ms, self.duration_ms)
+        """Return the digest that the reading's batch stores."""
+        fields = (self.number, self.resource_id, self.project_id, self.at_ms, self.duration_ms)
         amounts = sorted(self.amounts.items())
-        return blake3(msgpack.packb([VERSION, *facts, amounts])).digest(DIGEST_BYTES)
+        return blake3(msgpack.packb([VERSION, *fields, amounts])).digest(DIGEST_BYTES)
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """A sealed batch of readings.
+    """A signed batch of readings.
 
     Attributes:
         number: consecutive, from 1.
-        first: number of its first reading.
-        count: how many readings it has.
-        sealed_ms: when it was sealed, since 1970.
-        previous: digest of the batch before it; empty for the first one.
-        digests: of its readings, one after the other; empty once the readings have been dropped.
-        content: digest of `digests`.
-        signature: Ed25519, of `digest()`.
+        first: the number of its first reading.
+        sealed_ms: when it was signed, since 1970.
+        previous: the digest of the previous batch; empty for the first one.
+        digests: its readings' digests, concatenated; empty once the readings have expired.
+        content: the digest of `digests`.
+        signature: the Ed25519 signature of `digest()`.
     """
 
     number: int
@@ -81,17 +77,17 @@ class Batch:
         return self.first + self.count - 1
 
     def digest(self) -> bytes:
-        """Return what is signed, and what the next batch refers to."""
+        """Return the digest that is signed, and that the next batch refers to."""
         fields = (self.number, self.first, self.count, self.sealed_ms, self.previous, self.content)
         return blake3(MAGIC + msgpack.packb([VERSION, *fields])).digest()
 
     def find_changes(self, readings: Iterable[Reading]) -> Iterator[str]:
-        """Yield what is wrong with the readings that are there for this batch."""
-        found = {reading.number: reading for reading in readings}
+        """Yield a message for each of the batch's readings that is missing or changed."""
+        by_number = {reading.number: reading for reading in readings}
         for index in range(self.count):
             number = self.first + index
             digest = self.digests[index * DIGEST_BYTES : (index + 1) * DIGEST_BYTES]
-            reading = found.get(number)
+            reading = by_number.get(number)
             if reading is None:
                 yield f"reading {number} was removed (batch {self.number})"
             elif reading.digest() != digest:
@@ -99,7 +95,7 @@ class Batch:
 
 
 class Signer:
-    """Signs batches, and tells whether signatures are genuine.
+    """Signs batches, and verifies their signatures.
 
     Args:
         secret: the cluster's secret, from which the key is derived.
@@ -114,11 +110,11 @@ class Signer:
 
     @property
     def public_key(self) -> str:
-        """The key with which anybody can check signatures: 32 bytes in hex."""
+        """The public key for verifying signatures: 32 bytes in hex."""
         return self._public.public_bytes_raw().hex()
 
     def seal(self, previous: Batch | None, readings: Sequence[Reading], sealed_ms: int) -> Batch:
-        """Return the batch of some readings, which follows another."""
+        """Return the signed batch of readings that follows `previous`."""
         digests = b"".join(reading.digest() for reading in readings)
         batch = Batch(
             number=previous.number + 1 if previous else 1,
@@ -132,7 +128,7 @@ class Signer:
         return replace(batch, signature=self._key.sign(batch.digest()))
 
     def is_genuine(self, batch: Batch) -> bool:
-        """Return whether this cluster signed a batch, and its digests are those that it signed."""
+        """Return whether a batch has this cluster's signature, and its digests are unchanged."""
         from cryptography.exceptions import InvalidSignature
 
         if batch.digests and blake3(batch.digests).digest() != batch.content:

@@ -1,9 +1,9 @@
-"""What a thing used, from all that was told of it, in any order and any number of times.
+"""A resource's usage over time, built from changes that arrive in any order or repeatedly.
 
-A timeline is the set of changes that are known, up to a time. Counting means to compare two: the
-one that was counted last, and the one that is known now. What differs is owed. So a change that
-comes late corrects what was counted, one that comes twice changes nothing, and one that is lost is
-made good by whoever looks next. Times are those of `metering.service.monotonic_time`, in ms.
+A timeline is the set of known changes up to a time. The ledger is brought up to date by comparing
+the timeline that it covers with the current one, and writing the difference. So a late change
+corrects earlier readings, a duplicate has no effect, and the next poll recovers a lost one. Times
+are in milliseconds on the axis of `metering.service.monotonic_time`.
 """
 
 from __future__ import annotations
@@ -13,18 +13,17 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 CHANGES_MAX: Final = 64
-"""Changes that are kept of a thing. What happened before them is settled."""
+"""Changes that are kept for each resource. Usage before them can no longer be corrected."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """From some time on, a project has these amounts of a thing.
+    """A change of a resource's owner or amounts.
 
     Attributes:
-        at_ms: when it was so for certain.
-        since_ms: since when; earlier than `at_ms` only if somebody looked, instead of being told.
-        project_id: whose it is.
-        amounts: metric → amount; none once the thing is gone.
+        at_ms: when the new state is known to have held.
+        since_ms: when it began. Earlier than `at_ms` only if a poll found the change.
+        amounts: the amount of each metric; empty once the resource is deleted.
     """
 
     at_ms: int
@@ -33,20 +32,16 @@ class Change:
     amounts: Mapping[str, int]
 
     def is_like(self, other: Change) -> bool:
-        """Return whether the same project has the same amounts."""
+        """Return whether another change has the same project and amounts."""
         return (self.project_id, self.amounts) == (other.project_id, other.amounts)
 
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A time in which the amounts stayed the same.
+    """A time span in which a resource's owner and amounts did not change.
 
     Attributes:
-        begin_ms: when it began.
-        end_ms: when it ended.
-        project_id: who used the thing.
-        amounts: metric → amount.
-        is_withdrawn: whether it was counted and turned out wrong.
+        is_withdrawn: whether the span cancels usage that was recorded by mistake.
     """
 
     begin_ms: int
@@ -58,22 +53,24 @@ class Span:
 
 @dataclass(frozen=True, slots=True)
 class Timeline:
-    """What is known of a thing up to a time.
+    """The known changes of a resource.
 
     Attributes:
-        changes: in the order of `at_ms`.
-        until_ms: the end; later changes do not matter yet.
+        changes: sorted by `at_ms`.
+        until_ms: the end of the timeline; later changes are ignored for now.
     """
 
     changes: Sequence[Change] = ()
     until_ms: int = 0
 
     def spans(self) -> list[Span]:
-        """Return when the thing was used, and how much of it.
+        """Return the spans in which the resource was in use.
 
-        What somebody saw counts only if it is news: a change that was told explains it better.
+        A change that repeats the current state is skipped, so a notification takes precedence over
+        a later
+        poll that saw the same state.
         """
-        found: list[Span] = []
+        spans: list[Span] = []
         begin_ms, current = 0, None
         for change in self.changes:
             if change.at_ms > self.until_ms:
@@ -81,18 +78,18 @@ class Timeline:
             if current is not None and change.is_like(current):
                 continue
             since_ms = max(begin_ms, change.since_ms)
-            found += _span(begin_ms, since_ms, current)
+            spans += _span(begin_ms, since_ms, current)
             begin_ms, current = since_ms, change
-        return [*found, *_span(begin_ms, self.until_ms, current)]
+        return [*spans, *_span(begin_ms, self.until_ms, current)]
 
     def latest(self) -> Change | None:
         """Return the last change, if there is any."""
         return self.changes[-1] if self.changes else None
 
-    def learn(self, change: Change) -> Timeline:
-        """Return the timeline with one more change. The same one again makes no difference.
+    def with_change(self, change: Change) -> Timeline:
+        """Return the timeline with a change added.
 
-        One that is older than all that are kept comes too late to matter.
+        A duplicate is ignored, and so is a change that is older than all those of a full timeline.
         """
         is_late = len(self.changes) == CHANGES_MAX and change.at_ms < self.changes[0].at_ms
         if is_late or change in self.changes:
@@ -100,14 +97,14 @@ class Timeline:
         changes = sorted((*self.changes, change), key=lambda one: one.at_ms)
         return replace(self, changes=tuple(changes))
 
-    def settled(self) -> Timeline:
-        """Return the timeline as it is kept once it is counted: without its oldest changes."""
+    def trimmed(self) -> Timeline:
+        """Return the timeline with only its newest `CHANGES_MAX` changes, for storage."""
         return replace(self, changes=tuple(self.changes[-CHANGES_MAX:]))
 
 
-def owed(counted: Timeline, known: Timeline) -> list[Span]:
-    """Return the spans that lead from what was counted to what is known now."""
-    was, now = counted.spans(), known.spans()
+def owed(counted: Timeline, current: Timeline) -> list[Span]:
+    """Return the spans to add and to cancel so that the ledger matches a newer timeline."""
+    was, now = counted.spans(), current.spans()
     while was and now and was[0] == now[0]:
         del was[0], now[0]
     if was and now and _begins_like(was[0], now[0]):
@@ -118,8 +115,8 @@ def owed(counted: Timeline, known: Timeline) -> list[Span]:
     return [span for span in (*withdrawn, *now) if span.begin_ms < span.end_ms]
 
 
-def _begins_like(one: Span, other: Span) -> bool:
-    return replace(one, end_ms=other.end_ms) == other
+def _begins_like(span: Span, other: Span) -> bool:
+    return replace(span, end_ms=other.end_ms) == other
 
 
 def _span(begin_ms: int, end_ms: int, change: Change | None) -> Iterator[Span]:

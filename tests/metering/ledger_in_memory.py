@@ -13,7 +13,7 @@ from metering import model
 from metering.service import anchors, counters, ledger, policies, polling
 from metering.service.counters import HOUR_MS, Counter
 from metering.service.transaction import Transaction
-from metering.service.verify import Proof
+from metering.service.verify import Verifier
 from metering.usage.readings import Signer
 from metering.usage.timeline import Change
 
@@ -48,39 +48,39 @@ class Ledger:
         self.engine: Engine = create_engine("sqlite://")
         event.listen(self.engine, "connect", lambda one, _: one.execute("PRAGMA foreign_keys=ON"))
         model.METADATA.create_all(self.engine)
-        with self.work() as tx:
+        with self.transaction() as tx:
             policies.prepare(tx)
 
     @contextmanager
-    def work(self) -> Iterator[Transaction]:
+    def transaction(self) -> Iterator[Transaction]:
         with self.engine.begin() as connection:
             now = self.machine.now()
             yield Transaction(connection=connection, random=self._random, moment=now, caller=SYSTEM)
 
     def hear(self, usage: Usage, told: Moment) -> None:
         """Take a notification."""
-        with self.work() as tx:
+        with self.transaction() as tx:
             counter = self.counter(tx)
-            at_ms = anchors.place(tx, counter.now, told)
-            counter.learn(usage, Change(at_ms, at_ms, usage.project_id, dict(usage.amounts)))
+            at_ms = anchors.to_axis(tx, counter.now, told)
+            counter.record(usage, Change(at_ms, at_ms, usage.project_id, dict(usage.amounts)))
 
-    def look(self, kind: str, seen: Sequence[Usage]) -> int:
+    def poll(self, kind: str, seen: Sequence[Usage]) -> int:
         """Compare with what there is; return how much was news."""
-        with self.work() as tx:
+        with self.transaction() as tx:
             counter = self.counter(tx)
-            news = polling.find_news(tx, kind, seen)
+            news = polling.find_missed(tx, kind, seen)
             for usage, change in news:
-                counter.learn(usage, change)
-            polling.note_look(tx, kind)
+                counter.record(usage, change)
+            polling.record_poll(tx, kind)
         return len(news)
 
     def count(self) -> None:
         """Count all things until the last full hour."""
-        with self.work() as tx:
+        with self.transaction() as tx:
             counter = self.counter(tx)
             hour_ms = tx.moment.wall_ms // HOUR_MS * HOUR_MS
             after = ""
-            while after := counter.count(counter.now.seen_ms(hour_ms), after, 2):
+            while after := counter.count(counter.now.from_wall_ms(hour_ms), after, 2):
                 pass
 
     def counter(self, tx: Transaction) -> Counter:
@@ -89,7 +89,7 @@ class Ledger:
     def used(self) -> dict[tuple[str, str], int]:
         """Return what projects used until now, over all months: project and metric → amount."""
         found: dict[tuple[str, str], int] = {}
-        with self.work() as tx:
+        with self.transaction() as tx:
             for month in ("2026-12", "2027-01"):
                 for total, amount in counters.used(tx, month).items():
                     key = total.project_id, total.metric
@@ -98,13 +98,13 @@ class Ledger:
 
     def written(self) -> int:
         """Return how many readings there are."""
-        with self.work() as tx:
+        with self.transaction() as tx:
             last = ledger.last_batch(tx.connection)
             return last.last if last else 0
 
-    def prove(self, head: str = "", signer: Signer = SIGNER) -> Proof:
-        proof, more = Proof(signer, head, 62), True
+    def verify(self, head: str = "", signer: Signer = SIGNER) -> Verifier:
+        proof, more = Verifier(signer, head, 62), True
         while more:
-            with self.work() as tx:
-                more = proof.go_on(tx)
+            with self.transaction() as tx:
+                more = proof.verify_next(tx)
         return proof

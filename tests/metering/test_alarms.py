@@ -11,7 +11,7 @@ import trio
 
 from atoll.failures import InvalidError
 from metering.declaration import SERVICE
-from metering.service.alarm_rules import ALARM, OK, UNKNOWN, OfMetrics, check_rule, join, judge
+from metering.service.alarm_rules import ALARM, OK, UNKNOWN, OfMetrics, check_rule, join, next_state
 from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
 
 FIELDS = {"aggregation_method": "mean", "comparison_operator": "gt", "threshold": 5}
@@ -20,11 +20,11 @@ TYPE = "gnocchi_resources_threshold"
 
 def test_an_alarm_needs_all_its_periods() -> None:
     rule = OfMetrics(metrics=["a"], evaluation_periods=3, **FIELDS)  # type: ignore[arg-type]
-    assert judge(rule, [9, 9], OK) == UNKNOWN
-    assert judge(rule, [1, 9, 9, 9], OK) == ALARM
-    assert judge(rule, [9, 9, 1], ALARM) == ALARM, "only some: it stays as it was"
-    assert judge(rule, [9, 9, 1], UNKNOWN) == OK
-    assert judge(rule, [1, 1, 1], ALARM) == OK
+    assert next_state(rule, [9, 9], OK) == UNKNOWN
+    assert next_state(rule, [1, 9, 9, 9], OK) == ALARM
+    assert next_state(rule, [9, 9, 1], ALARM) == ALARM, "only some: it stays as it was"
+    assert next_state(rule, [9, 9, 1], UNKNOWN) == OK
+    assert next_state(rule, [1, 1, 1], ALARM) == OK
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def test_bad_rules_are_refused() -> None:
     leaf = {"type": "gnocchi_aggregation_by_metrics_threshold", "metrics": ["a"], **FIELDS}
     assert check_rule("composite", {"or": [leaf]})["or"][0]["granularity"] == 60
     for type_, rule, words in (
-        ("event", {}, "'event' are not there"),
+        ("event", {}, "'event' is not supported"),
         (TYPE, {"metric": "a", **FIELDS}, "field required"),
         ("composite", {"or": [leaf], "and": [leaf]}, "a list of rules"),
         ("composite", {"or": [leaf] * 33}, "at most 32"),
@@ -100,16 +100,16 @@ async def test_an_alarm_goes_off_and_calls(cloud: IdentityCloud) -> None:
         told = {"name": "hot", "type": TYPE, f"{TYPE}_rule": rule, "alarm_actions": [url, "log:"]}
         alarm = await make(admin, "/v2/alarms", told)
         path = f"/v2/alarms/{alarm['alarm_id']}"
-        await metering.judge_alarms()
+        await metering.evaluate_alarms()
         assert await admin.get(f"{path}/state") == "insufficient data"
 
         measures = f"/v1/metric/{resource['metrics']['heat']}/measures"
         await admin.do("POST", measures, [{"value": 9}], 202)
-        assert (await metering.judge_alarms())["calls_answered"] == 0
+        assert (await metering.evaluate_alarms())["calls_answered"] == 0
         assert (await admin.get(path))["state"] == "alarm"
         cloud.clock.ahead_s += 61
         await admin.do("POST", measures, [{"value": 9}], 202)
-        assert (await metering.judge_alarms())["calls_answered"] == 1
+        assert (await metering.evaluate_alarms())["calls_answered"] == 1
         nursery.cancel_scope.cancel()
     assert listener.calls[0] == listener.calls[1]
     heard = {name: listener.calls[0][name] for name in ("alarm_name", "previous", "current")}
@@ -132,6 +132,7 @@ async def test_alarms_call_nobody_else(cloud: IdentityCloud) -> None:
         "ftp://127.0.0.1/",
         "http://127.0.0.1/a b",
         "http://127.0.0.1:port/",
+        "http://[/",
     ):
         answer = await admin.ask("POST", "/v2/alarms", {**told, "ok_actions": [url]})
         reason = answer.json["error_message"]["faultstring"]

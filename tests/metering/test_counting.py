@@ -39,7 +39,7 @@ def test_a_server_that_ran_90_s_counts_90_s() -> None:
         ledger.hear(GONE, told)
     ledger.count()
     assert ledger.used()["demo", "instance"] == 90_000
-    assert ledger.prove().complaints == []
+    assert ledger.verify().problems == []
 
 
 @dataclass
@@ -95,7 +95,7 @@ def test_it_is_exact_in_any_order(seed: int) -> None:
     assert ledger.used() == {key: amount for key, amount in truth.items() if amount}
     ledger.count()
     assert ledger.used() == {key: amount for key, amount in truth.items() if amount}
-    assert ledger.prove().complaints == []
+    assert ledger.verify().problems == []
 
 
 def test_a_restart_of_the_machine_takes_nothing_away() -> None:
@@ -117,24 +117,24 @@ def test_a_look_makes_good_what_nobody_told() -> None:
     launched_ms = machine.now().wall_ms
     machine.true_ms += 20 * 60_000
     seen = replace(SERVER, since_ms=launched_ms)
-    assert ledger.look("instance", [seen]) == 1
-    assert ledger.look("instance", [seen]) == 0
+    assert ledger.poll("instance", [seen]) == 1
+    assert ledger.poll("instance", [seen]) == 0
     assert ledger.used()["demo", "instance"] == 20 * 60_000
 
     machine.true_ms += 60_000
     ended = replace(GONE, since_ms=machine.now().wall_ms)
     machine.true_ms += 60_000
-    assert ledger.look("instance", [seen, ended]) == 2
-    assert ledger.look("instance", [seen, ended]) == 0
-    assert ledger.look("instance", []) == 0
+    assert ledger.poll("instance", [seen, ended]) == 2
+    assert ledger.poll("instance", [seen, ended]) == 0
+    assert ledger.poll("instance", []) == 0
     assert ledger.used()["demo", "instance"] == 21 * 60_000
 
     volume = Usage(kind="volume", id=str(UUID(int=2)), project_id="demo", amounts={"size": 1})
     ledger.hear(volume, machine.now())
     machine.true_ms += 60_000
-    assert ledger.look("volume", [volume]) == 0
+    assert ledger.poll("volume", [volume]) == 0
     machine.true_ms += 60_000
-    assert ledger.look("volume", []) == 1
+    assert ledger.poll("volume", []) == 1
     assert ledger.used()["demo", "size"] == 60_000, "until it was last seen, and never too much"
 
 
@@ -143,12 +143,12 @@ def test_news_that_come_after_a_look_correct_it() -> None:
     ledger = Ledger(machine)
     begun = machine.now()
     machine.true_ms += 10_500
-    ledger.look("volume", [SERVER])
+    ledger.poll("volume", [SERVER])
     ledger.hear(SERVER, begun)
     machine.true_ms += 500
     ended = machine.now()
     machine.true_ms += 10_000
-    ledger.look("volume", [])
+    ledger.poll("volume", [])
     ledger.hear(GONE, ended)
     assert ledger.used()["demo", "instance"] == 11_000
 
@@ -159,7 +159,7 @@ def test_a_server_that_came_and_went_unheard_counts() -> None:
     seen = replace(SERVER, since_ms=machine.now().wall_ms)
     ended = replace(GONE, since_ms=machine.now().wall_ms + 90_000)
     machine.true_ms += HOUR_MS
-    ledger.look("instance", [seen, ended])
+    ledger.poll("instance", [seen, ended])
     assert ledger.used()["demo", "instance"] == 90_000
 
 
@@ -167,7 +167,7 @@ def test_events_are_counted_once_also_when_they_begin_anew() -> None:
     ledger = Ledger(Machine())
     account = Usage(kind="account", id="AUTH_demo", project_id="demo", amounts={"objects": 0})
     for total in (5, 5, 8, 2):
-        ledger.look("account", [replace(account, events={"requests": total})])
+        ledger.poll("account", [replace(account, events={"requests": total})])
     assert ledger.used()["demo", "requests"] == 10
 
 
@@ -175,11 +175,13 @@ def test_many_changes_stay_bounded_and_exact() -> None:
     timeline, spans = Timeline(), []
     for number in range(3 * CHANGES_MAX):
         known = replace(
-            timeline.learn(Change(number, number, "demo", {"size": number % 7 + 1})),
+            timeline.with_change(Change(number, number, "demo", {"size": number % 7 + 1})),
             until_ms=number,
         )
         spans += owed(timeline, known)
-        timeline = known.settled()
+        timeline = known.trimmed()
     assert len(timeline.changes) == CHANGES_MAX
     assert [span.end_ms - span.begin_ms for span in spans] == [1] * (3 * CHANGES_MAX - 1)
-    assert timeline.learn(Change(1, 1, "demo", {"size": 99})) == timeline, "this comes too late"
+    assert timeline.with_change(Change(1, 1, "demo", {"size": 99})) == timeline, (
+        "this comes too late"
+    )

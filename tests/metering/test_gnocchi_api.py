@@ -119,8 +119,8 @@ REFUSED: list[tuple[str, Any, int, str]] = [
     ("resource/none", {"id": "x"}, 404, "Resource type none does not exist"),
     ("resource/generic", {"id": "x", "colour": "red"}, 400, "no attribute 'colour'"),
     ("resource/generic", {"id": "x", "started_at": "soon"}, 400, "Invalid time 'soon'"),
-    ("resource/generic", {"id": "x", "metrics": [1]}, 400, "metrics are names"),
-    ("resource/generic", {}, 400, "a resource has an id"),
+    ("resource/generic", {"id": "x", "metrics": [1]}, 400, "metrics must map"),
+    ("resource/generic", {}, 400, "a resource needs an id"),
     ("archive_policy", {"name": "x", "definition": []}, 400, "1 to 16 definitions"),
     (
         "archive_policy",
@@ -132,7 +132,7 @@ REFUSED: list[tuple[str, Any, int, str]] = [
         "archive_policy",
         {**POLICY, "aggregation_methods": ["rate:mean"]},
         400,
-        "'rate:mean' is not there",
+        "'rate:mean' is not supported",
     ),
     ("resource_type", {"name": "x", "attributes": {"id": {"type": "string"}}}, 400, "'id'"),
     (
@@ -141,7 +141,7 @@ REFUSED: list[tuple[str, Any, int, str]] = [
         400,
         "must be one of",
     ),
-    ("search/resource/generic", {"~": {"id": "x"}}, 400, "Operator '~' is not there"),
+    ("search/resource/generic", {"~": {"id": "x"}}, 400, "Operator '~' is not supported"),
     ("search/resource/generic", {"and": "x"}, 400, "takes a list of conditions"),
     ("aggregates", {"operations": "(+ 1"}, 400, "one expression in parentheses"),
     ("aggregates", {"operations": "(+ 1 2)"}, 400, "they name no metric"),
@@ -206,9 +206,9 @@ async def test_the_store_of_a_project_is_counted(cloud: IdentityCloud) -> None:
         worker = ServedRequests(cloud.engine, "worker-0")
         worker.count(account_of(f"/v1/AUTH_{project['id']}/photos/one".encode()))
         await worker.write()
-    report = await metering.look()
+    report = await metering.poll()
     assert report["not_told"] == 1
-    assert (await metering.look())["not_told"] == 0
+    assert (await metering.poll())["not_told"] == 0
     cloud.clock.ahead_s += 1800
     name = f"AUTH_{project['id']}"
     shown = await admin.get(f"/v1/resource/swift_account/{name}")

@@ -29,9 +29,8 @@ from metering.service import (
 )
 from metering.service import search as searching
 from metering.service.counters import HOUR_MS, Counter
-from metering.service.rollups import Measure
 from metering.service.transaction import Transaction
-from metering.service.verify import Proof
+from metering.service.verify import Verifier
 from metering.usage.timeline import Change
 from tests.metering.ledger_in_memory import SIGNER, Machine
 
@@ -63,7 +62,7 @@ async def test_all_databases_count_alike(database_url: str, tmp_path: Path) -> N
             def run(transaction: Transaction) -> None:
                 now = anchors.advance(transaction)
                 change = Change(now.axis_ms, now.axis_ms, "demo", dict(usage.amounts))
-                Counter(transaction, SIGNER, now, {"size": "B"}).learn(usage, change)
+                Counter(transaction, SIGNER, now, {"size": "B"}).record(usage, change)
 
             return run
 
@@ -83,20 +82,20 @@ async def test_all_databases_count_alike(database_url: str, tmp_path: Path) -> N
             machine.true_ms += HOUR_MS
             await do(count)
         await do(learn(replace(VOLUME, amounts={})))
-        proof = Proof(SIGNER, "", 62)
-        assert not await do(proof.go_on)
-        assert (proof.complaints, proof.readings) == ([], 3)
+        proof = Verifier(SIGNER, "", 62)
+        assert not await do(proof.verify_next)
+        assert (proof.problems, proof.readings) == ([], 3)
         (used,) = (await do(lambda tx: counters.used(tx, "2026-12"))).values()
         assert used == 3 * HOUR_MS * 2**40, "more than fits into 64 bits"
 
         attributes = {name: {"type": kind, "required": False} for name, kind in BOX.items()}
         await do(lambda tx: types.create(tx, "box", attributes))
-        for told in ({"title": "a", "size": 2.5}, {"title": "b", "big": True}, {"title": "ab"}):
-            await do(partial(resources.create, type_="box", told={"id": told["title"], **told}))
+        for body in ({"title": "a", "size": 2.5}, {"title": "b", "big": True}, {"title": "ab"}):
+            await do(partial(resources.create, type_="box", body={"id": body["title"], **body}))
         assert await do(search) == 2
 
         metric = await do(lambda tx: metrics.create(tx, {"archive_policy_name": "low"}))
-        measures = [Measure(metric["id"], at * 300_000, at) for at in (1, 2, 10_000)]
+        measures = [(at * 300_000, at) for at in (1, 2, 10_000)]
         await do(lambda tx: metrics.add_measures(tx, [(metric, measures)]))
         found = await do(lambda tx: series.read(tx, metric, "sum", series.Period()))
         assert found == [(3_000_000, 300, 10_000)], "the others are too old"

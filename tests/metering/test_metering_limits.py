@@ -3,17 +3,23 @@
 import gc
 import json
 import math
+import random
+import threading
 import time
+from dataclasses import astuple
 
 import pytest
 import trio
 from sqlalchemy import insert, select, update
 
+from atoll.failures import TooManyError
 from atoll.json_input import parse_json
-from atoll.sql.transaction import SYSTEM
+from atoll.sql.transaction import SYSTEM, Caller
 from metering import model
+from metering.api.alarms import AlarmBody
 from metering.measures.budget import Budget
 from metering.measures.expressions import Grid, evaluate, parse, references_of
+from metering.service import alarms, rollups
 from metering.service import search as searching
 from metering.service.alarm_rules import check_rule
 from tests.fuzzing import fuzz
@@ -104,6 +110,86 @@ async def test_limits_are_named(admin, monkeypatch):
     assert len(await values(admin, path, f"granularity=1&start={NOW_S - 99}")) == 100
 
 
+async def test_measures_that_real_clients_send_are_accepted(admin):
+    """The epoch, local time in UTC+14 without a zone, and a 64-bit counter."""
+    local = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(NOW_S + 14 * 3600))
+    _, path = await new_metric(admin, [("1970-01-01T00:00:00", "1.5"), (local, 2**64 - 1)])
+    assert await values(admin, path) == [1.5, 2.0**64]
+
+
+def test_posted_measures_that_expire_at_once_are_not_stored():
+    generator, kept, now_s = random.Random(1), {1: 30, 60: 5}, 900
+    samples = [(generator.randrange(1000) * 1000, generator.random()) for _ in range(2000)]
+    weighted = [rollups.Measure("m", *sample) for sample in samples]
+    reference = rollups.gather(weighted, {"m": list(kept)})
+    newest_s = {
+        length_s: max(key[2] for key in reference if key[1] == length_s and key[2] <= now_s)
+        for length_s in kept
+    }
+    assert {key: astuple(one) for key, one in rollups.gather_posted("m", samples, kept, now_s)} == {
+        key: pytest.approx(astuple(one))
+        for key, one in reference.items()
+        if key[2] > newest_s[key[1]] - key[1] * kept[key[1]]
+    }
+
+
+async def test_projects_take_turns_at_queries(cloud, monkeypatch):
+    metering, started, release = cloud.apps["metering"].state, [], threading.Event()
+
+    def block(tx):
+        started.append(tx.caller.project_id)
+        assert release.wait(30)
+
+    async def start(nursery, project_id, count):
+        nursery.start_soon(metering.query, Caller(project_id=project_id), block)
+        with trio.fail_after(30):
+            while len(started) < count:
+                await trio.sleep(0.001)
+
+    async def assert_no_turn(project_id):
+        with monkeypatch.context() as patch:
+            patch.setattr("metering.facade.QUERY_WAIT_S", 0.02)
+            with pytest.raises(TooManyError, match="fewer at once"):
+                await metering.query(Caller(project_id=project_id), started.append)
+
+    async with trio.open_nursery() as nursery:
+        try:
+            await start(nursery, "a", 1)
+            await assert_no_turn("a")
+            await start(nursery, "b", 2)
+            await assert_no_turn("c")
+        finally:
+            release.set()
+    await metering.query(Caller(project_id="c"), block)
+    assert started == ["a", "b", "c"]
+
+
+async def test_a_resource_type_cannot_grow_beyond_its_limit(admin):
+    attribute = {"type": "bool", "required": False}
+    body = {"name": "wide", "attributes": {f"a{n}": attribute for n in range(64)}}
+    await admin.do("POST", "/v1/resource_type", body, 201)
+    patch = [{"op": "add", "path": "/attributes/more", "value": attribute}]
+    assert "64 attributes" in await refusal(admin, "/v1/resource_type/wide", patch, "PATCH")
+
+
+async def test_a_metric_cannot_take_the_name_of_another(admin):
+    metric, _ = await new_metric(admin)
+    await admin.do("POST", "/v1/resource/generic", {"id": "box", "metrics": {"heat": {}}}, 201)
+    await admin.do("PATCH", "/v1/resource/generic/box", {"metrics": {"heat": metric}}, 409)
+
+
+def test_the_history_of_deleted_alarms_expires():
+    rule = {"metrics": ["a"], "threshold": 1, "aggregation_method": "mean"}
+    type_ = "gnocchi_aggregation_by_metrics_threshold"
+    fields = AlarmBody(name="hot", type=type_, **{f"{type_}_rule": rule}).attributes()
+    with Ledger(Machine()).transaction() as tx:
+        kept, deleted = (alarms.create(tx, fields, ())["id"] for _ in range(2))
+        alarms.remove(tx, deleted)
+        assert alarms.drop_old_history(tx, tx.now_ms) == 0
+        assert alarms.drop_old_history(tx, tx.now_ms + 1) == 2
+        assert [row["alarm_id"] for row in tx.where(model.alarm_changes)] == [kept]
+
+
 @pytest.fixture
 def small_heap():
     """Keep the collector from walking the objects of all other tests."""
@@ -120,7 +206,7 @@ async def test_tokens_are_issued_during_expensive_requests(cloud, admin, small_h
         requests = [
             ("/v1/aggregates", {"operations": f"(rolling std 600 {series})"}, 200),
             ("/v1/aggregates", {"operations": f"(metric {f'({metric} mean)' * 60})"}, 200),
-            (path, [{"timestamp": NOW_S, "value": 1.5}] * 100_000, 202),
+            (path, [{"timestamp": NOW_S - n, "value": 1.5} for n in range(100_000)], 202),
         ]
     else:
         requests = [
@@ -147,6 +233,9 @@ async def test_tokens_are_issued_during_expensive_requests(cloud, admin, small_h
         nursery.start_soon(log_in)
         for path, body, status in encoded:
             assert (await admin.ask("POST", path, body)).status == status
+        async with trio.open_nursery() as together:
+            for _ in range(6):
+                together.start_soon(admin.do, "POST", *requests[0])
         await cloud.person("admin", cloud.passwords.admin, scope)  # the last one has ended too
         nursery.cancel_scope.cancel()
     assert max(waits_s) <= 0.2
@@ -173,7 +262,7 @@ def test_fuzzed_searches():
     ledger = Ledger(Machine())
 
     def search(text):
-        with ledger.work() as tx:
+        with ledger.transaction() as tx:
             wanted = searching.condition(tx, parse_json(text) if text.startswith("{") else text)
             tx.rows(select(model.resources).where(wanted))
 

@@ -19,14 +19,14 @@ IMAGE = Usage(kind="image", id=ID, project_id="eve", amounts={"image.size": 1})
 @pytest.fixture
 def ledger():
     ledger = Ledger(Machine())
-    with ledger.work() as tx:
+    with ledger.transaction() as tx:
         for kind in ("generic", "instance", "image"):
             types.prepare(tx, kind, ())
     return ledger
 
 
 def ask(ledger, project, function, *arguments):
-    with ledger.work() as tx:
+    with ledger.transaction() as tx:
         caller = Caller(user_id=project, project_id=project, is_admin=False)
         return function(replace(tx, caller=caller), *arguments)
 
@@ -45,14 +45,14 @@ def hear(ledger, usage):
 def test_an_image_with_the_id_of_a_server_is_counted_apart(ledger, is_image_first):
     for usage in (IMAGE, SERVER) if is_image_first else (SERVER, IMAGE):
         hear(ledger, usage)
-    assert ledger.look("image", [IMAGE]) == ledger.look("instance", [SERVER]) == 0
+    assert ledger.poll("image", [IMAGE]) == ledger.poll("instance", [SERVER]) == 0
     assert metric_names(ledger, "ann", ID) == {"vcpus"}
     assert metric_names(ledger, "eve", ID) == {"image.size"}
-    assert ledger.look("image", []) == 1
+    assert ledger.poll("image", []) == 1
     before = ledger.used()
     ledger.machine.true_ms += 1000
     assert ledger.used() == before | {("ann", "vcpus"): before["ann", "vcpus"] + 2000}
-    assert ledger.prove().complaints == []
+    assert ledger.verify().problems == []
 
 
 def test_two_images_never_share_a_tally(ledger):
@@ -101,7 +101,7 @@ def test_nobody_plants_a_resource_in_another_project(ledger):
 
 def test_the_cloud_takes_back_the_name_of_a_type_that_it_counts(ledger):
     ask(ledger, "eve", types.create, "volume", {})
-    with ledger.work() as tx:
+    with ledger.transaction() as tx:
         types.prepare(tx, "volume", ())
     assert ask(ledger, "ann", types.get, "volume")
     with pytest.raises(ForbiddenError):

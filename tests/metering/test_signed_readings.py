@@ -41,13 +41,13 @@ def ledger() -> Ledger:
 
 
 def meddle(ledger: Ledger, statement: Executable) -> None:
-    with ledger.work() as tx:
+    with ledger.transaction() as tx:
         assert tx.connection.execute(statement).rowcount
 
 
 def test_all_is_well_as_long_as_nobody_meddles(ledger: Ledger) -> None:
-    proof = ledger.prove()
-    assert proof.complaints == []
+    proof = ledger.verify()
+    assert proof.problems == []
     assert proof.readings == ledger.written() > 5
 
 
@@ -83,21 +83,21 @@ def test_all_is_well_as_long_as_nobody_meddles(ledger: Ledger) -> None:
 )
 def test_what_was_changed_is_named(ledger: Ledger, statement: Executable, complaint: str) -> None:
     meddle(ledger, statement)
-    assert any(one.startswith(complaint) for one in ledger.prove().complaints)
+    assert any(one.startswith(complaint) for one in ledger.verify().problems)
 
 
 def test_an_end_that_was_cut_off_is_missed_by_who_noted_it(ledger: Ledger) -> None:
-    head = ledger.prove().head
-    assert ledger.prove(head).complaints == []
+    head = ledger.verify().head
+    assert ledger.verify(head).problems == []
     last = int(head.partition(":")[0])
     meddle(ledger, delete(BATCHES).where(BATCHES.c.number == last))
-    complaint = f"batch {last} is not the one that was noted, or was removed"
-    assert complaint in ledger.prove(head).complaints
+    complaint = f"batch {last} does not match the given head, or was removed"
+    assert complaint in ledger.verify(head).problems
 
 
 def test_another_key_signs_nothing_here(ledger: Ledger) -> None:
-    complaints = ledger.prove(signer=Signer(bytes(31) + b"x")).complaints
-    assert complaints[0] == "batch 1 was not signed by this cluster"
+    problems = ledger.verify(signer=Signer(bytes(31) + b"x")).problems
+    assert problems[0] == "batch 1 was not signed by this cluster"
 
 
 def test_old_batches_go_and_the_chain_has_a_new_beginning(ledger: Ledger) -> None:
@@ -107,16 +107,16 @@ def test_old_batches_go_and_the_chain_has_a_new_beginning(ledger: Ledger) -> Non
     ledger.hear(usage, ledger.machine.now())
     ledger.machine.true_ms += HOUR_MS
     ledger.count()
-    with ledger.work() as tx:
+    with ledger.transaction() as tx:
         before_ms = tx.moment.wall_ms - keep_ms
         assert ledgers.drop_old(tx.connection, before_ms) > 1
         assert ledgers.drop_old(tx.connection, before_ms) == 0
         assert drop_over(tx, before_ms) == 1
-    proof = ledger.prove()
-    assert proof.complaints == []
+    proof = ledger.verify()
+    assert proof.problems == []
     assert (proof.dropped, proof.readings > 0) == (readings, True)
     meddle(ledger, delete(BATCHES).where(BATCHES.c.digests == b""))
-    assert "were removed" in ledger.prove().complaints[0]
+    assert "were removed" in ledger.verify().problems[0]
 
 
 def test_the_bytes_that_are_signed_stay_as_they_are() -> None:

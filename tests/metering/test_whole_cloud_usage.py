@@ -102,4 +102,4 @@ async def test_a_project_pays_for_what_it_had(tmp_path: Path) -> None:
         admin = heat.cloud.admin_of("metering")
         images = await admin.get("/v1/resource/image")
         assert "small" in [one["display_name"] for one in images], images
-        assert (await heat.cloud.apps["metering"].state.look())["not_told"] == 0
+        assert (await heat.cloud.apps["metering"].state.poll())["not_told"] == 0
