@@ -1,1 +1,1 @@
-"""Keystone v3: users, their rights in projects and domains, and the catalogue of services."""
+"""Keystone v3: users, their rights in projects and domains, and the catalog of services."""

@@ -36,13 +36,13 @@ def bootstrap(data: Path) -> None:
 
 @identity_group.group()
 def keys() -> None:
-    """Manage the keys with which tokens are made."""
+    """Manage the keys that encrypt tokens."""
 
 
 @keys.command()
 @data_option
 def rotate(data: Path) -> None:
-    """Make tokens with the next key from now on, and delete the oldest."""
+    """Encrypt new tokens with the staged key, stage another, and delete the oldest."""
     from identity.service.tokens import rotate_keys
 
     _run(data, rotate_keys)
@@ -50,13 +50,13 @@ def rotate(data: Path) -> None:
 
 @identity_group.group()
 def user() -> None:
-    """Users of the default domain."""
+    """Manage the users of the default domain."""
 
 
 @user.command("list")
 @data_option
 def list_users(data: Path) -> None:
-    """Show all users."""
+    """List the users."""
     from identity.service.operators import users_of_default_domain
 
     for one in _run(data, users_of_default_domain):
@@ -66,13 +66,13 @@ def list_users(data: Path) -> None:
 @user.command("create")
 @data_option
 @click.argument("name")
-@click.password_option(help="Asked for if not given.")
+@click.password_option(help="Prompted for if not given.")
 @click.option("--project", metavar="NAME", help="Project in which the user gets a role.")
 @click.option(
     "--role", metavar="NAME", default="member", show_default=True, help="Name of that role."
 )
 def create_user(data: Path, name: str, password: str, project: str | None, role: str) -> None:
-    """Make a user NAME."""
+    """Create the user NAME."""
     from identity.service.operators import create_user as create
 
     click.echo(_run(data, create, name, password, project, role))
@@ -81,7 +81,7 @@ def create_user(data: Path, name: str, password: str, project: str | None, role:
 @user.command("password")
 @data_option
 @click.argument("name")
-@click.password_option(help="Asked for if not given.")
+@click.password_option(help="Prompted for if not given.")
 def set_password(data: Path, name: str, password: str) -> None:
     """Change the password of the user NAME, and revoke the user's tokens."""
     from identity.service.operators import set_password as change
@@ -91,13 +91,13 @@ def set_password(data: Path, name: str, password: str) -> None:
 
 @identity_group.group()
 def project() -> None:
-    """Projects of the default domain."""
+    """Manage the projects of the default domain."""
 
 
 @project.command("list")
 @data_option
 def list_projects(data: Path) -> None:
-    """Show all projects."""
+    """List the projects."""
     from identity.service.operators import projects_of_default_domain
 
     for one in _run(data, projects_of_default_domain):
@@ -108,7 +108,7 @@ def list_projects(data: Path) -> None:
 @data_option
 @click.argument("name")
 def create_project(data: Path, name: str) -> None:
-    """Make a project NAME."""
+    """Create the project NAME."""
     from identity.service.operators import create_project as create
 
     click.echo(_run(data, create, name))
@@ -148,7 +148,7 @@ def _run(data: Path, function: Callable[..., Any], *args: object) -> Any:
     world = real_world()
     secret = secret_of(folder.root, world)
 
-    def work_on(tx: Transaction) -> Any:
+    def run(tx: Transaction) -> Any:
         check_started(tx, folder.root)
         return function(tx, *args)
 
@@ -158,7 +158,7 @@ def _run(data: Path, function: Callable[..., Any], *args: object) -> Any:
         async with open_database(SCHEMA, config[DatabaseSettings], folder.root, world) as tables:
             return await Transactions(
                 tables, secret, config[IdentitySettings], world, people
-            ).write(work_on)
+            ).write(run)
 
     try:
         return trio.run(main)

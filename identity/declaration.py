@@ -36,9 +36,9 @@ from identity.model import SCHEMA
 from identity.rbac.access_rules import permits
 from identity.rbac.roles import DOMAIN, PROJECT, SYSTEM
 from identity.roster.bearer import Bearer, RefusedBearerError
-from identity.service.deletion import DELETE_PROJECT, Estate
+from identity.service.deletion import DELETE_PROJECT, DeletionContext
 from identity.service.first_start import prepare
-from identity.service.ldap_refresh import INTERVAL_S, visit
+from identity.service.ldap_refresh import INTERVAL_S, refresh
 from identity.settings import IdentitySettings
 from identity.tokens.claim import Claim
 
@@ -69,7 +69,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
     async with open_identity(
         context.database, context.data, secret, settings, context.world, context.sagas
     ) as identity:
-        context.sagas.know(DELETE_PROJECT, Estate(identity, context.purge))
+        context.sagas.know(DELETE_PROJECT, DeletionContext(identity, context.purge))
         where = region(context.config), context.catalog
         await identity.write(prepare, first_passwords(secret), *where, context.quotas)
         yield identity
@@ -137,7 +137,7 @@ SERVICE: Service[Identity] = Service(
     schema=SCHEMA,
     catalog=(CatalogEntry("identity", "keystone", "/v3"),),
     duties=(
-        Duty("outsiders", visit, INTERVAL_S),
+        Duty("outsiders", refresh, INTERVAL_S),
         Duty("roster", Identity.refresh_roster, CATCH_UP_INTERVAL_S),
     ),
     authenticate=authenticate,

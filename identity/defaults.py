@@ -22,12 +22,7 @@ SHORT_NAME_LENGTH_MAX = 64
 
 
 class Passwords(NamedTuple):
-    """The long random passwords of the first users.
-
-    Attributes:
-        admin: of the user who may do everything.
-        demo: of the user who works in the demo project.
-    """
+    """The long random passwords of the users `admin` and `demo`."""
 
     admin: str
     demo: str

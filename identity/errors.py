@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from atoll import failures
-from atoll.failures import InvalidError, NotFoundError, UnauthenticatedError
+from atoll.failures import InvalidError, UnauthenticatedError
 
 __all__ = [
     "ConflictError",
     "ForbiddenError",
     "InvalidError",
-    "MissingError",
     "MoreMethodsError",
+    "NotFoundError",
     "UnknownCallerError",
     "duplicate",
     "expected",
@@ -64,7 +64,7 @@ class ForbiddenError(failures.ForbiddenError):
         super().__init__(message)
 
 
-class MissingError(NotFoundError):
+class NotFoundError(failures.NotFoundError):
     """A resource of identity was not found."""
 
     wire_name = "MissingError"

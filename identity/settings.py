@@ -1,4 +1,4 @@
-"""What an operator can set about identity."""
+"""The settings in the section `[identity]`."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ class IdentitySettings:
 
     home: str = setting(
         "",
-        "Where identity runs, on the other machines of its cluster: `http://HOST:5000/identity`. "
-        "They run none of their own (`--services storage`), and follow it.",
+        "The URL of identity, for the cluster's other machines: `http://HOST:5000/identity`. They "
+        "run no identity service of their own (`--services storage`), and replicate its users.",
     )
-    token_lifetime_s: int = setting(3600, "How long a token is good for.", low=60, high=30 * 86400)
+    token_lifetime_s: int = setting(3600, "How long a token is valid.", low=60, high=30 * 86400)
     expired_token_window_s: int = setting(
         172_800,
-        "How long after its end a token can still be looked up by services that finish work "
-        "begun with it.",
+        "How long after its expiry a token can still be validated with `allow_expired`, by "
+        "services that finish an operation that began with it.",
         low=0,
         high=30 * 86400,
     )
@@ -32,13 +32,13 @@ class IdentitySettings:
     )
     token_keys_max: int = setting(
         3,
-        "Keys that are kept for tokens; a token is good for as many rotations less two.",
+        "Number of token keys to keep. A token survives this number minus two rotations.",
         low=2,
         high=100,
     )
     password_cost_log2: int = setting(
         14,
-        "Cost of a guess at a password: scrypt's memory is 1 KiB times two to this.",
+        "Cost of a password hash: scrypt uses 2 to the power of this value KiB of memory.",
         low=4,
         high=17,
     )
@@ -46,10 +46,10 @@ class IdentitySettings:
         "", "Regular expression that new passwords must match; empty for none."
     )
     password_pattern_description: str = setting(
-        "", "What that expression wants, in words, for whoever is refused."
+        "", "Describes `password_pattern` to users whose password is refused."
     )
     password_history: int = setting(
-        0, "So many of a user's last passwords cannot be chosen again.", low=0, high=24
+        0, "Number of a user's recent passwords that cannot be reused.", low=0, high=24
     )
     password_expires_days: int = setting(
         0, "Days after which a password must be changed; 0 is never.", low=0, high=36500
@@ -58,7 +58,7 @@ class IdentitySettings:
         0, "Days that a password must be kept before its user may change it.", low=0, high=3650
     )
     password_change_on_first_use: bool = setting(
-        False, "Whether users must change a password that an administrator gave them."
+        False, "Whether users must change a password that an administrator set."
     )
     lockout_failures: int = setting(
         0, "Wrong passwords in a row that lock a user out; 0 is never.", low=0, high=1000
@@ -66,8 +66,8 @@ class IdentitySettings:
     lockout_s: int = setting(1800, "How long a lockout lasts.", low=1, high=10 * 365 * 86400)
     guesses_per_minute_max: int = setting(
         30,
-        "Wrong passwords a minute for one user from one address, after which the next attempts "
-        "are refused unread.",
+        "Failed logins per minute for one user from one address, after which further attempts are "
+        "refused without a check.",
         low=1,
         high=100_000,
     )
@@ -76,7 +76,7 @@ class IdentitySettings:
     )
     project_depth_max: int = setting(5, "Levels of projects below a domain.", low=1, high=100)
     listing_entries_max: int = setting(
-        10_000, "Most entries of one listing; more are truncated.", low=10, high=1_000_000
+        10_000, "Maximum entries in a listing; longer ones are truncated.", low=10, high=1_000_000
     )
     application_credentials_max: int = setting(
         1000, "Application credentials that a user may have.", low=1, high=1_000_000
@@ -84,7 +84,7 @@ class IdentitySettings:
     credentials_max: int = setting(
         1000, "Credentials, access keys among them, that a user may have.", low=1, high=1_000_000
     )
-    redelegations_max: int = setting(3, "How often a trust may be handed on.", low=0, high=100)
+    redelegations_max: int = setting(3, "How often a trust may be redelegated.", low=0, high=100)
     operator_roles: tuple[str, ...] = setting(
         ("admin", "member"), "Roles that own the storage account of their project."
     )
@@ -96,6 +96,6 @@ class IdentitySettings:
     )
     service_roles: tuple[str, ...] = setting(
         (),
-        "Where given, whoever owns a storage account must also bring a service's token with one of "
+        "If set, requests as the owner of a storage account also need a service token with one of "
         "these roles.",
     )

@@ -14,11 +14,12 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, Generic, TypeAlias, cast
 
 from sqlalchemy import Column, ColumnElement, Connection, Table, delete, insert, select, update
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.sql.schema import ScalarElementColumnDefault
+from typing_extensions import TypeVar
 
 from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
 from atoll.json_types import Json
@@ -29,10 +30,12 @@ from atoll.sql.paging import by_name, read_page
 W = TypeVar("W")
 Ref: TypeAlias = Json
 """A resource as clients see it."""
+R = TypeVar("R", bound=Mapping[str, Any], default=Ref)
+"""The type of the returned resources, such as a `TypedDict`."""
 
 
 @dataclass(frozen=True, slots=True)
-class TableOperations(ABC, Generic[W]):
+class TableOperations(ABC, Generic[W, R]):
     """Resources of one kind. Every method runs within a transaction, which is its first argument.
 
     Attributes:
@@ -69,21 +72,21 @@ class TableOperations(ABC, Generic[W]):
     def touch(self, work: W, resource_id: str) -> None:
         """Called when a resource was created, changed or deleted."""
 
-    def ref(self, row: Mapping[str, Any]) -> Ref:
+    def ref(self, row: Mapping[str, Any]) -> R:
         """Return a row as the API shows it."""
         ref = dict(row)
         extra = ref.pop("extra", {})
         for name in self.unset:
             ref[name] = ref[name] or None
-        return {**extra, **ref}
+        return cast(R, {**extra, **ref})
 
-    def find(self, work: W, resource_id: str) -> Ref | None:
+    def find(self, work: W, resource_id: str) -> R | None:
         """Return the resource with an id, or None."""
         statement = select(self.table).where(self.table.c.id == resource_id)
         row = self.connection(work).execute(statement).first()
         return None if row is None else self.ref(row._asdict())
 
-    def get(self, work: W, resource_id: str) -> Ref:
+    def get(self, work: W, resource_id: str) -> R:
         """Return a resource.
 
         Raises:
@@ -94,13 +97,13 @@ class TableOperations(ABC, Generic[W]):
             raise self.missing(resource_id)
         return found
 
-    def list(self, work: W, page: Page = ALL, *conditions: ColumnElement[bool]) -> list[Ref]:
+    def list(self, work: W, page: Page = ALL, *conditions: ColumnElement[bool]) -> list[R]:
         """Return the resources on a page."""
         statement = select(self.table).where(*conditions)
         rows = read_page(self.connection(work), statement, self.table, by_name(page, self.table))
         return [self.ref(dict(row)) for row in rows.entries]
 
-    def create(self, work: W, ref: Ref) -> Ref:
+    def create(self, work: W, ref: Ref) -> R:
         """Create a resource and return it.
 
         Args:
@@ -120,7 +123,7 @@ class TableOperations(ABC, Generic[W]):
         """Insert a resource that has an id, without reading it back; raises like `create`."""
         self._execute(work, insert(self.table).values(self.column_values(ref)), ref)
 
-    def change(self, work: W, old: Ref, new: Ref) -> Ref:
+    def change(self, work: W, old: R, new: Ref) -> R:
         """Change attributes of a resource and return it.
 
         Raises:
@@ -133,7 +136,7 @@ class TableOperations(ABC, Generic[W]):
         self.touch(work, old["id"])
         return self.get(work, old["id"])
 
-    def update(self, work: W, resource_id: str, changes: Ref) -> Ref:
+    def update(self, work: W, resource_id: str, changes: Ref) -> R:
         """Change the resource with an id; raises the errors of `get` and `change`."""
         return self.change(work, self.get(work, resource_id), changes)
 

@@ -1,4 +1,4 @@
-"""Wraps resources for clients: each under its name, with links to itself."""
+"""Builds responses in Keystone's format: each resource under its name, with links."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any
 from atoll.json_types import Json
 from atoll.web import Call, QueryStyle, Resource, ResponseBody
 from identity.driver.query import Cut, select
+from identity.service.records import AnyRecord
 from identity.service.transaction import ID_SIZE_BYTES
 
 QUERY_STYLE = QueryStyle(
@@ -22,62 +23,48 @@ class Plain(Resource):
     __slots__ = ()
 
     def new_id(self, call: Call[Any]) -> str:
-        """Return an id that nothing has."""
+        """Return a new unique id, without dashes."""
         return call.random.randbytes(ID_SIZE_BYTES).hex()
 
     def show(self, call: Call[Any], ref: Json) -> ResponseBody:
-        """Return the answer that is one resource."""
+        """Return the response for one resource."""
         return member(call, self.name, self.path, ref)
 
     def show_all(self, call: Call[Any], refs: Sequence[Json]) -> ResponseBody:
-        """Return the answer that is a page of resources."""
+        """Return the response for a page of resources."""
         return collection(call, self.plural, self.path, refs)
 
 
-def member(call: Call[Any], name: str, path: str, ref: Json) -> ResponseBody:
-    """Return one resource.
-
-    Args:
-        call: the request.
-        name: such as "project".
-        path: of its collection, such as "/v3/projects".
-        ref: the resource.
-    """
+def member(call: Call[Any], name: str, path: str, ref: AnyRecord) -> ResponseBody:
+    """Return the response for one resource, such as a "project" below "/v3/projects"."""
     return {name: with_link(call, path, ref)}
 
 
-def collection(call: Call[Any], name: str, path: str, refs: Sequence[Json]) -> ResponseBody:
-    """Return a page of resources, and the way to the next one where there may be one.
-
-    Args:
-        call: the request.
-        name: such as "projects".
-        path: of the collection, such as "/v3/projects".
-        refs: the resources.
-    """
+def collection(call: Call[Any], name: str, path: str, refs: Sequence[AnyRecord]) -> ResponseBody:
+    """Return the response for a page of resources, with a link to the next page if it is full."""
     base = call.url(path) + "/"
-    shown = [{**ref, "links": {"self": base + ref["id"]}} for ref in refs]
-    answer: dict[str, object] = {name: shown, "links": own_links(call)}
+    views = [{**ref, "links": {"self": base + ref["id"]}} for ref in refs]
+    body: dict[str, object] = {name: views, "links": own_links(call)}
     is_full = bool(refs) and len(refs) >= call.page.limit
     if is_full:
-        answer["links"] = own_links(call, call.next_url(refs[-1]["id"]))
+        body["links"] = own_links(call, call.next_url(refs[-1]["id"]))
     if is_full or isinstance(refs, Cut):
-        answer["truncated"] = True
-    return answer
+        body["truncated"] = True
+    return body
 
 
-def selection(call: Call[Any], name: str, path: str, refs: Iterable[Json]) -> ResponseBody:
-    """Return the page that is asked for of resources that are all at hand; see `collection`."""
+def selection(call: Call[Any], name: str, path: str, refs: Iterable[AnyRecord]) -> ResponseBody:
+    """Like `collection`, but first apply the request's filters, order and paging in memory."""
     return collection(call, name, path, select(refs, call.page))
 
 
-def with_link(call: Call[Any], path: str, ref: Json) -> Json:
+def with_link(call: Call[Any], path: str, ref: AnyRecord) -> Json:
     """Return a resource with the link to itself."""
     return {**ref, "links": {"self": f"{call.url(path)}/{ref['id']}"}}
 
 
 def own_links(call: Call[Any], next_url: str | None = None) -> dict[str, str | None]:
-    """Return the links of what was asked for."""
+    """Return the `links` object of the requested URL."""
     query = call.request.url.query
     here = call.own_url()
     return {"next": next_url, "self": f"{here}?{query}" if query else here, "previous": None}

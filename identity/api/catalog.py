@@ -18,35 +18,36 @@ from identity.api.bodies import (
 )
 from identity.api.views import ENDPOINTS as ENDPOINT_FILTERS
 from identity.api.views import listing
-from identity.errors import MissingError
+from identity.errors import NotFoundError
 from identity.facade import Identity
 from identity.service import catalog
-from identity.service.kinds import ENDPOINTS, REGIONS, SERVICES
+from identity.service.records import EndpointView
+from identity.service.tables import ENDPOINTS, REGIONS, SERVICES
 from identity.service.transaction import Transaction
 
 _REGIONS = "/v3/regions"
 
 
 async def create_named_region(identity: Identity, call: Call[Any]) -> ResponseBody:
-    """Create a region with an id of one's choice."""
+    """Create a region with the id in the path."""
     call.allow()
     ref = {**attributes(call), "id": call.path["region_id"]}
     return member(call, "region", _REGIONS, await identity.write(catalog.create_region, ref))
 
 
-def _find_endpoints(tx: Transaction, page: Page) -> list[Json]:
+def _find_endpoints(tx: Transaction, page: Page) -> list[EndpointView]:
     return [catalog.show_endpoint(one) for one in ENDPOINTS.list(tx, page)]
 
 
-def _get_endpoint(tx: Transaction, endpoint_id: str) -> Json:
+def _get_endpoint(tx: Transaction, endpoint_id: str) -> EndpointView:
     return catalog.show_endpoint(ENDPOINTS.get(tx, endpoint_id))
 
 
-def _create_endpoint(tx: Transaction, ref: Json) -> Json:
+def _create_endpoint(tx: Transaction, ref: Json) -> EndpointView:
     return catalog.create_endpoint(tx, _with_region(tx, ref))
 
 
-def _update_endpoint(tx: Transaction, endpoint_id: str, changes: Json) -> Json:
+def _update_endpoint(tx: Transaction, endpoint_id: str, changes: Json) -> EndpointView:
     return catalog.update_endpoint(tx, endpoint_id, _with_region(tx, changes))
 
 
@@ -57,7 +58,7 @@ def _with_region(tx: Transaction, ref: Json) -> Json:
         return ref
     try:
         REGIONS.get(tx, region_id)
-    except MissingError:
+    except NotFoundError:
         catalog.create_region(tx, {"id": region_id})
     return {**ref, "region_id": region_id}
 

@@ -1,4 +1,4 @@
-"""Consumers of OAuth 1: programs that may ask users for some of their rights."""
+"""OAuth 1 consumers: programs that may ask users to delegate rights to them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from atoll.json_types import Json
 from atoll.listing import Page
 from identity.api.answers import Plain
 from identity.api.bodies import ConsumerChanges
-from identity.service.kinds import CONSUMERS
+from identity.service.records import AnyRecord
+from identity.service.tables import CONSUMERS
 from identity.service.transaction import Transaction
 
 SECRET_RANDOM_BYTES = 30
@@ -27,15 +28,17 @@ def _create(tx: Transaction, ref: Json) -> Json:
     secret = urlsafe_b64encode(tx.random.randbytes(SECRET_RANDOM_BYTES)).decode("ascii")
     new_id = tx.new_id()
     sealed = tx.sealer.seal(secret.encode(), new_id.encode())
-    made = CONSUMERS.create(tx, {"description": None, **ref, "id": new_id, "sealed_secret": sealed})
-    return {**_without_secret(made), "secret": secret}
+    created = CONSUMERS.create(
+        tx, {"description": None, **ref, "id": new_id, "sealed_secret": sealed}
+    )
+    return {**_without_secret(created), "secret": secret}
 
 
 def _update(tx: Transaction, consumer_id: str, changes: Json) -> Json:
     return _without_secret(CONSUMERS.update(tx, consumer_id, _without_secret(changes)))
 
 
-def _without_secret(consumer: Json) -> Json:
+def _without_secret(consumer: AnyRecord) -> Json:
     return {name: value for name, value in consumer.items() if name != "sealed_secret"}
 
 

@@ -9,7 +9,6 @@ from pydantic import BaseModel, ConfigDict
 from pydantic_core import to_json
 from starlette.responses import Response
 
-from atoll.failures import NotFoundError
 from atoll.json_types import Json
 from atoll.times import parse_time
 from atoll.web import Call, ResponseBody, Route, attributes, enclosed
@@ -19,7 +18,7 @@ from identity.api.delegation import claim_of
 from identity.api.views import listing
 from identity.credentials.signatures import is_ec2_signature, is_s3_signature
 from identity.driver.query import select, where
-from identity.errors import ForbiddenError, MissingError, UnknownCallerError
+from identity.errors import ForbiddenError, NotFoundError, UnknownCallerError
 from identity.facade import Identity
 from identity.protocol import AccessKey
 from identity.rbac.roles import PROJECT
@@ -27,6 +26,7 @@ from identity.roster.bearer import find_delegation
 from identity.service import access_keys, users
 from identity.service.login import issue
 from identity.service.methods import Proof
+from identity.service.records import Credential
 from identity.service.scopes import Scope
 from identity.service.transaction import Transaction
 from identity.tokens.body import token_body
@@ -37,12 +37,12 @@ SIGNATURE_LIFETIME_S = 900
 
 
 async def list_credentials(identity: Identity, call: Call[None]) -> ResponseBody:
-    """List credentials: one's own, or those that one may see."""
+    """List credentials: the caller's own, or all for an administrator or a system reader."""
     call.allow(user=call.caller.user_id)
     is_reader = "admin" in call.caller.roles or call.caller.is_system
     page = call.page if is_reader else where(call.page, user_id=call.caller.user_id)
-    found = await identity.read(access_keys.list_all, page)
-    return collection(call, "credentials", _ALL, found)
+    rows = await identity.read(access_keys.list_all, page)
+    return collection(call, "credentials", _ALL, rows)
 
 
 async def create_credential(identity: Identity, call: Call[Any]) -> ResponseBody:
@@ -70,29 +70,29 @@ async def update_credential(identity: Identity, call: Call[Any]) -> ResponseBody
 
 
 async def delete_credential(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Delete a credential; what is signed with it is refused."""
+    """Delete a credential. Requests that are signed with it are refused from then on."""
     await identity.read(_admitted, call)
     await identity.write(access_keys.remove, call.path["credential_id"])
     return None
 
 
-def _admitted(tx: Transaction, call: Call[Any]) -> Json:
-    """Return the credential that a request is about, if the caller may do it."""
-    found = access_keys.get(tx, call.path["credential_id"])
-    call.allow(user=found["user_id"])
+def _admitted(tx: Transaction, call: Call[Any]) -> Credential:
+    """Return the credential in the request's path, after authorizing the caller."""
+    credential = access_keys.get(tx, call.path["credential_id"])
+    call.allow(user=credential["user_id"])
     if claim_of(call).is_delegated and call.request.method not in ("GET", "HEAD"):
         raise ForbiddenError
-    return found
+    return credential
 
 
 async def list_keys(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the access keys of a user."""
     call.allow(user=call.path["user_id"])
-    found = await identity.read(_keys_of, call.path["user_id"])
-    by_id = {one.access: one for one in found}
+    keys = await identity.read(_keys_of, call.path["user_id"])
+    by_id = {one.access: one for one in keys}
     page = select(({"id": access} for access in by_id), call.page)
-    answer = collection(call, "credentials", call.request.url.path, page)
-    return {**(answer or {}), "credentials": [_show_key(call, by_id[one["id"]]) for one in page]}
+    body = collection(call, "credentials", call.request.url.path, page)
+    return {**(body or {}), "credentials": [_show_key(call, by_id[one["id"]]) for one in page]}
 
 
 def _keys_of(tx: Transaction, user_id: str) -> list[AccessKey]:
@@ -118,7 +118,7 @@ async def show_key(identity: Identity, call: Call[None]) -> ResponseBody:
 
 
 async def delete_key(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Delete an access key; what is signed with it is refused."""
+    """Delete an access key. Requests that are signed with it are refused from then on."""
     key = await identity.read(_own_key, call)
     await identity.write(access_keys.remove, access_keys.credential_id(key.access))
     return None
@@ -129,7 +129,7 @@ def _own_key(tx: Transaction, call: Call[None]) -> AccessKey:
     users.find(tx, call.path["user_id"])
     key = access_keys.get_key(tx, call.path["access_key"])
     if key.user_id != call.path["user_id"]:
-        raise MissingError("credential", key.access)
+        raise NotFoundError("credential", key.access)
     return key
 
 
@@ -161,12 +161,12 @@ class Signed(BaseModel):
 
 
 async def check_ec2(identity: Identity, call: Call[Signed]) -> Response:
-    """Check an EC2 signature and give a token for who signed."""
+    """Check an EC2 signature, and issue a token for the key's user."""
     return await _exchange(identity, call, is_ec2_signature)
 
 
 async def check_s3(identity: Identity, call: Call[Signed]) -> Response:
-    """Check an S3 signature and give a token for who signed."""
+    """Check an S3 signature, and issue a token for the key's user."""
     return await _exchange(identity, call, _is_s3)
 
 
@@ -185,7 +185,7 @@ async def _exchange(
     try:
         key = await identity.read(access_keys.get_key, str(described["access"]))
     except NotFoundError as error:
-        raise MissingError("credential", "", "EC2 access key not found.") from error
+        raise NotFoundError("credential", "", "EC2 access key not found.") from error
     if not is_signed(described, key.secret):
         raise UnknownCallerError("the signature is wrong")
     _check_age(identity, described)
@@ -196,9 +196,9 @@ async def _exchange(
     proof = Proof(key.user_id, ("ec2credential",), application_credential_id=credential_id)
     issued = issue(identity, proof, Scope(PROJECT + key.project_id, trust_id))
     with identity.roster.view() as view:
-        shown = token_body(view, issued.claim, issued.bearer, with_catalog=True)
+        body = token_body(view, issued.claim, issued.bearer, with_catalog=True)
     headers = {"X-Subject-Token": issued.token}
-    return Response(to_json({"token": shown}), 200, headers, "application/json")
+    return Response(to_json({"token": body}), 200, headers, "application/json")
 
 
 def _check_age(identity: Identity, described: Mapping[str, Any]) -> None:
@@ -207,7 +207,7 @@ def _check_age(identity: Identity, described: Mapping[str, Any]) -> None:
     try:
         is_old = date and identity.now_s() > parse_time(str(date)) + SIGNATURE_LIFETIME_S
     except ValueError as error:
-        raise UnknownCallerError("the time of the signature is none") from error
+        raise UnknownCallerError("the signature's timestamp is malformed") from error
     if is_old:
         raise UnknownCallerError("the signature is too old")
 

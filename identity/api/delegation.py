@@ -11,11 +11,12 @@ from identity.api.answers import collection, member, own_links, selection, with_
 from identity.api.bodies import NewApplicationCredential, NewTrust
 from identity.api.views import listing
 from identity.credentials.passwords import FOR_MACHINES, hash_secret
-from identity.errors import ForbiddenError, MissingError
+from identity.errors import ForbiddenError, NotFoundError
 from identity.facade import Identity
 from identity.model.delegation import trusts as trust_table
 from identity.service import application_credentials as credentials
 from identity.service import trusts
+from identity.service.records import ApplicationCredential, Trust
 from identity.service.transaction import Transaction
 from identity.tokens.claim import Claim
 
@@ -24,7 +25,7 @@ _TRUSTS = "/v3/OS-TRUST/trusts"
 
 
 def claim_of(call: Call[Any]) -> Claim:
-    """Return what the caller's token says."""
+    """Return the content of the caller's token."""
     claim = call.caller.facts["claim"]
     if not isinstance(claim, Claim):
         raise TypeError("callers of identity come with their claim")
@@ -32,17 +33,13 @@ def claim_of(call: Call[Any]) -> Claim:
 
 
 def _refuse_delegated(call: Call[Any]) -> None:
-    """Keep whoever acts on rights that were handed on from handing on more.
-
-    Raises:
-        ForbiddenError: the caller does.
-    """
+    """Raise `ForbiddenError` if the caller's rights are delegated: they cannot be passed on."""
     if claim_of(call).is_delegated:
         raise ForbiddenError
 
 
 def _refuse_restricted(call: Call[Any]) -> None:
-    """Do so too, but let an unrestricted application credential look after others."""
+    """Like `_refuse_delegated`, but admit an unrestricted application credential."""
     if not call.caller.facts.get("is_unrestricted"):
         _refuse_delegated(call)
 
@@ -50,12 +47,12 @@ def _refuse_restricted(call: Call[Any]) -> None:
 async def list_credentials(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the application credentials of a user."""
     call.allow(user=call.path["user_id"])
-    found = await identity.read(credentials.of_user, call.path["user_id"], call.page)
-    return collection(call, "application_credentials", _path(call), found)
+    rows = await identity.read(credentials.of_user, call.path["user_id"], call.page)
+    return collection(call, "application_credentials", _path(call), rows)
 
 
 async def create_credential(identity: Identity, call: Call[Any]) -> ResponseBody:
-    """Create an application credential; its secret is shown this once."""
+    """Create an application credential. Only this response contains its secret."""
     user_id = call.path["user_id"]
     call.allow(user=user_id)
     _refuse_restricted(call)
@@ -70,33 +67,33 @@ async def create_credential(identity: Identity, call: Call[Any]) -> ResponseBody
         raw = random.randbytes(credentials.SECRET_RANDOM_BYTES)
         secret = urlsafe_b64encode(raw).rstrip(b"=").decode("ascii")
         secret_hash = hash_secret(secret, FOR_MACHINES, random)
-    held = [str(role_id) for role_id in call.caller.facts["role_ids"]]  # type: ignore[attr-defined]
-    made = await identity.write(
-        credentials.create, ref, user_id, call.caller.project_id, held, secret_hash
+    role_ids = [str(role_id) for role_id in call.caller.facts["role_ids"]]  # type: ignore[attr-defined]
+    created = await identity.write(
+        credentials.create, ref, user_id, call.caller.project_id, role_ids, secret_hash
     )
-    return member(call, "application_credential", _path(call), {**made, "secret": secret})
+    return member(call, "application_credential", _path(call), {**created, "secret": secret})
 
 
 async def show_credential(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show an application credential."""
-    found = await identity.read(_own_credential, call)
-    return member(call, "application_credential", _path(call), found)
+    credential = await identity.read(_own_credential, call)
+    return member(call, "application_credential", _path(call), credential)
 
 
 async def delete_credential(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Delete an application credential; its tokens are void."""
+    """Delete an application credential, which invalidates its tokens."""
     await identity.read(_own_credential, call)
     _refuse_restricted(call)
     await identity.write(credentials.delete, call.path["application_credential_id"])
     return None
 
 
-def _own_credential(tx: Transaction, call: Call[None]) -> Json:
+def _own_credential(tx: Transaction, call: Call[None]) -> ApplicationCredential:
     call.allow(user=call.path["user_id"])
-    found = credentials.get(tx, call.path["application_credential_id"])
-    if found["user_id"] != call.path["user_id"]:
-        raise MissingError("Application Credential", found["id"])
-    return found
+    credential = credentials.get(tx, call.path["application_credential_id"])
+    if credential["user_id"] != call.path["user_id"]:
+        raise NotFoundError("Application Credential", credential["id"])
+    return credential
 
 
 def _path(call: Call[Any]) -> str:
@@ -106,19 +103,19 @@ def _path(call: Call[Any]) -> str:
 async def list_rules(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the access rules of a user."""
     call.allow(user=call.path["user_id"])
-    found = await identity.read(credentials.list_rules, call.path["user_id"], call.page)
-    return collection(call, "access_rules", _rules_path(call), found)
+    rules = await identity.read(credentials.list_rules, call.path["user_id"], call.page)
+    return collection(call, "access_rules", _rules_path(call), rules)
 
 
 async def show_rule(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show an access rule of a user."""
     call.allow(user=call.path["user_id"])
-    found = await identity.read(credentials.get_rule, *_rule(call))
-    return member(call, "access_rule", _rules_path(call), found)
+    rule = await identity.read(credentials.get_rule, *_rule(call))
+    return member(call, "access_rule", _rules_path(call), rule)
 
 
 async def delete_rule(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Delete an access rule that no application credential has."""
+    """Delete an access rule that no application credential uses."""
     call.allow(user=call.path["user_id"])
     _refuse_restricted(call)
     await identity.write(credentials.delete_rule, *_rule(call))
@@ -134,7 +131,7 @@ def _rules_path(call: Call[Any]) -> str:
 
 
 async def list_trusts(identity: Identity, call: Call[None]) -> ResponseBody:
-    """List trusts: those from a user, those for a user, or all."""
+    """List trusts: all, or those of a trustor or a trustee."""
     query = call.query
     trustor_id, trustee_id = query.get("trustor_user_id"), query.get("trustee_user_id")
     call.allow(user=trustor_id or trustee_id or "")
@@ -143,20 +140,20 @@ async def list_trusts(identity: Identity, call: Call[None]) -> ResponseBody:
         condition = trust_table.c.trustor_user_id == trustor_id
     elif trustee_id:
         condition = trust_table.c.trustee_user_id == trustee_id
-    found = await identity.read(trusts.find, condition)
-    shown = [{name: one[name] for name in one if name != "roles"} for one in found]
-    return selection(call, "trusts", _TRUSTS, shown)
+    rows = await identity.read(trusts.find, condition)
+    views = [{name: value for name, value in row.items() if name != "roles"} for row in rows]
+    return selection(call, "trusts", _TRUSTS, views)
 
 
 async def create_trust(identity: Identity, call: Call[Any]) -> ResponseBody:
-    """Create a trust: let another user use some of one's rights."""
+    """Create a trust, which delegates some of the caller's roles to another user."""
     ref = attributes(call)
     call.allow(user=ref["trustor_user_id"])
     claim = claim_of(call)
     if claim.is_delegated and not claim.trust_id:
         raise ForbiddenError
-    made = await identity.write(trusts.create, ref, claim.trust_id)
-    return {"trust": _with_links(call, made)}
+    trust = await identity.write(trusts.create, ref, claim.trust_id)
+    return {"trust": _with_links(call, trust)}
 
 
 async def show_trust(identity: Identity, call: Call[None]) -> ResponseBody:
@@ -165,7 +162,7 @@ async def show_trust(identity: Identity, call: Call[None]) -> ResponseBody:
 
 
 async def delete_trust(identity: Identity, call: Call[None]) -> ResponseBody:
-    """End a trust, and all that was handed on by it."""
+    """Delete a trust, and all trusts that were redelegated from it."""
     await identity.read(_admitted, call)
     _refuse_delegated(call)
     await identity.write(trusts.delete, call.path["trust_id"])
@@ -184,18 +181,18 @@ async def show_trust_role(identity: Identity, call: Call[None]) -> ResponseBody:
     for role in trust["roles"]:
         if role["id"] == call.path["role_id"]:
             return member(call, "role", "/v3/roles", role)
-    raise MissingError("role", call.path["role_id"])
+    raise NotFoundError("role", call.path["role_id"])
 
 
-def _admitted(tx: Transaction, call: Call[None]) -> Json:
-    """Return the trust that a request is about, if the caller may do it."""
+def _admitted(tx: Transaction, call: Call[None]) -> Trust:
+    """Return the trust in the request's path, after authorizing the caller."""
     trust = trusts.get(tx, call.path["trust_id"])
     is_trustee = call.caller.user_id == trust["trustee_user_id"] and call.request.method != "DELETE"
     call.allow(user=trust["trustee_user_id"] if is_trustee else trust["trustor_user_id"])
     return trust
 
 
-def _with_links(call: Call[Any], trust: Json) -> Json:
+def _with_links(call: Call[Any], trust: Trust) -> Json:
     roles = [with_link(call, "/v3/roles", role) for role in trust["roles"]]
     here = f"{call.url(_TRUSTS)}/{trust['id']}/roles"
     links = {"self": here, "next": None, "previous": None}

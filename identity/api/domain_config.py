@@ -19,7 +19,7 @@ async def show_config(identity: Identity, call: Call[None]) -> ResponseBody:
 
 
 async def show_default(_identity: Identity, call: Call[None]) -> ResponseBody:
-    """Show what holds where a domain says nothing."""
+    """Show the default configuration of domains."""
     call.allow()
     return {"config": domain_config.show_default(*_part(call))}
 
@@ -41,7 +41,7 @@ async def change_config(identity: Identity, call: Call[Any]) -> ResponseBody:
 
 
 async def delete_config(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Drop a domain's configuration, or a part of it."""
+    """Delete a domain's configuration, or a part of it."""
     call.allow()
     await identity.write(domain_config.remove, *_place(call))
     return None

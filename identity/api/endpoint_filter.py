@@ -1,10 +1,9 @@
-"""Which endpoints projects are shown (OS-EP-FILTER)."""
+"""Endpoint filtering (OS-EP-FILTER): which endpoints are in a project's catalog."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route
 from identity.api.answers import Plain, member, selection
 from identity.api.bodies import EndpointGroupChanges, NewEndpointGroup
@@ -15,7 +14,8 @@ from identity.model.catalog import project_endpoint_groups as of_groups
 from identity.model.catalog import project_endpoints as of_endpoints
 from identity.service import catalog, projects
 from identity.service import endpoint_groups as groups
-from identity.service.kinds import ENDPOINT_GROUPS, ENDPOINTS
+from identity.service.records import EndpointGroup, EndpointView, Project
+from identity.service.tables import ENDPOINT_GROUPS, ENDPOINTS
 from identity.service.transaction import Transaction
 
 _EXTENSION = "/v3/OS-EP-FILTER"
@@ -39,86 +39,86 @@ _ENDPOINT_GROUPS = Plain(
 async def list_endpoints_of_group(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the endpoints in a group."""
     call.allow()
-    found = await identity.read(groups.endpoints_of, call.path["endpoint_group_id"])
-    return selection(call, "endpoints", "/v3/endpoints", found)
+    endpoints = await identity.read(groups.endpoints_of, call.path["endpoint_group_id"])
+    return selection(call, "endpoints", "/v3/endpoints", endpoints)
 
 
 async def list_projects_of_group(identity: Identity, call: Call[None]) -> ResponseBody:
-    """List the projects that are shown an endpoint group."""
+    """List the projects that are associated with an endpoint group."""
     call.allow()
-    found = await identity.read(_projects_of_group, call.path["endpoint_group_id"])
-    return selection(call, "projects", "/v3/projects", found)
+    rows = await identity.read(_projects_of_group, call.path["endpoint_group_id"])
+    return selection(call, "projects", "/v3/projects", rows)
 
 
-def _projects_of_group(tx: Transaction, group_id: str) -> list[Json]:
+def _projects_of_group(tx: Transaction, group_id: str) -> list[Project]:
     ENDPOINT_GROUPS.get(tx, group_id)
-    return projects.list_some(tx, groups.shown_to(tx, of_groups, group_id))
+    return projects.list_some(tx, groups.projects_with(tx, of_groups, group_id))
 
 
 async def list_projects_of_endpoint(identity: Identity, call: Call[None]) -> ResponseBody:
-    """List the projects that are shown an endpoint by itself."""
+    """List the projects that are directly associated with an endpoint."""
     call.allow()
-    found = await identity.read(_projects_of_endpoint, call.path["endpoint_id"])
-    return selection(call, "projects", "/v3/projects", found)
+    rows = await identity.read(_projects_of_endpoint, call.path["endpoint_id"])
+    return selection(call, "projects", "/v3/projects", rows)
 
 
-def _projects_of_endpoint(tx: Transaction, endpoint_id: str) -> list[Json]:
+def _projects_of_endpoint(tx: Transaction, endpoint_id: str) -> list[Project]:
     ENDPOINTS.get(tx, endpoint_id)
-    return projects.list_some(tx, groups.shown_to(tx, of_endpoints, endpoint_id))
+    return projects.list_some(tx, groups.projects_with(tx, of_endpoints, endpoint_id))
 
 
 async def list_groups_of_project(identity: Identity, call: Call[None]) -> ResponseBody:
-    """List the endpoint groups that a project is shown."""
+    """List the endpoint groups that are associated with a project."""
     call.allow()
-    found = await identity.read(_groups_of_project, call.path["project_id"])
-    return selection(call, "endpoint_groups", _GROUPS, found)
+    rows = await identity.read(_groups_of_project, call.path["project_id"])
+    return selection(call, "endpoint_groups", _GROUPS, rows)
 
 
-def _groups_of_project(tx: Transaction, project_id: str) -> list[Json]:
-    found = groups.shown_in(tx, of_groups, project_id)
-    return [ENDPOINT_GROUPS.get(tx, one) for one in found]
+def _groups_of_project(tx: Transaction, project_id: str) -> list[EndpointGroup]:
+    ids = groups.of_project(tx, of_groups, project_id)
+    return [ENDPOINT_GROUPS.get(tx, one) for one in ids]
 
 
 async def list_endpoints_of_project(identity: Identity, call: Call[None]) -> ResponseBody:
-    """List the endpoints that a project is shown."""
+    """List the endpoints that are associated with a project, directly or through a group."""
     call.allow()
-    found = await identity.read(_endpoints_of_project, call.path["project_id"])
-    return selection(call, "endpoints", "/v3/endpoints", found)
+    endpoints = await identity.read(_endpoints_of_project, call.path["project_id"])
+    return selection(call, "endpoints", "/v3/endpoints", endpoints)
 
 
-def _endpoints_of_project(tx: Transaction, project_id: str) -> list[Json]:
-    ids = groups.shown_in(tx, of_endpoints, project_id)
-    found = {one: catalog.show_endpoint(ENDPOINTS.get(tx, one)) for one in ids}
-    for group_id in groups.shown_in(tx, of_groups, project_id):
-        found |= {one["id"]: one for one in groups.endpoints_of(tx, group_id)}
-    return list(found.values())
+def _endpoints_of_project(tx: Transaction, project_id: str) -> list[EndpointView]:
+    ids = groups.of_project(tx, of_endpoints, project_id)
+    by_id = {one: catalog.show_endpoint(ENDPOINTS.get(tx, one)) for one in ids}
+    for group_id in groups.of_project(tx, of_groups, project_id):
+        by_id |= {one["id"]: one for one in groups.endpoints_of(tx, group_id)}
+    return list(by_id.values())
 
 
 async def show_to_project(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Show an endpoint or endpoint group to a project."""
+    """Associate an endpoint or endpoint group with a project."""
     call.allow()
-    await identity.write(groups.show, *_pair(call))
+    await identity.write(groups.associate, *_pair(call))
     return None
 
 
 async def check_shown(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Check that a project is shown an endpoint or endpoint group."""
+    """Check that an endpoint or endpoint group is associated with a project."""
     call.allow()
     await identity.read(groups.check, *_pair(call))
     return None
 
 
 async def show_group_of_project(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Show an endpoint group that a project is shown."""
+    """Show an endpoint group that is associated with a project."""
     await check_shown(identity, call)
-    found = await identity.read(ENDPOINT_GROUPS.get, call.path["endpoint_group_id"])
-    return member(call, "endpoint_group", _GROUPS, found)
+    group = await identity.read(ENDPOINT_GROUPS.get, call.path["endpoint_group_id"])
+    return member(call, "endpoint_group", _GROUPS, group)
 
 
 async def hide_from_project(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Take an endpoint or endpoint group from a project's catalog."""
+    """Remove an endpoint or endpoint group from a project's catalog."""
     call.allow()
-    await identity.write(groups.hide, *_pair(call))
+    await identity.write(groups.dissociate, *_pair(call))
     return None
 
 

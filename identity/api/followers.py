@@ -1,4 +1,4 @@
-"""What other machines of the cluster ask."""
+"""The route from which other machines of the cluster fetch the roster's changes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _SHORT = Limits(body_size_bytes_max=1024)
 
 
 async def tell_changes(identity: Identity, call: Call[None]) -> Response:
-    """Tell a machine of the cluster what its storage workers must know; its seal is its proof."""
+    """Return the roster's changes to a machine of the cluster, which encrypts its request."""
     question = await read_body(call.request, _SHORT.body_size_bytes_max)
     found = await identity.read(answer, question)
     return Response(found, media_type="application/octet-stream")

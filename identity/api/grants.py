@@ -12,13 +12,13 @@ from identity.api.answers import own_links, selection
 from identity.api.assignment_entries import Names, entry
 from identity.api.views import ROLES as ROLE_FILTERS
 from identity.api.views import listing
-from identity.errors import InvalidError, MissingError
+from identity.errors import InvalidError, NotFoundError
 from identity.facade import Identity
 from identity.rbac.roles import DOMAIN, PROJECT, SYSTEM
 from identity.service import grants, projects, removal, role_assignments
-from identity.service.grants import Place
-from identity.service.kinds import ROLES
-from identity.service.role_assignments import Wanted
+from identity.service.grants import GrantKey
+from identity.service.role_assignments import AssignmentFilter
+from identity.service.tables import ROLES
 from identity.service.transaction import Transaction
 
 _INHERITED = "inherited_to_projects"
@@ -31,35 +31,35 @@ _MANAGED = frozenset(("manager", "member", "reader"))
 
 
 async def list_grants(identity: Identity, call: Call[None]) -> ResponseBody:
-    """List the roles that somebody was given somewhere."""
-    place = await identity.read(_admitted, call)
-    found = await identity.read(grants.list_granted, place)
-    return selection(call, "roles", "/v3/roles", found)
+    """List the roles that are granted to a user or group on a project, a domain or the system."""
+    key = await identity.read(_admitted, call)
+    roles = await identity.read(grants.list_granted, key)
+    return selection(call, "roles", "/v3/roles", roles)
 
 
 async def check_grant(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Check that somebody was given a role."""
-    place = await identity.read(_admitted, call)
-    await identity.read(grants.check_granted, place, call.path["role_id"])
+    """Check that a user or group has been granted a role."""
+    key = await identity.read(_admitted, call)
+    await identity.read(grants.check_granted, key, call.path["role_id"])
     return None
 
 
 async def create_grant(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Give a role."""
-    place = await identity.read(_admitted, call)
-    await identity.write(grants.grant, place, call.path["role_id"])
+    """Grant a role to a user or group."""
+    key = await identity.read(_admitted, call)
+    await identity.write(grants.grant, key, call.path["role_id"])
     return None
 
 
 async def revoke_grant(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Take a role away, and the application credentials that had it."""
-    place = await identity.read(_admitted, call)
-    await identity.write(removal.revoke_grant, place, call.path["role_id"])
+    """Revoke a role, and delete the user's application credentials in that project."""
+    key = await identity.read(_admitted, call)
+    await identity.write(removal.revoke_grant, key, call.path["role_id"])
     return None
 
 
-def _admitted(tx: Transaction, call: Call[Any]) -> Place:
-    """Return who and where a request is about, if the caller may do it."""
+def _admitted(tx: Transaction, call: Call[Any]) -> GrantKey:
+    """Return the actor and target in the request's path, after authorizing the caller."""
     path = call.path
     is_group = "group_id" in path
     actor_id = path["group_id"] if is_group else path["user_id"]
@@ -78,37 +78,33 @@ def _admitted(tx: Transaction, call: Call[Any]) -> Place:
         is_home = is_home and ROLES.get(tx, path["role_id"])["name"] in _MANAGED
     call.allow(domain=domain_id if is_home else "")
     if actor is None and call.request.method != "DELETE":
-        raise MissingError("group" if is_group else "user", actor_id)
+        raise NotFoundError("group" if is_group else "user", actor_id)
     is_inherited = call.request.scope["path"].rstrip("/").endswith(_INHERITED)
-    return Place(actor_id, is_group, target, is_inherited)
+    return GrantKey(actor_id, is_group, target, is_inherited)
 
 
 async def list_assignments(identity: Identity, call: Call[None]) -> ResponseBody:
-    """List who has which role where, as given or in effect."""
-    wanted = _wanted(call)
-    found = await identity.read(_entries, call, wanted)
-    return {"role_assignments": found, "links": own_links(call)}
+    """List role assignments: as granted, or with `effective` as they apply."""
+    filters = _wanted(call)
+    entries = await identity.read(_entries, call, filters)
+    return {"role_assignments": entries, "links": own_links(call)}
 
 
-def _entries(tx: Transaction, call: Call[None], wanted: Wanted) -> list[Json]:
+def _entries(tx: Transaction, call: Call[None], filters: AssignmentFilter) -> list[Json]:
     domain_id = call.caller.domain_id
-    if not domain_id and wanted.target.startswith(PROJECT):
-        domain_id = projects.get(tx, wanted.target[1:])["domain_id"]
+    if not domain_id and filters.target.startswith(PROJECT):
+        domain_id = projects.get(tx, filters.target[1:])["domain_id"] or ""
     call.allow(domain=domain_id)
-    found = role_assignments.find(tx, wanted)
+    assignments = role_assignments.find(tx, filters)
     if call.caller.domain_id:
         own = {DOMAIN + domain_id, *projects.targets_below(tx, DOMAIN + domain_id)}
-        found = [one for one in found if one.target in own]
+        assignments = [one for one in assignments if one.target in own]
     names = Names(tx) if call.query.flag("include_names") else None
-    return [entry(one, call.url("/v3"), names) for one in found]
+    return [entry(one, call.url("/v3"), names) for one in assignments]
 
 
-def _wanted(call: Call[None]) -> Wanted:
-    """Return which assignments a query asks for.
-
-    Raises:
-        InvalidError: it contradicts itself.
-    """
+def _wanted(call: Call[None]) -> AssignmentFilter:
+    """Parse the filters of a query, or raise `InvalidError` if they contradict each other."""
     query = call.query
     project_id, domain_id = query.get("scope.project.id", ""), query.get("scope.domain.id", "")
     is_system = query.get("scope.system", "")
@@ -136,7 +132,7 @@ def _wanted(call: Call[None]) -> Wanted:
         if is_wrong:
             raise InvalidError(why)
     target = PROJECT + project_id if project_id else DOMAIN + domain_id if domain_id else ""
-    return Wanted(
+    return AssignmentFilter(
         user_id,
         group_id,
         query.get("role.id", ""),
@@ -148,15 +144,15 @@ def _wanted(call: Call[None]) -> Wanted:
 
 
 def _routes() -> Iterator[Route[Identity, None]]:
-    """Walk the operations for each kind of target and of actor."""
-    places = ("projects/{project_id}", "domains/{domain_id}", "system")
+    """Yield the routes for each kind of target and of actor."""
+    targets = ("projects/{project_id}", "domains/{domain_id}", "system")
     actors = ("users/{user_id}", "groups/{group_id}")
-    for place, actor in product(places, actors):
-        kind = "system_grant" if place == "system" else "grant"
-        one = f"/v3/{place}/{actor}/roles"
+    for target, actor in product(targets, actors):
+        kind = "system_grant" if target == "system" else "grant"
+        one = f"/v3/{target}/{actor}/roles"
         paths = [(one, one + "/{role_id}")]
-        if place != "system":
-            below = f"/v3/OS-INHERIT/{place}/{actor}/roles"
+        if target != "system":
+            below = f"/v3/OS-INHERIT/{target}/{actor}/roles"
             paths.append((f"{below}/{_INHERITED}", below + "/{role_id}/" + _INHERITED))
         for all_of_them, each in paths:
             yield Route(

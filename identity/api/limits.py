@@ -16,7 +16,7 @@ from identity.api.bodies import (
 from identity.api.views import listing
 from identity.facade import Identity
 from identity.service import limits, projects
-from identity.service.kinds import LIMITS, REGISTERED_LIMITS
+from identity.service.tables import LIMITS, REGISTERED_LIMITS
 
 _ALL, _REGISTERED = "/v3/limits", "/v3/registered_limits"
 _REGISTERED_LIMITS = Plain(
@@ -37,30 +37,31 @@ _FILTERS = ("service_id", "region_id", "resource_name", "project_id", "domain_id
 async def register(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create registered limits."""
     call.allow()
-    made = await identity.write(limits.register, _several(call, "registered_limits"))
-    return collection(call, "registered_limits", _REGISTERED, made)
+    created = await identity.write(limits.register, _bodies(call, "registered_limits"))
+    return collection(call, "registered_limits", _REGISTERED, created)
 
 
 async def list_limits(identity: Identity, call: Call[None]) -> ResponseBody:
     """List limits: all, or those of the caller's project or domain."""
     call.allow()
-    caller, found = call.caller, await identity.read(limits.list_all)
+    caller, rows = call.caller, await identity.read(limits.list_all)
     if not caller.is_system and "admin" not in caller.roles:
-        name = "domain_id" if caller.domain_id else "project_id"
-        own_id = caller.domain_id or caller.project_id
-        found = [one for one in found if one[name] == own_id]
-    return selection(call, "limits", _ALL, found)
+        if caller.domain_id:
+            rows = [limit for limit in rows if limit["domain_id"] == caller.domain_id]
+        else:
+            rows = [limit for limit in rows if limit["project_id"] == caller.project_id]
+    return selection(call, "limits", _ALL, rows)
 
 
 async def create_limits(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create limits of projects and domains."""
     call.allow()
-    made = await identity.write(limits.create, _several(call, "limits"))
-    return collection(call, "limits", _ALL, made)
+    created = await identity.write(limits.create, _bodies(call, "limits"))
+    return collection(call, "limits", _ALL, created)
 
 
 async def show_model(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Show by which model limits hold."""
+    """Show the enforcement model of limits."""
     call.allow()
     text = "Limit enforcement and validation does not take project hierarchy into consideration."
     return {"model": {"name": "flat", "description": text}, "links": own_links(call)}
@@ -68,12 +69,12 @@ async def show_model(identity: Identity, call: Call[None]) -> ResponseBody:
 
 async def show_limit(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show a limit."""
-    found = await identity.read(limits.get, call.path["limit_id"])
-    domain_id = found["domain_id"]
-    if found["project_id"]:
-        domain_id = (await identity.read(projects.get, found["project_id"]))["domain_id"]
-    call.allow(domain=domain_id, project=found["project_id"] or "")
-    return member(call, "limit", _ALL, found)
+    limit = await identity.read(limits.get, call.path["limit_id"])
+    domain_id = limit["domain_id"]
+    if limit["project_id"]:
+        domain_id = (await identity.read(projects.get, limit["project_id"]))["domain_id"]
+    call.allow(domain=domain_id or "", project=limit["project_id"] or "")
+    return member(call, "limit", _ALL, limit)
 
 
 async def update_limit(identity: Identity, call: Call[Any]) -> ResponseBody:
@@ -90,7 +91,7 @@ async def delete_limit(identity: Identity, call: Call[None]) -> ResponseBody:
     return None
 
 
-def _several(call: Call[Any], name: str) -> list[Json]:
+def _bodies(call: Call[Any], name: str) -> list[Json]:
     return [one.model_dump(exclude_unset=True) for one in getattr(call.body, name)]
 
 

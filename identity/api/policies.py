@@ -8,8 +8,8 @@ from identity.api.bodies import NewPolicy, PolicyChanges
 from identity.api.views import ENDPOINTS, listing
 from identity.facade import Identity
 from identity.service import policies
-from identity.service.kinds import POLICIES
 from identity.service.policies import Association
+from identity.service.tables import POLICIES
 
 _ALL, _ONE = "/v3/policies", "/v3/policies/{policy_id}"
 _POLICIES = Plain(
@@ -29,21 +29,21 @@ _POLICIES = Plain(
 
 
 async def associate(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Let a policy be for an endpoint, a service, or a service in a region."""
+    """Associate a policy with an endpoint, a service, or a service in a region."""
     call.allow()
     await identity.write(policies.associate, call.path["policy_id"], _association(call))
     return None
 
 
 async def check_association(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Check what a policy is for."""
+    """Check that a policy has an association."""
     call.allow()
     await identity.read(policies.check, call.path["policy_id"], _association(call))
     return None
 
 
 async def dissociate(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Take back what a policy is for."""
+    """Delete an association of a policy."""
     call.allow()
     await identity.write(policies.dissociate, call.path["policy_id"], _association(call))
     return None
@@ -54,17 +54,17 @@ def _association(call: Call[None]) -> Association:
 
 
 async def list_endpoints(identity: Identity, call: Call[None]) -> ResponseBody:
-    """List the endpoints that a policy is for."""
+    """List the endpoints that a policy is associated with."""
     call.allow()
-    found = await identity.read(policies.endpoints_of, call.path["policy_id"])
-    return selection(call, "endpoints", "/v3/endpoints", found)
+    endpoints = await identity.read(policies.endpoints_of, call.path["policy_id"])
+    return selection(call, "endpoints", "/v3/endpoints", endpoints)
 
 
 async def show_policy_of_endpoint(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show the policy for an endpoint."""
     call.allow()
-    found = await identity.read(policies.of_endpoint, call.path["endpoint_id"])
-    return member(call, "policy", _ALL, found)
+    policy = await identity.read(policies.of_endpoint, call.path["endpoint_id"])
+    return member(call, "policy", _ALL, policy)
 
 
 _EXTENSION = _ONE + "/OS-ENDPOINT-POLICY"

@@ -17,10 +17,11 @@ from identity.api.bodies import (
 )
 from identity.api.views import DOMAINS, PROJECTS, listing, new_domain, own_domain
 from identity.driver.query import ALL, where
-from identity.errors import MissingError
+from identity.errors import NotFoundError
 from identity.facade import Identity
 from identity.rbac.roles import PROJECT
 from identity.service import deletion, projects, role_assignments
+from identity.service.records import Project
 from identity.service.transaction import Transaction
 
 _PROJECTS, _DOMAINS = "/v3/projects", "/v3/domains"
@@ -30,10 +31,10 @@ async def list_projects(identity: Identity, call: Call[None]) -> ResponseBody:
     """List projects."""
     page, tag_filters = own_domain(call), call.query.tag_filters()
     if not tag_filters:
-        found = await identity.read(projects.list_all, page)
-        return collection(call, "projects", _PROJECTS, found)
-    found = await identity.read(projects.list_all, Page(page.filters, limit=ALL.limit))
-    tagged = [one for one in found if all(tags.matches(one["tags"]) for tags in tag_filters)]
+        rows = await identity.read(projects.list_all, page)
+        return collection(call, "projects", _PROJECTS, rows)
+    rows = await identity.read(projects.list_all, Page(page.filters, limit=ALL.limit))
+    tagged = [one for one in rows if all(tags.matches(one["tags"]) for tags in tag_filters)]
     return selection(call, "projects", _PROJECTS, tagged)
 
 
@@ -47,49 +48,50 @@ async def create_project(identity: Identity, call: Call[Any]) -> ResponseBody:
             ref["domain_id"] = await identity.read(_domain_of, ref["parent_id"])
         ref["domain_id"] = new_domain(call, ref)
         call.allow(domain=ref["domain_id"])
-    made = await identity.write(projects.create, ref)
-    return member(call, "project", _PROJECTS, made)
+    created = await identity.write(projects.create, ref)
+    return member(call, "project", _PROJECTS, created)
 
 
 def _domain_of(tx: Transaction, project_id: str) -> str:
     """Return the domain of a project, which may be one itself."""
     project = projects.get(tx, project_id)
-    return str(project["domain_id"] or project["id"])
+    return project["domain_id"] or project["id"]
 
 
 async def show_project(identity: Identity, call: Call[None]) -> ResponseBody:
     """Show a project."""
-    ref = await identity.read(_admitted, call)
+    project = await identity.read(_admitted, call)
     names = ("parents_as_list", "subtree_as_list", "parents_as_ids", "subtree_as_ids")
     if relatives := [name for name in names if call.query.flag(name)]:
-        ref = await identity.read(_with_relatives, ref, call, relatives)
-    return member(call, "project", _PROJECTS, ref)
+        view = await identity.read(_with_relatives, project, call, relatives)
+        return member(call, "project", _PROJECTS, view)
+    return member(call, "project", _PROJECTS, project)
 
 
-def _with_relatives(tx: Transaction, project: Json, call: Call[None], names: list[str]) -> Json:
-    """Return a project with what is above or below it, as far as its user may see that."""
+def _with_relatives(tx: Transaction, project: Project, call: Call[None], names: list[str]) -> Json:
+    """Return a project with its parents or subtree; lists hold only the caller's projects."""
     above, below = projects.parents(tx, project), projects.subtree(tx, project["id"])
     own = set(role_assignments.targets_of(tx, call.caller.user_id))
-    found = dict(project)
+    view: Json = dict(project)
     for name in names:
         relatives = above if name.startswith("parents") else below
         field = name.partition("_")[0]
         if name.endswith("list"):
-            found[field] = [
+            view[field] = [
                 {"project": with_link(call, _PROJECTS, one)}
                 for one in relatives
                 if PROJECT + one["id"] in own
             ]
         elif field == "parents":
-            found[field] = None
+            view[field] = None
             for one in reversed(above):
-                found[field] = {one["id"]: found[field]}
+                view[field] = {one["id"]: view[field]}
         else:
-            found[field] = _tree(project["id"], below)
-    return found
+            view[field] = _tree(project["id"], below)
+    return view
 
 
-def _tree(project_id: str, below: list[Json]) -> Json | None:
+def _tree(project_id: str, below: list[Project]) -> Json | None:
     inner = {one["id"]: _tree(one["id"], below) for one in below if one["parent_id"] == project_id}
     return inner or None
 
@@ -108,8 +110,8 @@ async def delete_project(identity: Identity, call: Call[None]) -> ResponseBody:
     return None
 
 
-def _admitted(tx: Transaction, call: Call[Any]) -> Json:
-    """Return the project that a request is about, if the caller may do it."""
+def _admitted(tx: Transaction, call: Call[Any]) -> Project:
+    """Return the project in the request's path, after authorizing the caller."""
     project = projects.get(tx, call.path["project_id"])
     call.allow(domain=project["domain_id"] or project["id"], project=project["id"])
     return project
@@ -140,12 +142,12 @@ async def check_tag(identity: Identity, call: Call[None]) -> ResponseBody:
     """Check that a project has a tag."""
     project = await identity.read(_admitted, call)
     if call.path["tag"] not in project["tags"]:
-        raise MissingError("project tag", call.path["tag"])
+        raise NotFoundError("project tag", call.path["tag"])
     return None
 
 
 async def add_tag(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Give a project a tag."""
+    """Add a tag to a project."""
     await identity.read(_admitted, call)
     await identity.write(projects.change_tag, call.path["project_id"], call.path["tag"], is_on=True)
     return None
@@ -165,15 +167,15 @@ async def list_domains(identity: Identity, call: Call[None]) -> ResponseBody:
     domain_id = call.caller.domain_id
     call.allow(domain=domain_id)
     page = where(call.page, id=domain_id) if domain_id else call.page
-    found = await identity.read(projects.list_domains, page)
-    return collection(call, "domains", _DOMAINS, found)
+    domains = await identity.read(projects.list_domains, page)
+    return collection(call, "domains", _DOMAINS, [projects.as_domain(one) for one in domains])
 
 
 async def create_domain(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Create a domain."""
     call.allow()
-    made = await identity.write(projects.create_domain, new_attributes(call))
-    return member(call, "domain", _DOMAINS, made)
+    domain = await identity.write(projects.create_domain, new_attributes(call))
+    return member(call, "domain", _DOMAINS, projects.as_domain(domain))
 
 
 async def show_domain(identity: Identity, call: Call[None]) -> ResponseBody:
@@ -183,18 +185,19 @@ async def show_domain(identity: Identity, call: Call[None]) -> ResponseBody:
         project = await identity.read(projects.get, own)
         own = own if project["domain_id"] == domain_id else ""
     call.allow(domain=domain_id, project=own)
-    return member(call, "domain", _DOMAINS, await identity.read(projects.get_domain, domain_id))
+    domain = await identity.read(projects.get_domain, domain_id)
+    return member(call, "domain", _DOMAINS, projects.as_domain(domain))
 
 
 async def update_domain(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Change a domain."""
     call.allow()
-    ref = await identity.write(projects.update_domain, call.path["domain_id"], attributes(call))
-    return member(call, "domain", _DOMAINS, ref)
+    domain = await identity.write(projects.update_domain, call.path["domain_id"], attributes(call))
+    return member(call, "domain", _DOMAINS, projects.as_domain(domain))
 
 
 async def delete_domain(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Delete a disabled domain, with all that is in it."""
+    """Delete a disabled domain, with everything in it."""
     call.allow()
     await identity.read(projects.get_domain, call.path["domain_id"])
     await deletion.delete_project(identity, call.path["domain_id"])

@@ -11,7 +11,8 @@ from identity.api.bodies import NewRole, RoleChanges
 from identity.api.views import OF_ANYONE, listing
 from identity.facade import Identity
 from identity.service import removal, roles
-from identity.service.kinds import ROLES
+from identity.service.records import Role
+from identity.service.tables import ROLES
 
 _ROLES = "/v3/roles"
 _PLAIN = Plain(
@@ -34,32 +35,35 @@ _PLAIN = Plain(
 async def list_inferences(identity: Identity, call: Call[None]) -> ResponseBody:
     """List all roles that imply others."""
     call.allow()
-    found = await identity.read(roles.inferences)
-    return {"role_inferences": [_inference(call, *one) for one in found], "links": own_links(call)}
+    inferences = await identity.read(roles.inferences)
+    return {
+        "role_inferences": [_inference(call, *one) for one in inferences],
+        "links": own_links(call),
+    }
 
 
 async def list_implied(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the roles that a role implies."""
     call.allow()
-    found = await identity.read(roles.implied_with, call.path["prior_role_id"])
-    return {"role_inference": _inference(call, *found), "links": own_links(call)}
+    inference = await identity.read(roles.implied_with, call.path["prior_role_id"])
+    return {"role_inference": _inference(call, *inference), "links": own_links(call)}
 
 
 async def show_implied(identity: Identity, call: Call[None]) -> ResponseBody | Response:
     """Show that a role implies another."""
     call.allow()
-    found = await identity.read(roles.check_implied, *_pair(call))
-    return Response(status_code=204) if call.request.method == "HEAD" else _implied(call, found)
+    pair = await identity.read(roles.check_implied, *_pair(call))
+    return Response(status_code=204) if call.request.method == "HEAD" else _implied(call, pair)
 
 
 async def imply(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Let a role imply another."""
+    """Make a role imply another."""
     call.allow()
     return _implied(call, await identity.write(roles.imply, *_pair(call)))
 
 
 async def no_longer_imply(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Take back that a role implies another."""
+    """Delete a role inference rule."""
     call.allow()
     await identity.write(roles.no_longer_imply, *_pair(call))
     return None
@@ -69,20 +73,20 @@ def _pair(call: Call[None]) -> tuple[str, str]:
     return call.path["prior_role_id"], call.path["implied_role_id"]
 
 
-def _implied(call: Call[None], pair: tuple[Json, Json]) -> ResponseBody:
+def _implied(call: Call[None], pair: tuple[Role, Role]) -> ResponseBody:
     prior, implied = (_brief(call, role) for role in pair)
     inference = {"prior_role": prior, "implies": implied}
     return {"role_inference": inference, "links": own_links(call)}
 
 
-def _inference(call: Call[None], prior: Json, implied: list[Json]) -> dict[str, object]:
+def _inference(call: Call[None], prior: Role, implied: list[Role]) -> dict[str, object]:
     return {
         "prior_role": _brief(call, prior),
         "implies": [_brief(call, one) for one in implied],
     }
 
 
-def _brief(call: Call[None], role: Json) -> Json:
+def _brief(call: Call[None], role: Role) -> Json:
     links = {"self": f"{call.url(_ROLES)}/{role['id']}"}
     return {"id": role["id"], "name": role["name"], "links": links}
 

@@ -7,18 +7,18 @@ from typing import Any
 from pydantic_core import to_json
 from starlette.responses import Response
 
-from atoll.json_types import Json
 from atoll.policy import Caller
 from atoll.web import Call, ResponseBody, Route
 from identity.api.answers import own_links, selection
 from identity.api.bodies import Login
 from identity.api.views import DOMAINS, PROJECTS, listing
-from identity.errors import ForbiddenError, MissingError, MoreMethodsError
+from identity.errors import ForbiddenError, MoreMethodsError, NotFoundError
 from identity.facade import Identity
 from identity.rbac.roles import DOMAIN, PROJECT, SYSTEM
 from identity.roster.bearer import Bearer, RefusedBearerError, bearer_of_claim
 from identity.service import projects, role_assignments, tokens
 from identity.service.login import issue_receipt, log_in
+from identity.service.records import Project
 from identity.service.transaction import Transaction
 from identity.tokens.body import catalog_body, receipt_body, token_body
 from identity.tokens.claim import Claim
@@ -46,13 +46,13 @@ def _receipt(identity: Identity, error: MoreMethodsError) -> Response:
     """
     receipt, claim = issue_receipt(identity, error)
     with identity.roster.view() as view:
-        shown = receipt_body(view, claim)
-    body = to_json({"receipt": shown, "required_auth_methods": error.rules})
+        content = receipt_body(view, claim)
+    body = to_json({"receipt": content, "required_auth_methods": error.rules})
     return Response(body, 401, {_RECEIPT: receipt}, "application/json")
 
 
 async def show_token(identity: Identity, call: Call[None]) -> Response:
-    """Check a token and show what it carries."""
+    """Validate a token, and show its content."""
     token, claim, bearer = _subject(identity, call, may_be_expired=call.query.flag("allow_expired"))
     call.allow(user=claim.user_id)
     if bearer.delegation is not None and bearer.delegation.access_rules:
@@ -61,17 +61,17 @@ async def show_token(identity: Identity, call: Call[None]) -> Response:
 
 
 def _check_understands_rules(call: Call[None]) -> None:
-    """Keep a token that is good for some requests alone from services that would take it for all.
+    """Refuse a token with access rules to a service that would ignore them.
 
     Raises:
-        MissingError: the service did not state that it checks access rules.
+        NotFoundError: the service did not state that it checks access rules.
     """
     if call.request.headers.get("openstack-identity-access-rules", "0") < "1":
-        raise MissingError("token", "", "Failed to validate token")
+        raise NotFoundError("token", "", "Failed to validate token")
 
 
 async def revoke_token(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Revoke a token, and all that were got with it."""
+    """Revoke a token, and all tokens that were obtained with it."""
     _, claim, _ = _subject(identity, call)
     call.allow(user=claim.user_id)
     last_s = int(identity.now_s()) + identity.settings.token_lifetime_s
@@ -85,45 +85,41 @@ async def show_catalog(identity: Identity, call: Call[None]) -> ResponseBody:
     if not call.caller.project_id:
         raise ForbiddenError
     with identity.roster.view() as view:
-        found = catalog_body(view, call.caller.user_id, PROJECT + call.caller.project_id)
-    return {"catalog": found, "links": own_links(call)}
+        catalog = catalog_body(view, call.caller.user_id, PROJECT + call.caller.project_id)
+    return {"catalog": catalog, "links": own_links(call)}
 
 
 async def list_projects(identity: Identity, call: Call[None]) -> ResponseBody:
     """List projects that the caller can get a token for."""
     call.allow()
-    found = await identity.read(_usable, call.caller.user_id, PROJECT)
-    return selection(call, "projects", "/v3/projects", found)
+    rows = await identity.read(_usable, call.caller.user_id, PROJECT)
+    return selection(call, "projects", "/v3/projects", rows)
 
 
 async def list_domains(identity: Identity, call: Call[None]) -> ResponseBody:
     """List domains that the caller can get a token for."""
     call.allow()
-    found = await identity.read(_usable, call.caller.user_id, DOMAIN)
-    return selection(call, "domains", "/v3/domains", [projects.as_domain(one) for one in found])
+    rows = await identity.read(_usable, call.caller.user_id, DOMAIN)
+    return selection(call, "domains", "/v3/domains", [projects.as_domain(one) for one in rows])
 
 
 async def show_system(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Tell whether the caller can get a token for the system."""
+    """Show whether the caller can get a system-scoped token."""
     call.allow()
-    found = await identity.read(role_assignments.targets_of, call.caller.user_id)
-    return {"system": [{"all": True}] if SYSTEM in found else [], "links": own_links(call)}
+    targets = await identity.read(role_assignments.targets_of, call.caller.user_id)
+    return {"system": [{"all": True}] if SYSTEM in targets else [], "links": own_links(call)}
 
 
-def _usable(tx: Transaction, user_id: str, kind: str) -> list[Json]:
+def _usable(tx: Transaction, user_id: str, kind: str) -> list[Project]:
     targets = role_assignments.targets_of(tx, user_id)
-    found = projects.list_some(tx, (one[1:] for one in targets if one.startswith(kind)))
-    return [one for one in found if one["enabled"]]
+    rows = projects.list_some(tx, (one[1:] for one in targets if one.startswith(kind)))
+    return [one for one in rows if one["enabled"]]
 
 
 def _subject(
     identity: Identity, call: Call[None], *, may_be_expired: bool = False
 ) -> tuple[str, Claim, Bearer]:
-    """Return the token that a request is about.
-
-    Raises:
-        MissingError: it is not good.
-    """
+    """Return the token in `X-Subject-Token`, or raise `NotFoundError` if it is not valid."""
     token = call.request.headers.get("x-subject-token", "")
     window_s = identity.settings.expired_token_window_s if may_be_expired else 0
     try:
@@ -131,16 +127,16 @@ def _subject(
         with identity.roster.view() as view:
             return token, claim, bearer_of_claim(view, claim, identity.now_s() - window_s)
     except RefusedBearerError as error:
-        raise MissingError("token", "", "Failed to validate token") from error
+        raise NotFoundError("token", "", "Failed to validate token") from error
 
 
 def _token(
     identity: Identity, call: Call[Any], token: str, claim: Claim, bearer: Bearer, status: int
 ) -> Response:
     with identity.roster.view() as view:
-        shown = token_body(view, claim, bearer, with_catalog="nocatalog" not in call.query)
+        body = token_body(view, claim, bearer, with_catalog="nocatalog" not in call.query)
     headers = {"X-Subject-Token": token, "Vary": "X-Auth-Token"}
-    return Response(to_json({"token": shown}), status, headers, "application/json")
+    return Response(to_json({"token": body}), status, headers, "application/json")
 
 
 _PATH = "/v3/auth/tokens"

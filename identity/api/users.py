@@ -14,6 +14,7 @@ from identity.facade import Identity
 from identity.rbac.roles import PROJECT
 from identity.service import groups, projects, removal, role_assignments, users
 from identity.service.methods import check_password
+from identity.service.records import Project
 from identity.service.transaction import Transaction
 
 _USERS, _GROUPS = "/v3/users", "/v3/groups"
@@ -50,8 +51,8 @@ async def create_user(identity: Identity, call: Call[Any]) -> ResponseBody:
     ref = new_attributes(call)
     ref["domain_id"] = new_domain(call, ref)
     call.allow(domain=ref["domain_id"])
-    made = await identity.write(users.create, ref, await _hash(identity, ref))
-    return member(call, "user", _USERS, made)
+    user = await identity.write(users.create, ref, await _hash(identity, ref))
+    return member(call, "user", _USERS, user)
 
 
 async def update_user(identity: Identity, call: Call[Any]) -> ResponseBody:
@@ -59,16 +60,16 @@ async def update_user(identity: Identity, call: Call[Any]) -> ResponseBody:
     await identity.read(_admitted_user, call)
     ref = attributes(call)
     password_hash = await _hash(identity, ref)
-    made = await identity.write(users.update, call.path["user_id"], ref, password_hash)
-    return member(call, "user", _USERS, made)
+    user = await identity.write(users.update, call.path["user_id"], ref, password_hash)
+    return member(call, "user", _USERS, user)
 
 
 async def change_password(identity: Identity, call: Call[Any]) -> ResponseBody:
     """Change one's own password."""
     client, new = call.request.client, call.body.user
-    wanted = {"id": call.path["user_id"]}
+    selector = {"id": call.path["user_id"]}
     address = client.host if client else ""
-    user = await check_password(identity, wanted, new.original_password, address)
+    user = await check_password(identity, selector, new.original_password, address)
     if new.password == new.original_password:
         raise InvalidError("The new password must differ from the old one.")
     users.check_new_password(new.password, identity.settings)
@@ -84,25 +85,25 @@ async def change_password(identity: Identity, call: Call[Any]) -> ResponseBody:
 async def revoke_tokens(identity: Identity, call: Call[None]) -> ResponseBody:
     """Revoke all tokens of a user."""
     await identity.read(_admitted_user, call)
-    await identity.write(users.void_tokens, call.path["user_id"])
+    await identity.write(users.revoke_tokens, call.path["user_id"])
     return None
 
 
 async def list_groups_of_user(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the groups of a user."""
     await identity.read(_admitted_user, call)
-    found = await identity.read(groups.of_user, call.path["user_id"])
-    return selection(call, "groups", _GROUPS, found)
+    rows = await identity.read(groups.of_user, call.path["user_id"])
+    return selection(call, "groups", _GROUPS, rows)
 
 
 async def list_projects_of_user(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the projects in which a user has a role."""
     await identity.read(_admitted_user, call)
-    found = await identity.read(_projects_of, call.path["user_id"])
-    return selection(call, "projects", "/v3/projects", found)
+    rows = await identity.read(_projects_of, call.path["user_id"])
+    return selection(call, "projects", "/v3/projects", rows)
 
 
-def _projects_of(tx: Transaction, user_id: str) -> list[Json]:
+def _projects_of(tx: Transaction, user_id: str) -> list[Project]:
     targets = role_assignments.targets_of(tx, user_id)
     return projects.list_some(tx, (one[1:] for one in targets if one.startswith(PROJECT)))
 
@@ -119,12 +120,12 @@ async def _hash(identity: Identity, ref: Json) -> str | None:
 async def list_members(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the users in a group."""
     await identity.read(_admitted_group, call)
-    found = await identity.read(groups.members, call.path["group_id"])
-    return selection(call, "users", _USERS, found)
+    rows = await identity.read(groups.members, call.path["group_id"])
+    return selection(call, "users", _USERS, rows)
 
 
 async def add_member(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Put a user in a group."""
+    """Add a user to a group."""
     await identity.read(_admitted_group, call)
     await identity.write(groups.add_member, call.path["group_id"], call.path["user_id"])
     return None
@@ -138,20 +139,20 @@ async def check_member(identity: Identity, call: Call[None]) -> ResponseBody:
 
 
 async def remove_member(identity: Identity, call: Call[None]) -> ResponseBody:
-    """Take a user out of a group."""
+    """Remove a user from a group."""
     await identity.read(_admitted_group, call)
     await identity.write(groups.remove_member, call.path["group_id"], call.path["user_id"])
     return None
 
 
 def _admitted_user(tx: Transaction, call: Call[Any]) -> None:
-    """Go on only if there is the user that a request is about, and the caller may do it."""
+    """Check that the user in the request's path exists, and authorize the caller."""
     user = users.find(tx, call.path["user_id"])
     call.allow(domain=user.domain_id, user=user.id)
 
 
 def _admitted_group(tx: Transaction, call: Call[Any]) -> None:
-    """Go on only if there is the group that a request is about, and the caller may do it."""
+    """Check that the group in the request's path exists, and authorize the caller."""
     domains = {groups.find(tx, call.path["group_id"]).domain_id}
     if "user_id" in call.path:
         domains.add(users.find(tx, call.path["user_id"]).domain_id)

@@ -34,15 +34,15 @@ class _Domain(Owner):
     """Resources that belong to the domain that they name."""
 
     def judge(self, call: Call[Any], ref: Json) -> None:
-        """Go on only if the caller may do this to a resource."""
+        """Authorize the request against the resource's domain."""
         call.allow(domain=ref["domain_id"])
 
     def visible(self, call: Call[Any]) -> Page:
-        """Judge a listing, and return what of it the caller may see."""
+        """Authorize a listing, and restrict it to the caller's domain."""
         return own_domain(call)
 
     def named(self, call: Call[Any], ref: Json) -> Json:
-        """Return the attributes of something new, with its domain."""
+        """Return a new resource's attributes with its domain filled in."""
         return {**ref, "domain_id": new_domain(call, ref)}
 
 
@@ -50,19 +50,19 @@ class _User(_Domain):
     """Users, who belong to their domain and to themselves."""
 
     def judge(self, call: Call[Any], ref: Json) -> None:
-        """Go on only if the caller may do this to a user."""
+        """Authorize the request against the user and the user's domain."""
         call.allow(domain=ref["domain_id"], user=ref["id"])
 
 
 class _Anyone(Owner):
-    """Resources for callers who have the role in any domain."""
+    """Resources that any caller may access who has the required role in any domain."""
 
     def judge(self, call: Call[Any], _ref: Json) -> None:
-        """Go on only if the caller may do this to a resource."""
+        """Authorize the request against the caller's own domain."""
         call.allow(domain=call.caller.domain_id)
 
     def visible(self, call: Call[Any]) -> Page:
-        """Judge a listing."""
+        """Authorize a listing; it is not restricted."""
         call.allow(domain=call.caller.domain_id)
         return call.page
 
@@ -71,12 +71,12 @@ OF_DOMAIN, OF_USER, OF_ANYONE = _Domain(), _User(), _Anyone()
 
 
 def own_domain(call: Call[Any]) -> Page:
-    """Judge a listing, and return it limited to the domain that the caller's token is for."""
+    """Authorize a listing, and return its page restricted to the domain of the caller's token."""
     domain_id = call.caller.domain_id
     call.allow(domain=domain_id)
     return where(call.page, domain_id=domain_id) if domain_id else call.page
 
 
 def new_domain(call: Call[Any], ref: dict[str, Any]) -> str:
-    """Return the domain that something new belongs to: the one it names, or the caller's."""
+    """Return a new resource's domain: the one in the request, the caller's, or the default."""
     return str(ref.get("domain_id") or call.caller.domain_id or DEFAULT_DOMAIN_ID)

@@ -1,6 +1,6 @@
-"""The users of `users.toml`, whose access keys sign requests to other services than the store, too.
+"""The users of `users.toml`, whose access keys can also sign requests to EC2 and CloudFormation.
 
-The file is read again whenever it has changed, so a key that is removed there ends at once.
+The file is read again whenever it has changed, so removing a key there takes effect at once.
 """
 
 from __future__ import annotations
@@ -17,12 +17,7 @@ log = get_logger(part="identity")
 
 
 class FixedUsers:
-    """Finds users by their access keys.
-
-    Args:
-        path: of the file. Without one there are no such users.
-        world: disk and threads.
-    """
+    """Finds users by their access keys. If the file does not exist, there are none."""
 
     def __init__(self, path: Path, world: World) -> None:
         self._path = path

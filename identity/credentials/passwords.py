@@ -52,7 +52,7 @@ def hash_secret(secret: str, cost: Cost, random: Random) -> str:
 
 
 def is_secret(secret: str, kept: str) -> bool:
-    """Tell whether a hash is that of a secret, in constant time. Blocks.
+    """Return whether a hash is that of a secret, in constant time. Blocks.
 
     Raises:
         ValueError: it is not a hash in our format.

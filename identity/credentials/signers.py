@@ -15,7 +15,7 @@ from starlette.requests import Request
 from atoll.failures import UnauthenticatedError
 from atoll.log import get_logger
 from identity.defaults import DEFAULT_DOMAIN_ID
-from identity.errors import MissingError
+from identity.errors import NotFoundError
 from identity.facade import Identity
 from identity.rbac.roles import PROJECT
 from identity.roster.bearer import Bearer, RefusedBearerError, bearer_of_key
@@ -121,7 +121,7 @@ async def _find_key(identity: Identity, access_key: str) -> _Key:
         return await _key_of(identity, user)
     try:
         key = await identity.read(access_keys.get_key, access_key)
-    except MissingError as error:
+    except NotFoundError as error:
         raise UnauthenticatedError(f"There is no access key {access_key[:128]}.") from error
     entry = KeyEntry(b"", key.user_id, key.project_id, key.delegation_id)
     return _Key(key.secret, entry, is_known_here=True)

@@ -13,7 +13,7 @@ _DIGITS = 6
 
 
 def is_passcode(passcode: str, secret: str, now_s: float) -> bool:
-    """Tell whether a code is valid now.
+    """Return whether a code is valid now.
 
     Args:
         passcode: the code that the user typed.

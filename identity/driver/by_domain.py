@@ -15,7 +15,7 @@ from atoll.listing import Page
 from identity.driver.interface import Directory, Group, ReadOnlyError, User
 from identity.driver.query import ALL, Cut, where
 from identity.driver.remote import RemoteDirectory
-from identity.driver.shadow_users import Outsider, Outsiders
+from identity.driver.shadow_users import ShadowActor, ShadowActors
 
 _IN_DOMAIN = ("domain_id", "eq")
 
@@ -36,7 +36,7 @@ class DirectoriesByDomain:
     def __init__(
         self,
         usual: Directory,
-        known: Outsiders,
+        known: ShadowActors,
         of_domain: Callable[[str], Directory | None],
         limit_of: Callable[[str], int | None],
         kvs: Directory | None,
@@ -117,7 +117,7 @@ class DirectoriesByDomain:
 
     # The methods below use what is known without asking another server.
 
-    def outsider(self, person_id: str, *, is_group: bool = False) -> Outsider | None:
+    def outsider(self, person_id: str, *, is_group: bool = False) -> ShadowActor | None:
         """Return a user or group that another server keeps, as last known."""
         one = self._known.find(person_id, is_group=is_group)
         is_there = one is not None and isinstance(self._own(one.domain_id), RemoteDirectory)
@@ -165,7 +165,7 @@ class DirectoriesByDomain:
             self._known.keep([one._replace(group_ids=group_ids)])
         return one.group_ids != group_ids
 
-    def void_tokens(self, user: User, valid_from_s: int) -> None:
+    def revoke_tokens(self, user: User, valid_from_s: int) -> None:
         """Invalidate the tokens that a user got before a time, in seconds since 1970."""
         one = self.outsider(user.id)
         if one is None:
@@ -221,7 +221,7 @@ class DirectoriesByDomain:
 
     def _elsewhere(self, person_id: str, *, is_group: bool) -> Directory | None:
         """Return the other directory that has a user or group; None if the usual one has it."""
-        one: Outsider | User | Group | None = self.outsider(person_id, is_group=is_group)
+        one: ShadowActor | User | Group | None = self.outsider(person_id, is_group=is_group)
         if one is None and self._kvs is not None:
             one = (self._kvs.group if is_group else self._kvs.user)(person_id)
         return None if one is None else self._own(one.domain_id)

@@ -35,13 +35,11 @@ class User(NamedTuple):
 
     Attributes:
         id: never reused.
-        name: of the user, unique in the domain.
-        enabled: whether the user may do anything.
+        name: unique in the domain.
         default_project_id: the scope of tokens that are requested without one, if any.
         options: see `identity.service.options`.
         extra: further attributes from the API.
         passwords: the last one is the current one.
-        created_s: when the user was made.
         active_s: when the user last logged in.
         valid_from_s: older tokens are invalid.
         failures: wrong passwords in a row.
@@ -64,14 +62,7 @@ class User(NamedTuple):
 
 
 class Group(NamedTuple):
-    """A group of users.
-
-    Attributes:
-        id: never reused.
-        name: of the group, unique in the domain.
-        description: in words.
-        extra: further attributes from the API.
-    """
+    """A group of users. Its name is unique in the domain; `extra` has further API attributes."""
 
     id: str
     name: str

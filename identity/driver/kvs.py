@@ -35,10 +35,9 @@ T = TypeVar("T", User, Group)
 
 
 class KvsDirectory:
-    """A directory in an LMDB environment. A process must open it only once.
+    """A directory in an LMDB environment, whose folder is created if it is missing.
 
-    Args:
-        folder: of the environment; created if it is missing.
+    A process must open it only once.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -186,7 +185,7 @@ def _read_group(data: bytes) -> Group:
 
 def _page(people: list[T], attributes: Callable[[T], dict[str, object]], page: Page) -> list[T]:
     by_id = {one.id: one for one in people}
-    return [by_id[ref["id"]] for ref in select(map(attributes, people), page)]
+    return [by_id[str(ref["id"])] for ref in select(map(attributes, people), page)]
 
 
 def _sorted(people: Iterator[T]) -> list[T]:

@@ -18,10 +18,10 @@ from identity.driver.by_domain import DirectoriesByDomain
 from identity.driver.interface import Directory, DirectoryError
 from identity.driver.ldap.options import LdapOptions
 from identity.driver.options import KVS, LDAP, IdentityOptions
-from identity.driver.remote import Question, RemoteDirectory
-from identity.driver.shadow_users import Outsiders
+from identity.driver.remote import DirectoryQuery, RemoteDirectory
+from identity.driver.shadow_users import ShadowActors
 from identity.driver.sql import SqlDirectory
-from identity.driver.thread_pool import AskedServer
+from identity.driver.thread_pool import ThreadedDirectory
 from identity.driver.values import OptionError, read_options
 from identity.model.people import domain_options
 from identity.roster.folder import IdentityFolder
@@ -64,25 +64,24 @@ class Directories:
     def __init__(self, data: Path, clock: Clock) -> None:
         self._folder = IdentityFolder(data).users
         self._clock = clock
-        self._servers: dict[str, tuple[Json, AskedServer]] = {}
+        self._servers: dict[str, tuple[Json, ThreadedDirectory]] = {}
         self._kvs: Directory | None = None
 
     def open(
-        self, connection: Connection, sealer: Sealer, tell: Callable[[Question], Any]
+        self, connection: Connection, sealer: Sealer, lookup: Callable[[DirectoryQuery], Any]
     ) -> DirectoriesByDomain:
         """Return all users and groups, for one transaction.
 
         Args:
-            connection: connection of the transaction.
             sealer: decrypts the domains' configuration.
-            tell: returns another server's answer to a question, or raises `UnansweredError`.
+            lookup: returns another server's answer to a question, or raises `UnansweredError`.
         """
-        known, options = Outsiders(connection), cache(partial(options_of, connection, sealer))
+        known, options = ShadowActors(connection), cache(partial(options_of, connection, sealer))
 
         def of_domain(domain_id: str) -> Directory | None:
             driver = options(domain_id).driver
             if driver == LDAP:
-                return RemoteDirectory(domain_id, known, tell)
+                return RemoteDirectory(domain_id, known, lookup)
             return self._open_kvs() if driver == KVS else None
 
         return DirectoriesByDomain(
@@ -98,7 +97,7 @@ class Directories:
         for domain_id in self._servers.keys() - set(but):
             self._servers.pop(domain_id)[1].close()
 
-    def server(self, domain_id: str, given: Json) -> AskedServer:
+    def server(self, domain_id: str, given: Json) -> ThreadedDirectory:
         """Return the server of a domain. It keeps its connections until its options change.
 
         Args:
@@ -123,7 +122,7 @@ class Directories:
             raise DirectoryError(f"The directory of domain {domain_id} cannot be used.") from error
         servers = LdapServers(options, self._clock.monotonic_s)
         directory = LdapDirectory(domain_id, options, servers)
-        server = AskedServer(domain_id, directory, options.pool_size)
+        server = ThreadedDirectory(domain_id, directory, options.pool_size)
         self._servers[domain_id] = (given, server)
         return server
 

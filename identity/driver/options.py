@@ -45,7 +45,7 @@ def defaults() -> dict[str, Json]:
 
 
 def is_known(group: str, option: str) -> bool:
-    """Tell whether this option exists."""
+    """Return whether this option exists."""
     return any(one.name == option for one in fields(GROUPS[group]))
 
 

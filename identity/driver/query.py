@@ -7,13 +7,13 @@ from typing import Any, TypeVar
 
 from atoll import listing
 from atoll.failures import InvalidError
-from atoll.json_types import Json
 from atoll.listing import Filter, Page
 
 ALL = listing.ALL
 where = listing.where
 
 T = TypeVar("T")
+MappingT = TypeVar("MappingT", bound=Mapping[str, Any])
 
 
 class Cut(list[T]):
@@ -29,7 +29,7 @@ _OPERATORS: Mapping[str, Callable[[str, str], bool]] = {
     "lt": str.__lt__,
     "lte": str.__le__,
     "contains": str.__contains__,
-    "icontains": lambda held, asked: asked.lower() in held.lower(),
+    "icontains": lambda value, part: part.lower() in value.lower(),
     "startswith": str.startswith,
     "endswith": str.endswith,
 }
@@ -42,38 +42,38 @@ def is_true(text: str) -> bool:
 
 
 def matches(ref: Mapping[str, Any], filters: Iterable[Filter]) -> bool:
-    """Tell whether a resource matches all filters."""
+    """Return whether a resource matches all filters."""
     return all(_holds(ref.get(one.name), one) for one in filters)
 
 
-def select(refs: Iterable[Json], page: Page) -> list[Json]:
+def select(refs: Iterable[MappingT], page: Page) -> list[MappingT]:
     """Return the requested page of resources. The default order is by name.
 
     Raises:
         InvalidError: no resource has the marker's id.
     """
-    found = sorted(refs, key=lambda ref: str(ref["id"]))
+    ordered = sorted(refs, key=lambda ref: str(ref["id"]))
     for name, descends in reversed(page.sort or (("name", False),)):
-        _sort(found, name, descends=descends)
+        _sort(ordered, name, descends=descends)
     if page.marker:
-        places = {ref["id"]: place for place, ref in enumerate(found)}
-        if page.marker not in places:
+        positions = {ref["id"]: position for position, ref in enumerate(ordered)}
+        if page.marker not in positions:
             raise InvalidError(f"Invalid marker: there is no {page.marker[:64]!r}.")
-        found = found[places[page.marker] + 1 :]
-    return [ref for ref in found if matches(ref, page.filters)][: page.limit]
+        ordered = ordered[positions[page.marker] + 1 :]
+    return [ref for ref in ordered if matches(ref, page.filters)][: page.limit]
 
 
-def _sort(refs: list[Json], name: str, *, descends: bool) -> None:
+def _sort(refs: list[MappingT], name: str, *, descends: bool) -> None:
     """Sort by an attribute. Resources without it come last."""
     refs.sort(key=lambda ref: str(ref.get(name)), reverse=descends)
     refs.sort(key=lambda ref: ref.get(name) is None)
 
 
-def _holds(held: object, one: Filter) -> bool:
-    if held is None:
+def _holds(actual: object, filter_: Filter) -> bool:
+    if actual is None:
         return False
-    values = one.values
-    if isinstance(held, bool):
+    values = filter_.values
+    if isinstance(actual, bool):
         values = tuple(str(is_true(value)) for value in values)
-    answers = [_OPERATORS[one.operator](str(held), value) for value in values]
-    return all(answers) if one.operator == "neq" else any(answers)
+    results = [_OPERATORS[filter_.operator](str(actual), value) for value in values]
+    return all(results) if filter_.operator == "neq" else any(results)

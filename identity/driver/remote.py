@@ -1,7 +1,7 @@
 """Gives a transaction access to users and groups that another server keeps.
 
-A transaction never waits for another server. Instead it asks a `Question`. If there is no answer
-yet, the transaction ends, and is run again once the answer is there
+A transaction never waits for another server. It looks up a `DirectoryQuery` among the answers so
+far. If the answer is missing, the transaction ends, and runs again once the server has answered
 (`identity.service.transactions`).
 """
 
@@ -13,16 +13,11 @@ from typing import Any, NamedTuple
 
 from atoll.listing import Page
 from identity.driver.interface import Group, ReadOnlyError, User
-from identity.driver.shadow_users import Outsider, Outsiders, outsider
+from identity.driver.shadow_users import ShadowActor, ShadowActors, outsider
 
 
-class Question(NamedTuple):
-    """A request to the server of a domain.
-
-    Attributes:
-        method: of `identity.driver.ldap.directory.LdapDirectory`.
-        arguments: its arguments.
-    """
+class DirectoryQuery(NamedTuple):
+    """A request to a domain's LDAP server: a method of `LdapDirectory`, and its arguments."""
 
     domain_id: str
     method: str
@@ -36,12 +31,12 @@ class UnansweredError(Exception):
         question: the question to answer.
     """
 
-    def __init__(self, question: Question) -> None:
+    def __init__(self, question: DirectoryQuery) -> None:
         self.question = question
         super().__init__(question.method)
 
 
-def translated(answer: Any) -> tuple[Any, list[Outsider]]:
+def translated(answer: Any) -> tuple[Any, list[ShadowActor]]:
     """Return a server's answer with the ids that clients see, and the entries to store from it."""
     if not isinstance(answer, User | Group | list):
         return answer, []
@@ -58,13 +53,15 @@ class RemoteDirectory:
 
     Args:
         known: stored users and groups of the server, with their ids.
-        tell: returns the answer to a question, or raises `UnansweredError`.
+        lookup: returns the answer to a question, or raises `UnansweredError`.
     """
 
-    def __init__(self, domain_id: str, known: Outsiders, tell: Callable[[Question], Any]) -> None:
+    def __init__(
+        self, domain_id: str, known: ShadowActors, lookup: Callable[[DirectoryQuery], Any]
+    ) -> None:
         self._domain_id = domain_id
         self._known = known
-        self._tell = tell
+        self._lookup = lookup
 
     def user(self, user_id: str) -> User | None:
         """Return a user."""
@@ -131,7 +128,7 @@ class RemoteDirectory:
         return None if one is None else self._ask(method, one.own_id)
 
     def _ask(self, method: str, *arguments: object) -> Any:
-        return self._tell(Question(self._domain_id, method, arguments))
+        return self._lookup(DirectoryQuery(self._domain_id, method, arguments))
 
     def _with_own_marker(self, page: Page, *, is_group: bool) -> Page:
         """Return a page whose marker is an id on the server."""

@@ -21,7 +21,7 @@ _IDS_AT_ONCE = 500
 T = TypeVar("T")
 
 
-class Outsider(NamedTuple):
+class ShadowActor(NamedTuple):
     """A user or group that another server keeps.
 
     The fields are the table's columns, in their order.
@@ -67,32 +67,32 @@ def public_id(domain_id: str, own_id: str, *, is_group: bool) -> str:
     return sha256(about.encode() + bytes.fromhex(own_id)).hexdigest()
 
 
-def outsider(told: User | Group) -> Outsider:
+def outsider(actor: User | Group) -> ShadowActor:
     """Return the entry to store for a user or group with the server's own id."""
-    is_group = isinstance(told, Group)
-    seen_id = public_id(told.domain_id, told.id, is_group=is_group)
-    one = Outsider(seen_id, told.domain_id, is_group, told.id, told.name)
-    if isinstance(told, Group):
-        return one
-    return one._replace(enabled=told.enabled, default_project_id=told.default_project_id)
+    is_group = isinstance(actor, Group)
+    seen_id = public_id(actor.domain_id, actor.id, is_group=is_group)
+    shadow = ShadowActor(seen_id, actor.domain_id, is_group, actor.id, actor.name)
+    if isinstance(actor, Group):
+        return shadow
+    return shadow._replace(enabled=actor.enabled, default_project_id=actor.default_project_id)
 
 
-class Outsiders:
+class ShadowActors:
     """The stored users and groups of other servers, within a transaction."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    def find(self, person_id: str, *, is_group: bool) -> Outsider | None:
+    def find(self, person_id: str, *, is_group: bool) -> ShadowActor | None:
         """Return the user or group with an id."""
         statement = select(table).where(table.c.id == person_id, table.c.is_group == is_group)
         row = self._connection.execute(statement).first()
-        return None if row is None else Outsider._make(row)
+        return None if row is None else ShadowActor._make(row)
 
-    def of_domain(self, domain_id: str) -> list[Outsider]:
+    def of_domain(self, domain_id: str) -> list[ShadowActor]:
         """Return the users and groups of a domain."""
         rows = self._connection.execute(select(table).where(table.c.domain_id == domain_id))
-        return [Outsider._make(row) for row in rows]
+        return [ShadowActor._make(row) for row in rows]
 
     def who_logged_in(self, domain_id: str = "") -> Iterator[str]:
         """Yield the ids of users who have logged in at least once, of all domains or of one."""
@@ -101,9 +101,9 @@ class Outsiders:
             found = found.where(table.c.domain_id == domain_id)
         yield from self._connection.scalars(found)
 
-    def news(self, told: Iterable[Outsider]) -> list[Outsider]:
+    def changed(self, actors: Iterable[ShadowActor]) -> list[ShadowActor]:
         """Return those that are new or changed, completed with the data that only we have."""
-        found = {one.id: one for one in told}
+        found = {one.id: one for one in actors}
         known = {one.id: one for one in self.some(list(found))}
         merged = (
             one._replace(group_ids=old.group_ids, valid_from_s=old.valid_from_s) if old else one
@@ -111,17 +111,17 @@ class Outsiders:
         )
         return [one for one in merged if one != known.get(one.id)]
 
-    def keep(self, people: Sequence[Outsider]) -> None:
+    def keep(self, people: Sequence[ShadowActor]) -> None:
         """Store the current state of users and groups."""
         for some in portions(people):
             self._connection.execute(delete(table).where(table.c.id.in_([one.id for one in some])))
             self._connection.execute(insert(table), [one._asdict() for one in some])
 
-    def some(self, ids: Sequence[str]) -> Iterator[Outsider]:
+    def some(self, ids: Sequence[str]) -> Iterator[ShadowActor]:
         """Yield those of the given ids that are known."""
         for some in portions(ids):
             found = select(table).where(table.c.id.in_(some))
-            yield from map(Outsider._make, self._connection.execute(found))
+            yield from map(ShadowActor._make, self._connection.execute(found))
 
 
 def portions(all_of_them: Sequence[T]) -> Iterator[Sequence[T]]:

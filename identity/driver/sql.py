@@ -16,11 +16,7 @@ from identity.model.people import groups, memberships, users
 
 
 class SqlDirectory:
-    """A directory in the tables of a transaction.
-
-    Args:
-        connection: connection of the transaction.
-    """
+    """A directory in the tables of a transaction."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection

@@ -21,7 +21,7 @@ WAITING_MAX = 100
 log = get_logger(part="identity")
 
 
-class AskedServer:
+class ThreadedDirectory:
     """The server of one domain, with a limit on concurrent requests.
 
     Args:

@@ -1,4 +1,4 @@
-"""The catalogue of services, which projects see which endpoints, and policies of services."""
+"""The catalog of services, which projects see which endpoints, and policies of services."""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any, TypedDict
+
 from sqlalchemy import (
     Boolean,
     Column,
@@ -19,9 +21,22 @@ from atoll.sql.columns import (
     json_value,
     text,
 )
+from atoll.sql.typed_table import TypedTable
 from identity.model.base import ID_LENGTH_MAX, METADATA, NAME_LENGTH_MAX, id_column, reference
 
-credentials = Table(
+
+class CredentialRow(TypedDict):
+    """A row of `credentials`."""
+
+    id: str
+    type: str
+    user_id: str
+    project_id: str | None
+    sealed_blob: bytes
+    extra: Any
+
+
+credentials = TypedTable[CredentialRow](
     "credential",
     METADATA,
     id_column(),
@@ -33,7 +48,25 @@ credentials = Table(
 )
 """`sealed_blob` is encrypted. The user may belong to another server's directory."""
 
-trusts = Table(
+
+class TrustRow(TypedDict):
+    """A row of `trusts`."""
+
+    id: str
+    trustor_user_id: str
+    trustee_user_id: str
+    project_id: str | None
+    impersonation: bool
+    role_ids: str
+    expires_s: float | None
+    deleted_s: float | None
+    remaining_uses: int | None
+    redelegated_trust_id: str | None
+    redelegation_count: int
+    extra: Any
+
+
+trusts = TypedTable[TrustRow](
     "trust",
     METADATA,
     id_column(),
@@ -54,7 +87,22 @@ trusts = Table(
 Deleted trusts are kept, so that their ids are never reused.
 """
 
-application_credentials = Table(
+
+class ApplicationCredentialRow(TypedDict):
+    """A row of `application_credentials`."""
+
+    id: str
+    name: str
+    user_id: str
+    project_id: str
+    description: str | None
+    secret_hash: str
+    role_ids: str
+    expires_s: float | None
+    unrestricted: bool
+
+
+application_credentials = TypedTable[ApplicationCredentialRow](
     "application_credential",
     METADATA,
     id_column(),

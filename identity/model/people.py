@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TypedDict
+
 from sqlalchemy import (
     JSON,
     Boolean,
@@ -20,6 +22,7 @@ from atoll.sql.columns import (
     json_value,
     text,
 )
+from atoll.sql.typed_table import TypedTable
 from identity.model.base import ID_LENGTH_MAX, METADATA, id_column, reference
 
 projects = Table(
@@ -130,7 +133,18 @@ implied_roles = Table(
     reference("implied_role_id", "role.id", is_key=True),
 )
 
-grants = Table(
+
+class GrantRow(TypedDict):
+    """A row of `grants`."""
+
+    actor_id: str
+    target: str
+    role_id: str
+    is_inherited: bool
+    is_group: bool
+
+
+grants = TypedTable[GrantRow](
     "grant",
     METADATA,
     Column("actor_id", String(ID_LENGTH_MAX), primary_key=True),

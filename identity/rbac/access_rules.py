@@ -18,7 +18,7 @@ _WILD = re.compile(r"(\*\*)|(\*|\{[^}]*\})")
 def permits(
     rules: Iterable[tuple[str, str, str, str]], service: str, method: str, path: str
 ) -> bool:
-    """Tell whether a rule permits a request.
+    """Return whether a rule permits a request.
 
     Args:
         rules: id, type of service, method and pattern of a path.

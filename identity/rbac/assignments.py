@@ -34,7 +34,7 @@ class Assignment(NamedTuple):
     by_role: str = ""
 
 
-class Unfolding(NamedTuple):
+class Lookups(NamedTuple):
     """The look-ups needed to resolve assignments.
 
     Attributes:
@@ -48,7 +48,7 @@ class Unfolding(NamedTuple):
     implied_by: Callable[[str], Iterable[str]]
 
 
-def unfold(given: Iterable[Assignment], facts: Unfolding) -> list[Assignment]:
+def expand(given: Iterable[Assignment], facts: Lookups) -> list[Assignment]:
     """Return the effective assignments: users and the targets on which their roles hold."""
     found: dict[Assignment, None] = {}  # used as an ordered set
     for one in given:
@@ -59,7 +59,7 @@ def unfold(given: Iterable[Assignment], facts: Unfolding) -> list[Assignment]:
     return list(found)
 
 
-def _by_user(one: Assignment, facts: Unfolding) -> Iterator[Assignment]:
+def _by_user(one: Assignment, facts: Lookups) -> Iterator[Assignment]:
     if not one.group_id:
         yield one
         return
@@ -67,7 +67,7 @@ def _by_user(one: Assignment, facts: Unfolding) -> Iterator[Assignment]:
         yield one._replace(user_id=user_id, group_id="", by_group=one.group_id)
 
 
-def _in_place(one: Assignment, facts: Unfolding) -> Iterator[Assignment]:
+def _in_place(one: Assignment, facts: Lookups) -> Iterator[Assignment]:
     if not one.is_inherited:
         yield one
         return
@@ -75,7 +75,7 @@ def _in_place(one: Assignment, facts: Unfolding) -> Iterator[Assignment]:
         yield one._replace(target=target, is_inherited=False, by_target=one.target)
 
 
-def _with_implied(one: Assignment, facts: Unfolding) -> Iterator[Assignment]:
+def _with_implied(one: Assignment, facts: Lookups) -> Iterator[Assignment]:
     seen = {one.role_id}
     waiting = [one]
     while waiting:

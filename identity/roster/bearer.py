@@ -11,8 +11,8 @@ from typing import NamedTuple
 from identity.rbac.roles import DOMAIN, PROJECT, Grant, granted_on, with_implied
 from identity.roster.entries import (
     DelegationEntry,
+    EntryKind,
     KeyEntry,
-    Kind,
     ProjectEntry,
     RoleEntry,
     UserEntry,
@@ -36,7 +36,6 @@ class Bearer(NamedTuple):
 
     Attributes:
         user_id: the acting user.
-        user: that user's entry.
         target: the scope, in the format of `identity.rbac.roles`; empty for none.
         project: the project or domain of the scope, if it is one.
         roles: the roles in the scope, sorted by name.
@@ -64,7 +63,7 @@ def bearer_of_claim(view: RosterView, claim: Claim, now_s: float) -> Bearer:
     if claim.expires_s <= now_s:
         raise RefusedBearerError("the token has expired")
     for audit_id in claim.audit_ids:
-        if view.get(entry_key(Kind.REVOCATION, audit_id)) is not None:
+        if view.get(entry_key(EntryKind.REVOCATION, audit_id)) is not None:
             raise RefusedBearerError("the token was revoked")
     delegation_id = claim.trust_id or claim.application_credential_id or claim.access_token_id
     user = _usable_user(view, claim.user_id)
@@ -85,22 +84,22 @@ def bearer_of_key(view: RosterView, key: KeyEntry, now_s: float) -> Bearer:
 
 def find_user(view: RosterView, user_id: str) -> UserEntry | None:
     """Return a user."""
-    return view.find(Kind.USER + user_id, _read_user)
+    return view.find(EntryKind.USER + user_id, _read_user)
 
 
 def find_project(view: RosterView, project_id: str) -> ProjectEntry | None:
     """Return a project or domain."""
-    return view.find(Kind.PROJECT + project_id, _read_project)
+    return view.find(EntryKind.PROJECT + project_id, _read_project)
 
 
 def find_delegation(view: RosterView, delegation_id: str) -> DelegationEntry | None:
     """Return a delegation."""
-    return view.find(Kind.DELEGATION + delegation_id, _read_delegation)
+    return view.find(EntryKind.DELEGATION + delegation_id, _read_delegation)
 
 
 def find_key(view: RosterView, access_key: str) -> KeyEntry | None:
     """Return an access key."""
-    return view.find(Kind.KEY + access_key, _read_key)
+    return view.find(EntryKind.KEY + access_key, _read_key)
 
 
 def _read_user(data: bytes) -> UserEntry:
@@ -186,7 +185,7 @@ def _role_ids(
     """
     grants: list[Grant] = []
     for actor_id in (user_id, *user.group_ids):
-        grants += view.find(Kind.GRANTS + actor_id, unpack_grants) or ()
+        grants += view.find(EntryKind.GRANTS + actor_id, unpack_grants) or ()
     found = granted_on(grants, target, () if project is None else project.ancestors)
     if not found:
         raise RefusedBearerError(f"the user {user_id} has no role on {target}")
@@ -198,7 +197,7 @@ def _with_implied(view: RosterView, role_ids: Iterable[str]) -> frozenset[str]:
 
 
 def _role(view: RosterView, role_id: str) -> RoleEntry:
-    return view.find(Kind.ROLE + role_id, _read_role) or _NO_ROLE
+    return view.find(EntryKind.ROLE + role_id, _read_role) or _NO_ROLE
 
 
 _NO_ROLE = RoleEntry("")

@@ -40,7 +40,7 @@ class ProjectEntry(NamedTuple):
     """A project or domain.
 
     Attributes:
-        domain_id: of its domain; empty for a domain.
+        domain_id: empty for a domain.
         is_enabled: whether it is enabled itself; a disabled ancestor is not considered.
         ancestors: the targets above it, in the format of `identity.rbac.roles`.
     """
@@ -109,7 +109,7 @@ class KeyEntry(NamedTuple):
 
 
 class EndpointEntry(NamedTuple):
-    """An endpoint; disabled ones are in no catalogue.
+    """An endpoint; disabled ones are in no catalog.
 
     Attributes:
         interface: "public", "internal" or "admin".
@@ -150,7 +150,7 @@ class ShownEntry(NamedTuple):
     filters: tuple[tuple[tuple[str, str], ...], ...]
 
 
-class Kind:
+class EntryKind:
     """The letters of the kinds of entries."""
 
     USER: ClassVar = "u"
@@ -168,7 +168,7 @@ class Kind:
     CATALOG: ClassVar = "c"
     """All services: a single entry without an id."""
     SHOWN: ClassVar = "e"
-    """The endpoints that a project sees, by project, unless it sees the whole catalogue."""
+    """The endpoints that a project sees, by project, unless it sees the whole catalog."""
 
 
 Fields: TypeAlias = tuple[object, ...]
@@ -193,7 +193,7 @@ def unpack_fields(data: bytes) -> Fields:
 
 
 def unpack_catalog(data: bytes) -> tuple[ServiceEntry, ...]:
-    """Return the services in the catalogue's entry."""
+    """Return the services in the catalog's entry."""
     return tuple(
         ServiceEntry(service_id, kind, name, tuple(EndpointEntry(*one) for one in endpoints))
         for service_id, kind, name, endpoints in msgpack.unpackb(data, use_list=False)

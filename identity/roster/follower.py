@@ -52,7 +52,7 @@ async def main(context: RoleContext) -> None:
     try:
         async with declared.open(world, context.data, context.config) as store:
             homes = Homes(store.service(SERVICE))
-            following = _Following(context, roster, homes)
+            following = _Follower(context, roster, homes)
             context.status = following.status
             context.ready()
             while not context.stopping.is_set():
@@ -61,7 +61,7 @@ async def main(context: RoleContext) -> None:
         roster.close()
 
 
-class _Following:
+class _Follower:
     """Asks identity for changes, wherever it runs."""
 
     def __init__(self, context: RoleContext, roster: RosterFile, homes: Homes) -> None:

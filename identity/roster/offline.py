@@ -56,7 +56,7 @@ class _Known(NamedTuple):
         names: groups made of the names of user and project. Container ACLs of projects in the
             default domain may contain names instead of ids.
         key: the access key, if it is one.
-        rules: of the application credential, if there are any.
+        rules: the application credential's access rules, if any.
     """
 
     state: bytes
@@ -272,7 +272,7 @@ def _names(view: RosterView, bearer: Bearer) -> frozenset[str]:
 
 
 def _takes_names(tokens: Tokens, path: str, own_account: str) -> bool:
-    """Tell whether a request's account belongs to a project of the default domain."""
+    """Return whether a request's account belongs to a project of the default domain."""
     account = f"{path}///".split("/", 3)[2]
     if account == own_account:
         return True

@@ -3,21 +3,14 @@
 from __future__ import annotations
 
 from identity.roster.bearer import Bearer, RefusedBearerError, bearer_of_claim
-from identity.roster.entries import Kind, unpack_fields
+from identity.roster.entries import EntryKind, unpack_fields
 from identity.roster.file import RosterFile, RosterView
 from identity.tokens.claim import Claim
 from identity.tokens.encryption import TokenSealer
 
 
 class Tokens:
-    """The tokens of a cloud.
-
-    Args:
-        roster: contains the keys.
-
-    Attributes:
-        roster: the same.
-    """
+    """Creates and validates the cloud's tokens, with the keys in a roster."""
 
     def __init__(self, roster: RosterFile) -> None:
         self.roster = roster
@@ -59,7 +52,7 @@ def _open(view: RosterView, token: str) -> Claim:
 
 
 def _sealer(view: RosterView) -> TokenSealer:
-    found = view.find(Kind.TOKEN_KEYS, _read_keys)
+    found = view.find(EntryKind.TOKEN_KEYS, _read_keys)
     if found is None:
         raise RefusedBearerError("there are no keys for tokens yet")
     return found

@@ -17,12 +17,13 @@ from atoll.json_input import parse_json
 from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.sql.integrity import is_duplicate
-from atoll.sql.paging import read_page
-from identity.errors import ForbiddenError, InvalidError, MissingError, duplicate, expected
-from identity.model.delegation import credentials
+from atoll.sql.paging import narrowed
+from identity.errors import ForbiddenError, InvalidError, NotFoundError, duplicate, expected
+from identity.model.delegation import CredentialRow, credentials
 from identity.protocol import AccessKey
-from identity.roster.entries import Kind as Letter
+from identity.roster.entries import EntryKind
 from identity.service import projects
+from identity.service.records import Credential
 from identity.service.transaction import Transaction
 from storage.auth.keys import (
     ACCESS_KEY_FORM,
@@ -40,13 +41,13 @@ def credential_id(access: str) -> str:
     return sha256(access.encode()).hexdigest()
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, ref: Json) -> Credential:
     """Create a credential.
 
     Raises:
         InvalidError: the content is not a valid access key.
         ForbiddenError: the user has too many.
-        MissingError: the project does not exist.
+        NotFoundError: the project does not exist.
         ConflictError: the access key already exists.
     """
     new = {"project_id": None, **ref}
@@ -56,7 +57,7 @@ def create(tx: Transaction, ref: Json) -> Json:
         if not new["project_id"]:
             raise expected("project_id", "credential")
         new["id"] = credential_id(access)
-        tx.stale.add(Letter.KEY + access)
+        tx.stale.add(EntryKind.KEY + access)
     else:
         new["id"] = tx.new_id()
     if new["project_id"]:
@@ -70,49 +71,49 @@ def create(tx: Transaction, ref: Json) -> Json:
     return get(tx, new["id"])
 
 
-def get(tx: Transaction, resource_id: str) -> Json:
+def get(tx: Transaction, resource_id: str) -> Credential:
     """Return a credential.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
     """
-    found = find(tx, credentials.c.id == resource_id)
-    if not found:
-        raise MissingError("credential", resource_id)
-    return found[0]
+    records = find(tx, credentials.c.id == resource_id)
+    if not records:
+        raise NotFoundError("credential", resource_id)
+    return records[0]
 
 
-def list_all(tx: Transaction, page: Page) -> list[Json]:
+def list_all(tx: Transaction, page: Page) -> list[Credential]:
     """Return a page of credentials with their decrypted content.
 
     Raises:
         InvalidError: no credential has the marker's id.
     """
-    rows = read_page(tx.connection, select(credentials), credentials, page).entries
-    return [_ref(tx, row) for row in rows]
+    query = narrowed(tx.connection, select(credentials), credentials, page).limit(page.limit)
+    return [_decrypt(tx, row) for row in tx.rows(query, CredentialRow)]
 
 
-def find(tx: Transaction, condition: ColumnElement[bool]) -> list[Json]:
+def find(tx: Transaction, condition: ColumnElement[bool]) -> list[Credential]:
     """Return the credentials whose rows match a condition, with their decrypted content."""
     statement = select(credentials).where(condition).order_by(credentials.c.id)
-    return [_ref(tx, row._mapping) for row in tx.connection.execute(statement)]
+    return [_decrypt(tx, row) for row in tx.rows(statement, CredentialRow)]
 
 
-def change(tx: Transaction, resource_id: str, changes: Json) -> Json:
+def change(tx: Transaction, resource_id: str, changes: Json) -> Credential:
     """Change a credential.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         InvalidError: the content is not a valid access key.
     """
     old = get(tx, resource_id)
-    new = {**old, **changes}
+    new: Json = {**old, **changes}
     if new["type"] == EC2:
-        tx.stale.add(Letter.KEY + _read_key(new["blob"])["access"])
+        tx.stale.add(EntryKind.KEY + _read_key(new["blob"])["access"])
     if old["type"] == EC2:
-        tx.stale.add(Letter.KEY + _read_key(old["blob"])["access"])
-    is_it = credentials.c.id == resource_id
-    tx.connection.execute(update(credentials).where(is_it).values(_values(tx, new)))
+        tx.stale.add(EntryKind.KEY + _read_key(old["blob"])["access"])
+    is_row = credentials.c.id == resource_id
+    tx.connection.execute(update(credentials).where(is_row).values(_values(tx, new)))
     return get(tx, resource_id)
 
 
@@ -120,7 +121,7 @@ def remove(tx: Transaction, resource_id: str) -> None:
     """Delete a credential; requests signed with it are refused from now on.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
     """
     get(tx, resource_id)
     condition = credentials.c.id == resource_id
@@ -130,8 +131,8 @@ def remove(tx: Transaction, resource_id: str) -> None:
 
 def key_entries(tx: Transaction, condition: ColumnElement[bool]) -> set[str]:
     """Return the keys of the roster's entries for the access keys that match a condition."""
-    found = find(tx, condition & (credentials.c.type == EC2))
-    return {Letter.KEY + _read_key(one["blob"])["access"] for one in found}
+    records = find(tx, condition & (credentials.c.type == EC2))
+    return {EntryKind.KEY + _read_key(one["blob"])["access"] for one in records}
 
 
 def create_key(
@@ -140,7 +141,7 @@ def create_key(
     """Create an access key for a user in a project.
 
     Raises:
-        MissingError: the project does not exist.
+        NotFoundError: the project does not exist.
         ForbiddenError: the user has too many.
     """
     access = new_access_key(tx.random.randbytes(ACCESS_KEY_RANDOM_BYTES))
@@ -167,12 +168,12 @@ def get_key(tx: Transaction, access: str) -> AccessKey:
     """Return an access key.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
     """
-    found = find(tx, credentials.c.id == credential_id(access))
-    if not found or found[0]["type"] != EC2 or _key(found[0]).access != access:
-        raise MissingError("credential", access)
-    return _key(found[0])
+    records = find(tx, credentials.c.id == credential_id(access))
+    if not records or records[0]["type"] != EC2 or _key(records[0]).access != access:
+        raise NotFoundError("credential", access)
+    return _key(records[0])
 
 
 def keys_of(tx: Transaction, user_id: str) -> list[AccessKey]:
@@ -181,11 +182,11 @@ def keys_of(tx: Transaction, user_id: str) -> list[AccessKey]:
     return [_key(one) for one in find(tx, condition)]
 
 
-def _key(ref: Json) -> AccessKey:
+def _key(ref: Credential) -> AccessKey:
     blob = _read_key(ref["blob"])
     delegation_id = blob.get("trust_id") or blob.get("app_cred_id") or ""
     return AccessKey(
-        blob["access"], blob["secret"], ref["user_id"], ref["project_id"], delegation_id
+        blob["access"], blob["secret"], ref["user_id"], ref["project_id"] or "", delegation_id
     )
 
 
@@ -222,7 +223,12 @@ def _values(tx: Transaction, ref: Json) -> dict[str, Any]:
     return {**{name: ref[name] for name in own}, "sealed_blob": sealed, "extra": extra}
 
 
-def _ref(tx: Transaction, row: Any) -> Json:
-    ref = dict(row)
-    blob = tx.sealer.open(ref.pop("sealed_blob"), ref["id"].encode()).decode()
-    return {**ref.pop("extra"), **ref, "blob": blob}
+def _decrypt(tx: Transaction, row: CredentialRow) -> Credential:
+    return {
+        **row["extra"],
+        "id": row["id"],
+        "type": row["type"],
+        "user_id": row["user_id"],
+        "project_id": row["project_id"],
+        "blob": tx.sealer.open(row["sealed_blob"], row["id"].encode()).decode(),
+    }

@@ -12,35 +12,38 @@ from sqlalchemy.exc import IntegrityError
 from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.sql.integrity import is_duplicate
-from atoll.sql.paging import by_name, read_page
+from atoll.sql.paging import by_name, narrowed, read_page
 from atoll.times import TimeFormat, format_time, parse_time
 from identity.driver.query import ALL, where
-from identity.errors import ForbiddenError, InvalidError, MissingError, duplicate
+from identity.errors import ForbiddenError, InvalidError, NotFoundError, duplicate
 from identity.model.delegation import (
+    ApplicationCredentialRow,
     access_rules,
     application_credential_rules,
     application_credentials,
 )
-from identity.roster.entries import Kind as Letter
-from identity.service.kinds import ROLES
+from identity.roster.entries import EntryKind
+from identity.service.records import ApplicationCredential
 from identity.service.role_names import named_roles
+from identity.service.tables import ROLES
 from identity.service.transaction import Transaction
 
 SECRET_RANDOM_BYTES = 64
 
 
 def create(
-    tx: Transaction, ref: Json, user_id: str, project_id: str, held: Iterable[str], secret_hash: str
-) -> Json:
-    """Create an application credential.
+    tx: Transaction,
+    ref: Json,
+    user_id: str,
+    project_id: str,
+    token_roles: Iterable[str],
+    secret_hash: str,
+) -> ApplicationCredential:
+    """Create an application credential that gives a user's rights in a project.
 
     Args:
-        tx: the transaction.
-        ref: attributes.
-        user_id: the user whose rights it gives.
-        project_id: the project of the caller's token.
-        held: ids of the roles of the caller's token.
-        secret_hash: the hash of the secret.
+        ref: the attributes in the request.
+        token_roles: the ids of the roles of the caller's token.
 
     Raises:
         InvalidError: it contains a role that the token does not have, or has already expired.
@@ -48,13 +51,13 @@ def create(
         ConflictError: the name is taken.
     """
     _check_count(tx, user_id)
-    role_ids = named_roles(tx, ref["roles"]) if ref.get("roles") else sorted(held)
-    if not set(role_ids) <= set(held):
+    role_ids = named_roles(tx, ref["roles"]) if ref.get("roles") else sorted(token_roles)
+    if not set(role_ids) <= set(token_roles):
         raise InvalidError(
             "Invalid application credential: Cannot create an application credential with "
             "unassigned role"
         )
-    row = {
+    row: ApplicationCredentialRow = {
         "id": tx.new_id(),
         "name": ref["name"],
         "user_id": user_id,
@@ -77,42 +80,41 @@ def create(
             "access_rule_id": _rule(tx, user_id, rule),
         }
         tx.connection.execute(insert(application_credential_rules).values(link))
-    tx.stale.add(Letter.DELEGATION + row["id"])
+    tx.stale.add(EntryKind.DELEGATION + row["id"])
     return get(tx, row["id"])
 
 
-def get(tx: Transaction, credential_id: str) -> Json:
+def get(tx: Transaction, credential_id: str) -> ApplicationCredential:
     """Return an application credential, without its secret.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
     """
-    is_it = application_credentials.c.id == credential_id
-    row = tx.connection.execute(select(application_credentials).where(is_it)).first()
+    row = tx.find(application_credentials, credential_id)
     if row is None:
-        raise MissingError("Application Credential", credential_id)
+        raise NotFoundError("Application Credential", credential_id)
     return _show(tx, row)
 
 
-def of_user(tx: Transaction, user_id: str, page: Page = ALL) -> list[Json]:
+def of_user(tx: Transaction, user_id: str, page: Page = ALL) -> list[ApplicationCredential]:
     """Return a user's application credentials by name."""
     is_users = application_credentials.c.user_id == user_id
     table = application_credentials
     statement = select(table).where(is_users)
-    rows = read_page(tx.connection, statement, table, by_name(page, table)).entries
-    return [_show(tx, row) for row in rows]
+    query = narrowed(tx.connection, statement, table, by_name(page, table)).limit(page.limit)
+    return [_show(tx, row) for row in tx.rows(query, ApplicationCredentialRow)]
 
 
 def delete(tx: Transaction, credential_id: str) -> None:
     """Delete an application credential; its tokens are invalid from now on.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
     """
     get(tx, credential_id)
-    is_it = application_credentials.c.id == credential_id
-    tx.connection.execute(delete_from(application_credentials).where(is_it))
-    tx.stale.add(Letter.DELEGATION + credential_id)
+    is_row = application_credentials.c.id == credential_id
+    tx.connection.execute(delete_from(application_credentials).where(is_row))
+    tx.stale.add(EntryKind.DELEGATION + credential_id)
 
 
 def rules_of(tx: Transaction, credential_id: str) -> tuple[tuple[str, str, str, str], ...]:
@@ -139,19 +141,19 @@ def get_rule(tx: Transaction, user_id: str, rule_id: str) -> Json:
     """Return an access rule of a user.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
     """
-    found = list_rules(tx, user_id, where(id=rule_id))
-    if not found:
-        raise MissingError("Access Rule", rule_id)
-    return found[0]
+    rules = list_rules(tx, user_id, where(id=rule_id))
+    if not rules:
+        raise NotFoundError("Access Rule", rule_id)
+    return rules[0]
 
 
 def delete_rule(tx: Transaction, user_id: str, rule_id: str) -> None:
     """Delete an access rule.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         ForbiddenError: an application credential uses it.
     """
     get_rule(tx, user_id, rule_id)
@@ -162,14 +164,14 @@ def delete_rule(tx: Transaction, user_id: str, rule_id: str) -> None:
     tx.connection.execute(delete_from(access_rules).where(access_rules.c.id == rule_id))
 
 
-def _rule(tx: Transaction, user_id: str, wanted: Mapping[str, str]) -> str:
+def _rule(tx: Transaction, user_id: str, rule: Mapping[str, str]) -> str:
     """Return the id of an equal access rule, or create one."""
-    if wanted.get("id") and not wanted.get("path"):
-        return str(get_rule(tx, user_id, wanted["id"])["id"])
-    parts = {name: wanted[name] for name in ("service", "method", "path")}
-    found = list_rules(tx, user_id, where(**parts))
-    if found:
-        return str(found[0]["id"])
+    if rule.get("id") and not rule.get("path"):
+        return str(get_rule(tx, user_id, rule["id"])["id"])
+    parts = {name: rule[name] for name in ("service", "method", "path")}
+    rules = list_rules(tx, user_id, where(**parts))
+    if rules:
+        return str(rules[0]["id"])
     rule_id = tx.new_id()
     tx.connection.execute(insert(access_rules).values(id=rule_id, user_id=user_id, **parts))
     return rule_id
@@ -197,28 +199,30 @@ def _expiry(text: str | None, now_s: float) -> float | None:
     return expires_s
 
 
-def _show(tx: Transaction, row: Any) -> Json:
-    found = [ROLES.find(tx, role_id) for role_id in row.role_ids.split()]
-    ref = {
-        "id": row.id,
-        "name": row.name,
-        "description": row.description,
-        "user_id": row.user_id,
-        "project_id": row.project_id,
+def _show(tx: Transaction, row: ApplicationCredentialRow) -> ApplicationCredential:
+    roles = [ROLES.find(tx, role_id) for role_id in row["role_ids"].split()]
+    expires_s = row["expires_s"]
+    credential: ApplicationCredential = {
+        "id": row["id"],
+        "name": row["name"],
+        "description": row["description"],
+        "user_id": row["user_id"],
+        "project_id": row["project_id"],
         "system": None,
         "expires_at": None
-        if row.expires_s is None
-        else format_time(row.expires_s, TimeFormat.MICROSECONDS_NO_ZONE),
-        "unrestricted": row.unrestricted,
+        if expires_s is None
+        else format_time(expires_s, TimeFormat.MICROSECONDS_NO_ZONE),
+        "unrestricted": row["unrestricted"],
         "roles": [
-            {name: role[name] for name in ("id", "name", "domain_id")}
-            for role in found
+            {"id": role["id"], "name": role["name"], "domain_id": role["domain_id"]}
+            for role in roles
             if role is not None
         ],
     }
     names = ("id", "service", "method", "path")
-    rules = [dict(zip(names, rule, strict=True)) for rule in rules_of(tx, row.id)]
-    return {**ref, "access_rules": rules} if rules else ref
+    if rules := rules_of(tx, row["id"]):
+        credential["access_rules"] = [dict(zip(names, rule, strict=True)) for rule in rules]
+    return credential
 
 
 def _show_rule(row: Mapping[Any, Any]) -> Json:

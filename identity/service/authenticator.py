@@ -15,7 +15,7 @@ from identity.credentials.passwords import FOR_PEOPLE, Cost, hash_secret
 from identity.driver.loader import Directories
 from identity.roster.file import RosterFile
 from identity.roster.tokens import Tokens
-from identity.service.login_throttle import Guesses
+from identity.service.login_throttle import LoginThrottle
 from identity.service.publisher import catch_up
 from identity.service.transaction import Transaction
 from identity.service.transactions import Transactions
@@ -48,7 +48,7 @@ class Authenticator(Transactions):
         super().__init__(database, secret, settings, world, directories)
         self.roster = roster
         self.tokens = Tokens(roster)
-        self._guesses = Guesses(settings.guesses_per_minute_max)
+        self._guesses = LoginThrottle(settings.guesses_per_minute_max)
         self._hashing = trio.Semaphore(HASHES_AT_ONCE_MAX)
         self._is_shared = database.is_shared
         self._publishing = trio.Lock()

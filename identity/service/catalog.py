@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 
-from sqlalchemy import delete, insert, select, true
+from sqlalchemy import select, true
 
 from atoll.json_types import Json
 from identity.driver.query import ALL
-from identity.errors import ForbiddenError, InvalidError, MissingError
+from identity.errors import ForbiddenError, InvalidError, NotFoundError
 from identity.model.catalog import (
     endpoint_groups,
     endpoints,
@@ -19,18 +19,19 @@ from identity.model.catalog import (
     services,
 )
 from identity.roster.entries import EndpointEntry, ServiceEntry, ShownEntry
-from identity.service.kinds import ENDPOINTS, REGIONS, SERVICES
+from identity.service.records import Endpoint, EndpointView, Region, Service
+from identity.service.tables import ENDPOINTS, REGIONS, SERVICES
 from identity.service.transaction import Transaction
 
 _PLACEHOLDER = re.compile(r"[$%]\((\w+)\)s")
 _WORDS = frozenset(("project_id", "tenant_id", "user_id"))
 
 
-def create_region(tx: Transaction, ref: Json) -> Json:
+def create_region(tx: Transaction, ref: Json) -> Region:
     """Create a region. The caller may choose its id.
 
     Raises:
-        MissingError: the parent region does not exist.
+        NotFoundError: the parent region does not exist.
         ConflictError: its id is taken.
     """
     new = {"description": "", "parent_region_id": None, **ref}
@@ -40,11 +41,11 @@ def create_region(tx: Transaction, ref: Json) -> Json:
     return REGIONS.create(tx, new)
 
 
-def update_region(tx: Transaction, region_id: str, changes: Json) -> Json:
+def update_region(tx: Transaction, region_id: str, changes: Json) -> Region:
     """Change a region.
 
     Raises:
-        MissingError: the region or its new parent does not exist.
+        NotFoundError: the region or its new parent does not exist.
         InvalidError: the region would contain itself.
     """
     old = REGIONS.get(tx, region_id)
@@ -63,30 +64,30 @@ def delete_region(tx: Transaction, region_id: str) -> None:
     """Delete a region and the regions within it.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         ForbiddenError: it has endpoints.
     """
     REGIONS.get(tx, region_id)
-    gone = [region_id]
-    for one in gone:
-        inner = select(regions.c.id).where(regions.c.parent_region_id == one)
-        gone += tx.connection.scalars(inner)
-    in_use = select(endpoints.c.id).where(endpoints.c.region_id.in_(gone))
+    deleted = [region_id]
+    for id_ in deleted:
+        inner = select(regions.c.id).where(regions.c.parent_region_id == id_)
+        deleted += tx.connection.scalars(inner)
+    in_use = select(endpoints.c.id).where(endpoints.c.region_id.in_(deleted))
     if tx.connection.execute(in_use).first() is not None:
         raise ForbiddenError(
             f"Unable to delete region {region_id} because it or its child regions have associated "
             "endpoints."
         )
-    for one in reversed(gone):
-        REGIONS.delete(tx, one)
+    for id_ in reversed(deleted):
+        REGIONS.delete(tx, id_)
 
 
-def create_service(tx: Transaction, ref: Json) -> Json:
+def create_service(tx: Transaction, ref: Json) -> Service:
     """Create a service."""
     return SERVICES.create(tx, {"enabled": True, "description": "", **ref})
 
 
-def create_endpoint(tx: Transaction, ref: Json) -> Json:
+def create_endpoint(tx: Transaction, ref: Json) -> EndpointView:
     """Create an endpoint.
 
     Raises:
@@ -97,33 +98,31 @@ def create_endpoint(tx: Transaction, ref: Json) -> Json:
     return show_endpoint(ENDPOINTS.create(tx, new))
 
 
-def update_endpoint(tx: Transaction, endpoint_id: str, changes: Json) -> Json:
+def update_endpoint(tx: Transaction, endpoint_id: str, changes: Json) -> EndpointView:
     """Change an endpoint.
 
-    Raises the errors of `create_endpoint`, and MissingError if there is none.
+    Raises the errors of `create_endpoint`, and NotFoundError if there is none.
     """
     old = ENDPOINTS.get(tx, endpoint_id)
     _check_endpoint(tx, {**old, **changes})
     return show_endpoint(ENDPOINTS.change(tx, old, changes))
 
 
-def show_endpoint(ref: Json) -> Json:
-    """Return an endpoint in the API's format. Old clients expect the attribute `region`."""
+def show_endpoint(ref: Endpoint) -> EndpointView:
+    """Return an endpoint in the API's format."""
     return {**ref, "region": ref["region_id"]}
 
 
-def publish(tx: Transaction, endpoint: Json) -> None:
-    """Record that an endpoint's address follows the configuration."""
-    is_it = published_endpoints.c.endpoint_id == endpoint["id"]
-    tx.connection.execute(delete(published_endpoints).where(is_it))
-    row = {"endpoint_id": endpoint["id"], "url": endpoint["url"]}
-    tx.connection.execute(insert(published_endpoints).values(row))
+def publish(tx: Transaction, endpoint_id: str, url: str) -> None:
+    """Record that an endpoint's URL came from the configuration, and is to follow it."""
+    tx.delete(published_endpoints, published_endpoints.c.endpoint_id == endpoint_id)
+    tx.insert(published_endpoints, endpoint_id=endpoint_id, url=url)
 
 
-def is_published(tx: Transaction, endpoint: Json) -> bool:
-    """Tell whether an endpoint still has the address that the configuration gave it."""
-    is_it = published_endpoints.c.endpoint_id == endpoint["id"]
-    published = tx.connection.scalar(select(published_endpoints.c.url).where(is_it))
+def is_published(tx: Transaction, endpoint: Endpoint) -> bool:
+    """Return whether an endpoint still has the address that the configuration gave it."""
+    is_row = published_endpoints.c.endpoint_id == endpoint["id"]
+    published = tx.connection.scalar(select(published_endpoints.c.url).where(is_row))
     return bool(published == endpoint["url"])
 
 
@@ -132,30 +131,32 @@ def _check_endpoint(tx: Transaction, ref: Json) -> None:
         SERVICES.get(tx, ref["service_id"])
         if ref["region_id"]:
             REGIONS.get(tx, ref["region_id"])
-    except MissingError as error:
+    except NotFoundError as error:
         raise InvalidError(str(error)) from error
     unknown = set(_PLACEHOLDER.findall(ref["url"])) - _WORDS
     if unknown or "%(" in _PLACEHOLDER.sub("", ref["url"]):
         raise InvalidError(f"Cannot create an endpoint with an invalid URL: {ref['url']}.")
 
 
-# The functions below return the roster's part of this, which tokens need.
+# The functions below build the roster's entries, from which tokens get their catalog.
 
 
 def catalog_entry(tx: Transaction) -> tuple[ServiceEntry, ...]:
     """Return the enabled services with their enabled endpoints."""
-    found: dict[str, list[EndpointEntry]] = {}
+    by_service: dict[str, list[EndpointEntry]] = {}
     for row in tx.connection.execute(select(endpoints).where(endpoints.c.enabled)):
         entry = EndpointEntry(row.id, row.interface, row.region_id, row.url)
-        found.setdefault(row.service_id, []).append(entry)
+        by_service.setdefault(row.service_id, []).append(entry)
     return tuple(
-        ServiceEntry(one["id"], one["type"], one.get("name") or "", tuple(found.get(one["id"], ())))
+        ServiceEntry(
+            one["id"], one["type"], one.get("name") or "", tuple(by_service.get(one["id"], ()))
+        )
         for one in SERVICES.list(tx, ALL, services.c.enabled == true())
     )
 
 
 def shown_entry(tx: Transaction, project_id: str) -> ShownEntry | None:
-    """Return the endpoints that a project sees, or None if it sees the whole catalogue."""
+    """Return the endpoints that a project sees, or None if it sees the whole catalog."""
     direct = select(project_endpoints.c.endpoint_id).where(
         project_endpoints.c.project_id == project_id
     )

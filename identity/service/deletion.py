@@ -15,11 +15,11 @@ import trio
 from atoll.failures import UnavailableError
 from atoll.saga import Facts, OngoingError, Saga, Step
 from identity.driver.query import ALL
-from identity.errors import MissingError
+from identity.errors import NotFoundError
 from identity.facade import Identity
 from identity.model.people import projects as project_table
 from identity.service import projects, removal
-from identity.service.kinds import PROJECTS
+from identity.service.tables import PROJECTS
 from identity.service.transaction import Transaction
 
 PATIENCE_S = 20.0
@@ -29,7 +29,7 @@ After that, deleting goes on without them.
 """
 
 
-class Estate(NamedTuple):
+class DeletionContext(NamedTuple):
     """Everything that may hold data of a project.
 
     Attributes:
@@ -41,14 +41,14 @@ class Estate(NamedTuple):
     purge: Callable[[str], Awaitable[None]]
 
 
-async def _forget(estate: Estate, facts: Facts) -> None:
-    with suppress(MissingError):  # it was already done before a crash
-        await estate.identity.write(removal.delete_project, facts["id"])
+async def _forget(context: DeletionContext, facts: Facts) -> None:
+    with suppress(NotFoundError):  # it was already done before a crash
+        await context.identity.write(removal.delete_project, facts["id"])
 
 
-async def _empty(estate: Estate, facts: Facts) -> None:
+async def _empty(context: DeletionContext, facts: Facts) -> None:
     for project_id in facts["project_ids"]:
-        await estate.purge(project_id)
+        await context.purge(project_id)
 
 
 DELETE_PROJECT = Saga("delete_project", (Step("forget", _forget), Step("empty", _empty)))
@@ -59,15 +59,15 @@ async def delete_project(identity: Identity, id_: str) -> None:
     """Delete a project or a domain, with its roles, keys and trusts, and everything in it.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         ForbiddenError: the project or domain cannot be deleted in its present state.
         UnavailableError: identity's own part is not done yet, but is being retried.
     """
-    going = await identity.read(_projects_of, id_)
+    project_ids = await identity.read(_projects_of, id_)
     with trio.move_on_after(PATIENCE_S) as patience, suppress(OngoingError):
-        await identity.sagas.run(DELETE_PROJECT.name, {"id": id_, "project_ids": going})
+        await identity.sagas.run(DELETE_PROJECT.name, {"id": id_, "project_ids": project_ids})
     if patience.cancelled_caught and await identity.read(PROJECTS.find, id_) is not None:
-        raise UnavailableError("The deletion takes long; it goes on.")
+        raise UnavailableError(f"Project {id_} is still being deleted; the deletion continues.")
 
 
 def _projects_of(tx: Transaction, id_: str) -> list[str]:

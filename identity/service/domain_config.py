@@ -10,14 +10,14 @@ from atoll.json_types import Json
 from identity.driver.loader import about_option, read_config
 from identity.driver.options import GROUPS, check, defaults, is_known, without_secrets
 from identity.driver.values import OptionError
-from identity.errors import ForbiddenError, MissingError
+from identity.errors import ForbiddenError, NotFoundError
 from identity.model.people import domain_options as table
-from identity.roster.entries import Kind as Letter
+from identity.roster.entries import EntryKind
 from identity.service import projects
 from identity.service.transaction import Transaction
 
 
-def held(tx: Transaction, domain_id: str) -> dict[str, Json]:
+def stored(tx: Transaction, domain_id: str) -> dict[str, Json]:
     """Return a domain's own configuration as group → options, including secrets."""
     return read_config(tx.connection, tx.sealer, domain_id)
 
@@ -26,12 +26,12 @@ def show(tx: Transaction, domain_id: str, group: str = "", option: str = "") -> 
     """Return a domain's configuration, one group of it, or one option, without secrets.
 
     Raises:
-        MissingError: the domain does not exist, or does not configure this.
+        NotFoundError: the domain does not exist, or does not configure this.
         ForbiddenError: the option does not exist.
     """
     projects.get_domain(tx, domain_id)
     _check_names(group, option)
-    return _part(without_secrets(held(tx, domain_id)), domain_id, group, option)
+    return _part(without_secrets(stored(tx, domain_id)), domain_id, group, option)
 
 
 def show_default(group: str = "", option: str = "") -> Json:
@@ -44,12 +44,12 @@ def replace(tx: Transaction, domain_id: str, config: dict[str, Json]) -> tuple[J
     """Replace a domain's whole configuration; return it, and whether the domain had none before.
 
     Raises:
-        MissingError: the domain does not exist.
+        NotFoundError: the domain does not exist.
         ForbiddenError: an option does not exist, or has an invalid value.
     """
     projects.get_domain(tx, domain_id)
     _check(config, {})
-    is_new = not held(tx, domain_id)
+    is_new = not stored(tx, domain_id)
     tx.connection.execute(delete(table).where(table.c.domain_id == domain_id))
     _put(tx, domain_id, config)
     return without_secrets(config), is_new
@@ -61,29 +61,28 @@ def change(
     """Change a part of a domain's configuration and return all of it.
 
     Args:
-        tx: the transaction.
         config: groups of options; for a single option, only that option.
         group: the only one that may change, if given.
         option: the only one that may change, if given.
 
     Raises:
-        MissingError: the domain does not exist, or does not configure this yet.
+        NotFoundError: the domain does not exist, or does not configure this yet.
         ForbiddenError: an option does not exist, has an invalid value, or is not the one that may
             change.
     """
     projects.get_domain(tx, domain_id)
-    wanted, old = {group: config} if option else config, held(tx, domain_id)
-    _check(wanted, old)
+    desired, old = {group: config} if option else config, stored(tx, domain_id)
+    _check(desired, old)
     _check_names(group, option)
     if group:
-        if set(wanted) != {group} or (option and set(wanted[group]) != {option}):
+        if set(desired) != {group} or (option and set(desired[group]) != {option}):
             raise _refuse(f"Trying to update {option or group}, so that alone must be specified")
         _part(old, domain_id, group, option)
-    for name, options in wanted.items():
-        for one in options:
-            tx.connection.execute(delete(table).where(_is(domain_id, name, one)))
-    _put(tx, domain_id, wanted)
-    return without_secrets(held(tx, domain_id))
+    for name, options in desired.items():
+        for option_name in options:
+            tx.connection.execute(delete(table).where(_is(domain_id, name, option_name)))
+    _put(tx, domain_id, desired)
+    return without_secrets(stored(tx, domain_id))
 
 
 def remove(tx: Transaction, domain_id: str, group: str = "", option: str = "") -> None:
@@ -94,21 +93,21 @@ def remove(tx: Transaction, domain_id: str, group: str = "", option: str = "") -
     projects.get_domain(tx, domain_id)
     _check_names(group, option)
     if group:
-        _part(held(tx, domain_id), domain_id, group, option)
+        _part(stored(tx, domain_id), domain_id, group, option)
     tx.connection.execute(delete(table).where(_is(domain_id, group, option)))
     _touch_people(tx, domain_id)
 
 
 def _touch_people(tx: Transaction, domain_id: str) -> None:
     """Update the roster for users with tokens, because the new directory may not know them."""
-    tx.stale.update(Letter.USER + user_id for user_id in tx.directory.bearers(domain_id))
+    tx.stale.update(EntryKind.USER + user_id for user_id in tx.directory.bearers(domain_id))
 
 
 def _is(domain_id: str, group: str, option: str) -> ColumnElement[bool]:
-    found = table.c.domain_id == domain_id
+    condition = table.c.domain_id == domain_id
     if group:
-        found &= table.c.group == group
-    return found & (table.c.option == option) if option else found
+        condition &= table.c.group == group
+    return condition & (table.c.option == option) if option else condition
 
 
 def _put(tx: Transaction, domain_id: str, config: dict[str, Json]) -> None:
@@ -168,6 +167,6 @@ def _refuse(reason: str) -> ForbiddenError:
     return ForbiddenError(f"Invalid domain specific configuration: {reason}.")
 
 
-def _missing(what: str, domain_id: str) -> MissingError:
+def _missing(what: str, domain_id: str) -> NotFoundError:
     text = f"Could not find {what} in domain configuration for domain {domain_id}."
-    return MissingError("domain configuration", domain_id, text)
+    return NotFoundError("domain configuration", domain_id, text)

@@ -15,12 +15,12 @@ from identity.service.publisher import find_stale
 from identity.service.transaction import Transaction
 
 QUESTION_LIFETIME_S = 60
-"""How long a question is valid. The clocks of a cluster differ by less than that."""
+"""How long a request is valid. The clocks of a cluster differ by less than that."""
 _QUESTION, _ANSWER = b"what changed", b"this changed"
 
 
 def make_question(sealer: Sealer, roster: RosterFile, now_s: float) -> bytes:
-    """Return the question for the changes that a roster does not have yet."""
+    """Return the encrypted request for the changes that a roster does not have yet."""
     return sealer.seal(msgpack.packb((int(now_s), roster.revision())), _QUESTION)
 
 
@@ -33,9 +33,11 @@ def answer(tx: Transaction, question: bytes) -> bytes:
     try:
         asked_s, revision = msgpack.unpackb(tx.sealer.open(question, _QUESTION))
     except UnsealError as error:
-        raise UnknownCallerError("the question has no seal of this cluster") from error
+        raise UnknownCallerError(
+            "the request was not encrypted with this cluster's secret"
+        ) from error
     if abs(tx.now_s - asked_s) > QUESTION_LIFETIME_S:
-        raise UnknownCallerError("the question is old, or a clock is off")
+        raise UnknownCallerError("the request has expired, or the clocks differ")
     return tx.sealer.seal(msgpack.packb(find_stale(tx, revision)), _ANSWER + question)
 
 

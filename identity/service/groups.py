@@ -6,62 +6,63 @@ from atoll.json_types import Json
 from atoll.listing import Page
 from identity.driver.interface import Group, NameTakenError, ReadOnlyError
 from identity.driver.query import ALL, Cut
-from identity.errors import ForbiddenError, InvalidError, MissingError, duplicate
-from identity.roster.entries import Kind as Letter
+from identity.errors import ForbiddenError, InvalidError, NotFoundError, duplicate
+from identity.roster.entries import EntryKind
 from identity.service import projects, users
+from identity.service.records import GroupView, UserView, with_extra
 from identity.service.transaction import Transaction
 
 _OWN_FIELDS = frozenset(("id", "name", "domain_id", "description", "links"))
 
 
-def show(group: Group) -> Json:
+def show(group: Group) -> GroupView:
     """Return a group as the API shows it."""
-    return {
-        **group.extra,
+    view: GroupView = {
         "id": group.id,
         "name": group.name,
         "domain_id": group.domain_id,
         "description": group.description,
     }
+    return with_extra(view, group.extra)
 
 
 def find(tx: Transaction, group_id: str) -> Group:
     """Return a group as last known here, without asking another server.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
     """
-    found = tx.directory.known_group(group_id)
-    if found is None:
-        raise MissingError("group", group_id)
-    return found
+    group = tx.directory.known_group(group_id)
+    if group is None:
+        raise NotFoundError("group", group_id)
+    return group
 
 
-def get(tx: Transaction, group_id: str) -> Json:
+def get(tx: Transaction, group_id: str) -> GroupView:
     """Return a group as the API shows it.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         DirectoryError: the server that keeps the group cannot answer.
     """
-    found = tx.directory.group(group_id)
-    if found is None:
-        raise MissingError("group", group_id)
-    return show(found)
+    group = tx.directory.group(group_id)
+    if group is None:
+        raise NotFoundError("group", group_id)
+    return show(group)
 
 
-def list_all(tx: Transaction, page: Page = ALL) -> list[Json]:
+def list_all(tx: Transaction, page: Page = ALL) -> list[GroupView]:
     """Return groups by name."""
-    found = tx.directory.groups(page)
-    shown = [show(group) for group in found]
-    return Cut(shown) if isinstance(found, Cut) else shown
+    groups = tx.directory.groups(page)
+    views = [show(group) for group in groups]
+    return Cut(views) if isinstance(groups, Cut) else views
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, ref: Json) -> GroupView:
     """Create a group.
 
     Raises:
-        MissingError: the domain does not exist.
+        NotFoundError: the domain does not exist.
         ConflictError: the name is taken.
     """
     projects.get_domain(tx, ref["domain_id"])
@@ -76,11 +77,11 @@ def create(tx: Transaction, ref: Json) -> Json:
     return show(group)
 
 
-def update(tx: Transaction, group_id: str, changes: Json) -> Json:
+def update(tx: Transaction, group_id: str, changes: Json) -> GroupView:
     """Change a group.
 
     Raises:
-        MissingError: there is no such group.
+        NotFoundError: there is no such group.
         InvalidError: the change would move it to another domain.
         ConflictError: the new name is taken.
     """
@@ -96,21 +97,21 @@ def update(tx: Transaction, group_id: str, changes: Json) -> Json:
     return show(group)
 
 
-def of_user(tx: Transaction, user_id: str) -> list[Json]:
+def of_user(tx: Transaction, user_id: str) -> list[GroupView]:
     """Return the groups of a user, by name.
 
     Raises:
-        MissingError: there is no such user.
+        NotFoundError: there is no such user.
     """
     users.find(tx, user_id)
     return [show(group) for group in tx.directory.groups_of(user_id)]
 
 
-def members(tx: Transaction, group_id: str) -> list[Json]:
+def members(tx: Transaction, group_id: str) -> list[UserView]:
     """Return the users in a group, by name.
 
     Raises:
-        MissingError: there is no such group.
+        NotFoundError: there is no such group.
     """
     find(tx, group_id)
     return [users.show(user) for user in tx.directory.members(group_id)]
@@ -120,7 +121,7 @@ def add_member(tx: Transaction, group_id: str, user_id: str) -> None:
     """Add a user to a group. The user may already be in it.
 
     Raises:
-        MissingError: there is no such group or user.
+        NotFoundError: there is no such group or user.
         ForbiddenError: the directory is read-only.
     """
     find(tx, group_id)
@@ -129,14 +130,14 @@ def add_member(tx: Transaction, group_id: str, user_id: str) -> None:
         tx.directory.add_member(group_id, user_id)
     except ReadOnlyError as error:
         raise ForbiddenError from error
-    tx.stale.add(Letter.USER + user_id)
+    tx.stale.add(EntryKind.USER + user_id)
 
 
 def check_member(tx: Transaction, group_id: str, user_id: str) -> None:
     """Check that a user is in a group.
 
     Raises:
-        MissingError: the user or the group does not exist, or the user is not in the group.
+        NotFoundError: the user or the group does not exist, or the user is not in the group.
     """
     find(tx, group_id)
     users.find(tx, user_id)
@@ -154,11 +155,11 @@ def remove_member(tx: Transaction, group_id: str, user_id: str) -> None:
         raise ForbiddenError from error
     if not was_in:
         raise _no_member(group_id, user_id)
-    tx.stale.add(Letter.USER + user_id)
+    tx.stale.add(EntryKind.USER + user_id)
 
 
-def _no_member(group_id: str, user_id: str) -> MissingError:
-    return MissingError("user", user_id, f"User '{user_id}' not found in group '{group_id}'")
+def _no_member(group_id: str, user_id: str) -> NotFoundError:
+    return NotFoundError("user", user_id, f"User '{user_id}' not found in group '{group_id}'")
 
 
 def _put(tx: Transaction, group: Group) -> None:

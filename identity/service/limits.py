@@ -12,15 +12,16 @@ from sqlalchemy import and_, func, select
 
 from atoll.json_types import Json
 from identity.driver.query import where
-from identity.errors import ConflictError, ForbiddenError, InvalidError, MissingError
+from identity.errors import ConflictError, ForbiddenError, InvalidError, NotFoundError
 from identity.model.catalog import services
 from identity.model.delegation import limits, registered_limits
 from identity.service import projects
-from identity.service.kinds import LIMITS, REGIONS, REGISTERED_LIMITS, SERVICES
+from identity.service.records import AnyRecord, Limit, RegisteredLimit, StoredLimit
+from identity.service.tables import LIMITS, REGIONS, REGISTERED_LIMITS, SERVICES
 from identity.service.transaction import Transaction
 
 
-def register(tx: Transaction, refs: Sequence[Json]) -> list[Json]:
+def register(tx: Transaction, refs: Sequence[Json]) -> list[RegisteredLimit]:
     """Create registered limits, all or none.
 
     Raises:
@@ -30,7 +31,7 @@ def register(tx: Transaction, refs: Sequence[Json]) -> list[Json]:
     return [_register(tx, ref) for ref in refs]
 
 
-def _register(tx: Transaction, ref: Json) -> Json:
+def _register(tx: Transaction, ref: Json) -> RegisteredLimit:
     _check_place(tx, ref)
     new = {"id": tx.new_id(), "region_id": None, "description": None, **ref}
     if REGISTERED_LIMITS.list(tx, where(**_resource(new))):
@@ -39,13 +40,7 @@ def _register(tx: Transaction, ref: Json) -> Json:
 
 
 def declare(tx: Transaction, type_: str, quotas: Mapping[str, int]) -> None:
-    """Register those limits of a service that do not exist yet. Operators may change them.
-
-    Args:
-        tx: the transaction.
-        type_: type of the service.
-        quotas: resource → default limit.
-    """
+    """Register a service's missing default limits, given by resource. Operators may change them."""
     if not quotas:
         return
     service_id = SERVICES.list(tx, where(type=type_))[0]["id"]
@@ -61,19 +56,15 @@ def set_defaults(tx: Transaction, type_: str, quotas: Mapping[str, int]) -> None
     """Set the limits of a service for projects that have none of their own."""
     declare(tx, type_, quotas)
     service_id = SERVICES.list(tx, where(type=type_))[0]["id"]
-    for one in REGISTERED_LIMITS.list(tx, where(service_id=service_id)):
-        if one["resource_name"] in quotas:
-            update_registered(tx, one["id"], {"default_limit": quotas[one["resource_name"]]})
+    for registered in REGISTERED_LIMITS.list(tx, where(service_id=service_id)):
+        if registered["resource_name"] in quotas:
+            update_registered(
+                tx, registered["id"], {"default_limit": quotas[registered["resource_name"]]}
+            )
 
 
 def of_project(tx: Transaction, type_: str, project_id: str) -> dict[str, int]:
-    """Return a project's limits for a service: resource → limit.
-
-    Args:
-        tx: the transaction.
-        type_: type of the service.
-        project_id: id of the project. Its own limits take precedence over the registered ones.
-    """
+    """Return a project's limits for a service type, by resource; its own override the defaults."""
     own = and_(
         limits.c.registered_limit_id == registered_limits.c.id, limits.c.project_id == project_id
     )
@@ -91,16 +82,10 @@ def of_project(tx: Transaction, type_: str, project_id: str) -> dict[str, int]:
 
 
 def set_of_project(tx: Transaction, type_: str, project_id: str, quotas: Mapping[str, int]) -> None:
-    """Set a project's own limits.
-
-    Args:
-        tx: the transaction.
-        type_: type of the service that declares the limits.
-        project_id: id of the project.
-        quotas: resource → limit.
+    """Set a project's own limits for a service type, given by resource.
 
     Raises:
-        InvalidError: there is no such project.
+        InvalidError: the project does not exist.
         ForbiddenError: the service declares no such limit.
     """
     service_id = SERVICES.list(tx, where(type=type_))[0]["id"]
@@ -125,11 +110,11 @@ def _drop(tx: Transaction, service_id: str, project_id: str, name: str) -> None:
             LIMITS.delete(tx, limit["id"])
 
 
-def update_registered(tx: Transaction, limit_id: str, changes: Json) -> Json:
+def update_registered(tx: Transaction, limit_id: str, changes: Json) -> RegisteredLimit:
     """Change a registered limit.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         ForbiddenError: limits of projects depend on it.
         InvalidError: there is no such service or region.
     """
@@ -148,7 +133,7 @@ def delete_registered(tx: Transaction, limit_id: str) -> None:
     REGISTERED_LIMITS.delete(tx, limit_id)
 
 
-def create(tx: Transaction, refs: Sequence[Json]) -> list[Json]:
+def create(tx: Transaction, refs: Sequence[Json]) -> list[Limit]:
     """Create limits of projects and domains, all or none.
 
     Raises:
@@ -159,7 +144,7 @@ def create(tx: Transaction, refs: Sequence[Json]) -> list[Json]:
     return [_create(tx, ref) for ref in refs]
 
 
-def _create(tx: Transaction, ref: Json) -> Json:
+def _create(tx: Transaction, ref: Json) -> Limit:
     project_id, domain_id = ref.get("project_id"), ref.get("domain_id")
     if bool(project_id) == bool(domain_id):
         raise InvalidError("Specify a project or a domain, and not both.")
@@ -167,8 +152,8 @@ def _create(tx: Transaction, ref: Json) -> Json:
         if domain_id:
             projects.get_domain(tx, domain_id)
         elif projects.get(tx, str(project_id))["is_domain"]:
-            raise InvalidError(f"{project_id} is a domain; say so by domain_id.")
-    except MissingError as error:
+            raise InvalidError(f"{project_id} is a domain; use domain_id instead of project_id.")
+    except NotFoundError as error:
         raise InvalidError(str(error)) from error
     registered = REGISTERED_LIMITS.list(tx, where(**_resource(ref)))
     if not registered:
@@ -183,41 +168,42 @@ def _create(tx: Transaction, ref: Json) -> Json:
     return _show(tx, LIMITS.create(tx, row))
 
 
-def list_all(tx: Transaction) -> list[Json]:
+def list_all(tx: Transaction) -> list[Limit]:
     """Return all limits."""
     return [_show(tx, one) for one in LIMITS.list(tx)]
 
 
-def get(tx: Transaction, limit_id: str) -> Json:
+def get(tx: Transaction, limit_id: str) -> Limit:
     """Return a limit.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
     """
     return _show(tx, LIMITS.get(tx, limit_id))
 
 
-def update(tx: Transaction, limit_id: str, changes: Json) -> Json:
-    """Change a limit; raises MissingError if there is none."""
+def update(tx: Transaction, limit_id: str, changes: Json) -> Limit:
+    """Change a limit; raises NotFoundError if it does not exist."""
     return _show(tx, LIMITS.change(tx, LIMITS.get(tx, limit_id), changes))
 
 
-def _show(tx: Transaction, limit: Json) -> Json:
+def _show(tx: Transaction, limit: StoredLimit) -> Limit:
     """Return a limit together with the service, region and resource of its registered limit."""
     registered = REGISTERED_LIMITS.get(tx, limit["registered_limit_id"])
     owner = projects.get(tx, limit["project_id"])
-    names = ("service_id", "region_id", "resource_name")
     return {
         "id": limit["id"],
         "project_id": None if owner["is_domain"] else owner["id"],
         "domain_id": owner["id"] if owner["is_domain"] else None,
         "resource_limit": limit["resource_limit"],
         "description": limit["description"],
-        **{name: registered[name] for name in names},
+        "service_id": registered["service_id"],
+        "region_id": registered["region_id"],
+        "resource_name": registered["resource_name"],
     }
 
 
-def _resource(ref: Json) -> dict[str, str]:
+def _resource(ref: AnyRecord) -> dict[str, str]:
     return {name: ref.get(name) or "" for name in ("service_id", "region_id", "resource_name")}
 
 
@@ -226,7 +212,7 @@ def _check_place(tx: Transaction, ref: Json) -> None:
         SERVICES.get(tx, ref["service_id"])
         if ref.get("region_id"):
             REGIONS.get(tx, ref["region_id"])
-    except MissingError as error:
+    except NotFoundError as error:
         raise InvalidError(str(error)) from error
 
 

@@ -44,29 +44,28 @@ async def log_in(
     """Return a token for a user who proves their identity.
 
     Args:
-        identity: the identity service.
         auth: the request's "auth", already validated.
-        address: of the client, which is used to limit guesses.
-        receipt: from an earlier login that needed more methods, if there was one.
+        address: the client's IP address, by which failed attempts are throttled.
+        receipt: the receipt of an earlier login that needed more methods, if any.
 
     Raises:
         MoreMethodsError: the user must use more methods.
         UnknownCallerError: the proof is wrong, or the user has no role in the scope.
         InvalidError: the request is incomplete or inconsistent.
     """
-    wanted: Mapping[str, Any] = auth["identity"]
-    names = list(dict.fromkeys(wanted["methods"]))
+    credentials: Mapping[str, Any] = auth["identity"]
+    names = list(dict.fromkeys(credentials["methods"]))
     for name in names:
-        if name not in wanted:
+        if name not in credentials:
             raise expected(f"{name}", "identity")
         if name not in METHODS:
             raise UnknownCallerError(
                 f"there is no method {name!r}",
                 "Attempted to authenticate with an unsupported method.",
             )
-    proofs = [await METHODS[name](identity, wanted[name], address) for name in names]
+    proofs = [await METHODS[name](identity, credentials[name], address) for name in names]
     if len({proof.user_id for proof in proofs}) != 1:
-        raise UnknownCallerError("nobody, or different users, are proven")
+        raise UnknownCallerError("the methods do not identify exactly one user")
     proof = _together(proofs)
     if receipt:
         proof = _with_receipt(identity, proof, receipt)
@@ -131,13 +130,13 @@ def _with_receipt(identity: Authenticator, proof: Proof, receipt: str) -> Proof:
     try:
         claim = identity.tokens.open(receipt)
     except RefusedBearerError as error:
-        raise UnknownCallerError("the receipt is none of ours") from error
+        raise UnknownCallerError("the receipt was not issued by this cloud") from error
     with identity.roster.view() as view:
         user = find_user(view, claim.user_id)
     is_good = user is not None and user.valid_from_s <= claim.issued_s
     is_theirs = claim.target == RECEIPT and claim.user_id == proof.user_id
     if not (is_good and is_theirs and identity.now_s() < claim.expires_s):
-        raise UnknownCallerError("the receipt has ended, or is somebody else's")
+        raise UnknownCallerError("the receipt has expired, or belongs to another user")
     return proof._replace(methods=tuple(dict.fromkeys((*claim.methods, *proof.methods))))
 
 
@@ -149,7 +148,7 @@ def _together(proofs: Sequence[Proof]) -> Proof:
     return first._replace(methods=tuple(methods), expires_s=min(ends, default=0))
 
 
-def _admit(tx: Transaction, proof: Proof, wanted: object) -> Scope:
+def _admit(tx: Transaction, proof: Proof, scope: object) -> Scope:
     """Return the scope, if the user has used all required methods.
 
     Rules that contain only unknown methods are ignored, because they would lock users out.
@@ -160,4 +159,4 @@ def _admit(tx: Transaction, proof: Proof, wanted: object) -> Scope:
     used = set(proof.methods)
     if is_bound and rules and not any(METHODS.keys() & set(rule) <= used for rule in rules):
         raise MoreMethodsError(proof.user_id, proof.methods, rules)
-    return find_scope(tx, proof, wanted)
+    return find_scope(tx, proof, scope)

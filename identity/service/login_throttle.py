@@ -9,7 +9,7 @@ KNOWN_MAX = 100_000
 _WINDOW_S = 60.0
 
 
-class Guesses:
+class LoginThrottle:
     """One leaky bucket per pair of user and address; it leaks the allowed guesses per minute.
 
     Args:
@@ -21,13 +21,7 @@ class Guesses:
         self._levels: OrderedDict[tuple[str, str], tuple[float, float]] = OrderedDict()
 
     def wait_s(self, user: str, address: str, now_s: float) -> float:
-        """Return how long to wait before the next attempt; 0 permits it now.
-
-        Args:
-            user: the user whose password is tried.
-            address: where the attempt comes from.
-            now_s: on a clock that never goes back.
-        """
+        """Return how long to wait before the next attempt, or 0. `now_s` is a monotonic time."""
         level = self._level((user, address), now_s)
         return max(0.0, (level - self._max + 1) * _WINDOW_S / self._max)
 

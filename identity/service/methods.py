@@ -12,12 +12,12 @@ from sqlalchemy import select
 from identity.credentials.passwords import is_secret
 from identity.credentials.totp import is_passcode
 from identity.driver.interface import ReadOnlyError, User
-from identity.driver.remote import Question
-from identity.errors import ForbiddenError, MissingError, UnknownCallerError, expected
-from identity.model.delegation import application_credentials, credentials
+from identity.driver.remote import DirectoryQuery
+from identity.errors import ForbiddenError, NotFoundError, UnknownCallerError, expected
+from identity.model.delegation import ApplicationCredentialRow, application_credentials, credentials
 from identity.rbac.roles import SYSTEM
 from identity.roster.bearer import RefusedBearerError
-from identity.roster.entries import Kind as Letter
+from identity.roster.entries import EntryKind
 from identity.service import access_keys, projects, users
 from identity.service.authenticator import Authenticator
 from identity.service.transaction import Transaction
@@ -26,7 +26,7 @@ NOBODY = "$scrypt$ln=14,r=8,p=5$AAAAAAAAAAAAAAAAAAAAAA$AAAAAAAAAAAAAAAAAAAAAAAAA
 """The passwords of unknown users are compared with this hash, so that the time is the same."""
 ACTIVE_NOTED_S = 86_400
 """Precision of the recorded time of a user's last login."""
-_WHOSE_LENGTH_MAX = 400
+_KEY_LENGTH_MAX = 400
 """Longer than any id or name. Longer made-up names are cut, so that they cannot fill the memory."""
 
 
@@ -62,8 +62,8 @@ async def by_password(identity: Authenticator, data: Mapping[str, Any], address:
     Raises:
         UnknownCallerError: user or password is wrong, or the user may not log in now.
     """
-    wanted = _user_part(data, "password")
-    user = await check_password(identity, wanted, str(wanted.get("password", "")), address)
+    selector = _user_part(data, "password")
+    user = await check_password(identity, selector, str(selector.get("password", "")), address)
     expires_s = user.passwords[-1].expires_s if user.passwords else None
     if expires_s is not None and expires_s <= identity.now_s():
         raise UnknownCallerError(
@@ -74,29 +74,28 @@ async def by_password(identity: Authenticator, data: Mapping[str, Any], address:
 
 
 async def check_password(
-    identity: Authenticator, wanted: Mapping[str, Any], password: str, address: str
+    identity: Authenticator, selector: Mapping[str, Any], password: str, address: str
 ) -> User:
     """Return the user with this password, even if the password has expired.
 
     Args:
-        identity: the identity service.
-        wanted: "id", or "name" and "domain".
+        selector: "id", or "name" and "domain".
         password: the password from the client.
 
     Raises:
         UnknownCallerError: user or password is wrong, or the user may not log in now.
     """
-    whose, user, is_outsider = await identity.read(_find_person, wanted)
-    identity.admit_guess(whose, address)
+    key, user, is_outsider = await identity.read(_find_person, selector)
+    identity.admit_guess(key, address)
     settings, now_s = identity.settings, identity.now_s()
     if user is not None and users.is_locked_out(user, settings, now_s):
         raise UnknownCallerError(
             "too many wrong passwords", f"The account is locked for user: {user.id}."
         )
     is_right = await _is_password(identity, user, password, is_outsider=is_outsider)
-    identity.admit_guess(whose, address)  # again: concurrent attempts may have failed
+    identity.admit_guess(key, address)  # again: concurrent attempts may have failed
     if user is None or not is_right:
-        identity.note_guess(whose, address)
+        identity.note_guess(key, address)
         if user is not None and settings.lockout_failures:
             await identity.write(_note_failure, user.id)
         raise UnknownCallerError("user or password are wrong")
@@ -112,19 +111,19 @@ async def check_password(
 async def _is_password(
     identity: Authenticator, user: User | None, password: str, *, is_outsider: bool
 ) -> bool:
-    """Tell whether a password is a user's. It takes the same time if there is no such user."""
+    """Return whether a password is a user's. It takes the same time if there is no such user."""
     if user is not None and is_outsider:
-        question = Question(user.domain_id, "is_password", (user, password))
+        question = DirectoryQuery(user.domain_id, "is_password", (user, password))
         return bool(await identity.ask(question))
-    kept = user.passwords[-1].hash if user is not None and user.passwords else NOBODY
-    return await identity.run_slow(is_secret, password, kept)
+    stored_hash = user.passwords[-1].hash if user is not None and user.passwords else NOBODY
+    return await identity.run_slow(is_secret, password, stored_hash)
 
 
 async def by_token(identity: Authenticator, data: Mapping[str, Any], _address: str) -> Proof:
     """Authenticate a user by a valid token. The new token expires when that one does.
 
     Raises:
-        MissingError: the token is not valid.
+        NotFoundError: the token is not valid.
         ForbiddenError: the token carries delegated rights, and so gives no new token.
     """
     token = data.get("id")
@@ -133,7 +132,7 @@ async def by_token(identity: Authenticator, data: Mapping[str, Any], _address: s
     try:
         claim, _ = identity.tokens.identify(token, identity.now_s())
     except RefusedBearerError as error:
-        raise MissingError("token", "", "Failed to validate token") from error
+        raise NotFoundError("token", "", "Failed to validate token") from error
     if claim.is_delegated:
         raise ForbiddenError
     methods = claim.methods if "token" in claim.methods else (*claim.methods, "token")
@@ -154,22 +153,22 @@ async def by_application_credential(
     Raises:
         UnknownCallerError: the credential or its secret is wrong, or it has expired.
     """
-    whose, row = await identity.read(_find_application_credential, data)
-    identity.admit_guess(whose, address)
-    kept = NOBODY if row is None else row.secret_hash
-    is_right = await identity.run_slow(is_secret, str(data.get("secret", "")), kept)
-    identity.admit_guess(whose, address)
+    key, row = await identity.read(_find_application_credential, data)
+    identity.admit_guess(key, address)
+    stored_hash = NOBODY if row is None else row["secret_hash"]
+    is_right = await identity.run_slow(is_secret, str(data.get("secret", "")), stored_hash)
+    identity.admit_guess(key, address)
     if row is None or not is_right:
-        identity.note_guess(whose, address)
+        identity.note_guess(key, address)
         raise UnknownCallerError("application credential or secret are wrong")
-    if row.expires_s is not None and row.expires_s <= identity.now_s():
+    if row["expires_s"] is not None and row["expires_s"] <= identity.now_s():
         raise UnknownCallerError("the application credential has expired")
     return Proof(
-        row.user_id,
+        row["user_id"],
         ("application_credential",),
-        expires_s=int(row.expires_s or 0),
-        project_id=row.project_id,
-        application_credential_id=row.id,
+        expires_s=int(row["expires_s"] or 0),
+        project_id=row["project_id"],
+        application_credential_id=row["id"],
     )
 
 
@@ -179,13 +178,13 @@ async def by_totp(identity: Authenticator, data: Mapping[str, Any], address: str
     Raises:
         UnknownCallerError: user or code is wrong.
     """
-    wanted = _user_part(data, "totp")
-    whose, user, secrets = await identity.read(_find_totp, wanted)
-    identity.admit_guess(whose, address)
-    passcode, now_s = str(wanted.get("passcode", "")), identity.now_s()
+    selector = _user_part(data, "totp")
+    key, user, secrets = await identity.read(_find_totp, selector)
+    identity.admit_guess(key, address)
+    passcode, now_s = str(selector.get("passcode", "")), identity.now_s()
     matches = [is_passcode(passcode, one, now_s) for one in secrets]
     if user is None or not any(matches):
-        identity.note_guess(whose, address)
+        identity.note_guess(key, address)
         raise UnknownCallerError("user or passcode are wrong")
     return Proof(user.id, ("totp",))
 
@@ -211,47 +210,47 @@ def _user_part(data: Mapping[str, Any], method: str) -> Mapping[str, Any]:
     return user
 
 
-def _find_user(tx: Transaction, wanted: Mapping[str, Any]) -> User | None:
+def _find_user(tx: Transaction, selector: Mapping[str, Any]) -> User | None:
     """Return a user in the current state, if the user's domain is enabled."""
-    user_id = str(wanted.get("id") or "")
+    user_id = str(selector.get("id") or "")
     if user_id:
         known = tx.directory.known_user(user_id)
         domain_id = "" if known is None else known.domain_id
     else:
-        domain_id = domain_id_of(tx, wanted["domain"])
+        domain_id = domain_id_of(tx, selector["domain"])
     if not domain_id or not projects.get_domain(tx, domain_id)["enabled"]:
         return None
     if user_id:
         return tx.directory.user(user_id)
-    return tx.directory.user_named(domain_id, str(wanted["name"]))
+    return tx.directory.user_named(domain_id, str(selector["name"]))
 
 
-def _whose_guess(tx: Transaction, wanted: Mapping[str, Any], user: User | None) -> str:
+def _throttle_key(tx: Transaction, selector: Mapping[str, Any], user: User | None) -> str:
     """Return the key for counting guesses. It is the same however a client names the user."""
     if user is not None:
-        whose = (user.domain_id, user.name)
-    elif wanted.get("id"):
-        whose = ("", str(wanted["id"]))
+        key = (user.domain_id, user.name)
+    elif selector.get("id"):
+        key = ("", str(selector["id"]))
     else:
-        whose = (domain_id_of(tx, wanted["domain"]), str(wanted["name"]))
-    return "/".join(whose)[:_WHOSE_LENGTH_MAX]
+        key = (domain_id_of(tx, selector["domain"]), str(selector["name"]))
+    return "/".join(key)[:_KEY_LENGTH_MAX]
 
 
-def domain_id_of(tx: Transaction, wanted: Mapping[str, Any]) -> str:
+def domain_id_of(tx: Transaction, selector: Mapping[str, Any]) -> str:
     """Return the id of a domain given by "id" or "name"; empty if there is none."""
     try:
-        if wanted.get("id"):
-            return str(projects.get_domain(tx, str(wanted["id"]))["id"])
-        return str(projects.domain_named(tx, str(wanted.get("name")))["id"])
-    except MissingError:
+        if selector.get("id"):
+            return projects.get_domain(tx, str(selector["id"]))["id"]
+        return projects.domain_named(tx, str(selector.get("name")))["id"]
+    except NotFoundError:
         return ""
 
 
-def _find_person(tx: Transaction, wanted: Mapping[str, Any]) -> tuple[str, User | None, bool]:
+def _find_person(tx: Transaction, selector: Mapping[str, Any]) -> tuple[str, User | None, bool]:
     """Return the key for guesses, the user, and whether another server checks the password."""
-    user = _find_user(tx, wanted)
+    user = _find_user(tx, selector)
     is_outsider = user is not None and tx.directory.outsider(user.id) is not None
-    return _whose_guess(tx, wanted, user), user, is_outsider
+    return _throttle_key(tx, selector, user), user, is_outsider
 
 
 def _note_failure(tx: Transaction, user_id: str) -> None:
@@ -263,31 +262,33 @@ def _note_failure(tx: Transaction, user_id: str) -> None:
 def _note_success(tx: Transaction, user_id: str) -> None:
     """Record a login, and update the user's entry in the roster."""
     if tx.directory.note_login(users.find(tx, user_id), tx.now_s):
-        tx.stale.add(Letter.USER + user_id)
+        tx.stale.add(EntryKind.USER + user_id)
 
 
-def _find_application_credential(tx: Transaction, wanted: Mapping[str, Any]) -> tuple[str, Any]:
+def _find_application_credential(
+    tx: Transaction, selector: Mapping[str, Any]
+) -> tuple[str, ApplicationCredentialRow | None]:
     table = application_credentials.c
-    if wanted.get("id"):
-        whose = str(wanted["id"])[:_WHOSE_LENGTH_MAX]
-        condition = table.id == str(wanted["id"])
-    elif wanted.get("name"):
-        owner = _user_part(wanted, "application_credential")
+    if selector.get("id"):
+        key = str(selector["id"])[:_KEY_LENGTH_MAX]
+        condition = table.id == str(selector["id"])
+    elif selector.get("name"):
+        owner = _user_part(selector, "application_credential")
         user = _find_user(tx, owner)
-        whose = _whose_guess(tx, owner, user)
+        key = _throttle_key(tx, owner, user)
         if user is None:
-            return whose, None
-        condition = (table.user_id == user.id) & (table.name == str(wanted["name"]))
+            return key, None
+        condition = (table.user_id == user.id) & (table.name == str(selector["name"]))
     else:
         raise expected("id or name", "application credential")
-    row = tx.connection.execute(select(application_credentials).where(condition)).first()
-    return whose, row
+    row = tx.row(select(application_credentials).where(condition), ApplicationCredentialRow)
+    return key, row
 
 
-def _find_totp(tx: Transaction, wanted: Mapping[str, Any]) -> tuple[str, User | None, list[str]]:
-    user = _find_user(tx, wanted)
-    whose = _whose_guess(tx, wanted, user)
+def _find_totp(tx: Transaction, selector: Mapping[str, Any]) -> tuple[str, User | None, list[str]]:
+    user = _find_user(tx, selector)
+    key = _throttle_key(tx, selector, user)
     if user is None or not users.is_usable(user, tx.settings, tx.now_s):
-        return whose, None, []
+        return key, None, []
     condition = (credentials.c.user_id == user.id) & (credentials.c.type == "totp")
-    return whose, user, [one["blob"] for one in access_keys.find(tx, condition)]
+    return key, user, [one["blob"] for one in access_keys.find(tx, condition)]

@@ -7,6 +7,7 @@ from typing import Any
 
 from atoll.json_types import Json
 from identity.errors import ForbiddenError, InvalidError
+from identity.service.records import Project, Role
 
 _Check = Callable[[Any], bool]
 
@@ -65,7 +66,7 @@ def merged(
     return {name: value for name, value in {**old, **new}.items() if value is not None}
 
 
-def check_mutable(kind: str, old: Json, new: Json | None = None) -> None:
+def check_mutable(kind: str, old: Project | Role, new: Json | None = None) -> None:
     """Check that a resource may be changed or deleted.
 
     Args:

@@ -6,23 +6,17 @@ from typing import NamedTuple
 
 from sqlalchemy import ColumnElement, delete, insert, select
 
-from atoll.json_types import Json
 from identity.driver.query import where
-from identity.errors import MissingError
+from identity.errors import NotFoundError
 from identity.model.catalog import policy_associations as table
 from identity.service import catalog
-from identity.service.kinds import ENDPOINTS, POLICIES, REGIONS, SERVICES
+from identity.service.records import EndpointView, Policy
+from identity.service.tables import ENDPOINTS, POLICIES, REGIONS, SERVICES
 from identity.service.transaction import Transaction
 
 
 class Association(NamedTuple):
-    """What a policy is for: an endpoint, a service, or a service in a region.
-
-    Attributes:
-        endpoint_id: the endpoint, or empty.
-        service_id: the service, or empty.
-        region_id: the region, or empty.
-    """
+    """What a policy is associated with: an endpoint, a service, or a service in a region."""
 
     endpoint_id: str = ""
     service_id: str = ""
@@ -32,7 +26,7 @@ class Association(NamedTuple):
 def associate(tx: Transaction, policy_id: str, to: Association) -> None:
     """Associate a policy, replacing any other one.
 
-    Raises MissingError if something does not exist.
+    Raises NotFoundError if something does not exist.
     """
     _check(tx, policy_id, to)
     tx.connection.execute(delete(table).where(_is_for(to)))
@@ -43,46 +37,46 @@ def check(tx: Transaction, policy_id: str, to: Association) -> None:
     """Check an association of a policy.
 
     Raises:
-        MissingError: there is no such association.
+        NotFoundError: there is no such association.
     """
     _check(tx, policy_id, to)
-    is_it = _is_for(to) & (table.c.policy_id == policy_id)
-    if tx.connection.execute(select(table.c.policy_id).where(is_it)).first() is None:
-        raise MissingError("policy association", "", "Could not find policy association.")
+    is_row = _is_for(to) & (table.c.policy_id == policy_id)
+    if tx.connection.execute(select(table.c.policy_id).where(is_row)).first() is None:
+        raise NotFoundError("policy association", "", "Could not find policy association.")
 
 
 def dissociate(tx: Transaction, policy_id: str, to: Association) -> None:
     """Delete an association of a policy; raises the errors of `check`."""
     check(tx, policy_id, to)
-    is_it = _is_for(to) & (table.c.policy_id == policy_id)
-    tx.connection.execute(delete(table).where(is_it))
+    is_row = _is_for(to) & (table.c.policy_id == policy_id)
+    tx.connection.execute(delete(table).where(is_row))
 
 
-def of_endpoint(tx: Transaction, endpoint_id: str) -> Json:
+def of_endpoint(tx: Transaction, endpoint_id: str) -> Policy:
     """Return an endpoint's policy: its own, that of its region or a parent, or its service's."""
     endpoint = ENDPOINTS.get(tx, endpoint_id)
-    places = [Association(endpoint_id=endpoint_id)]
+    candidates = [Association(endpoint_id=endpoint_id)]
     region_id = endpoint["region_id"]
     while region_id:
-        places.append(Association(service_id=endpoint["service_id"], region_id=region_id))
+        candidates.append(Association(service_id=endpoint["service_id"], region_id=region_id))
         region_id = REGIONS.get(tx, region_id)["parent_region_id"]
-    places.append(Association(service_id=endpoint["service_id"]))
-    for place in places:
-        found = tx.connection.scalar(select(table.c.policy_id).where(_is_for(place)))
-        if found is not None:
-            return POLICIES.get(tx, found)
-    raise MissingError("policy association", "", "Could not find policy association.")
+    candidates.append(Association(service_id=endpoint["service_id"]))
+    for candidate in candidates:
+        policy_id = tx.connection.scalar(select(table.c.policy_id).where(_is_for(candidate)))
+        if policy_id is not None:
+            return POLICIES.get(tx, policy_id)
+    raise NotFoundError("policy association", "", "Could not find policy association.")
 
 
-def endpoints_of(tx: Transaction, policy_id: str) -> list[Json]:
+def endpoints_of(tx: Transaction, policy_id: str) -> list[EndpointView]:
     """Return the endpoints that a policy is associated with."""
     POLICIES.get(tx, policy_id)
-    found: dict[str, Json] = {}
+    by_id: dict[str, EndpointView] = {}
     for row in tx.connection.execute(select(table).where(table.c.policy_id == policy_id)):
-        wanted = {"id": row.endpoint_id, "service_id": row.service_id, "region_id": row.region_id}
-        page = where(**{name: value for name, value in wanted.items() if value})
-        found |= {one["id"]: catalog.show_endpoint(one) for one in ENDPOINTS.list(tx, page)}
-    return list(found.values())
+        columns = {"id": row.endpoint_id, "service_id": row.service_id, "region_id": row.region_id}
+        page = where(**{name: value for name, value in columns.items() if value})
+        by_id |= {one["id"]: catalog.show_endpoint(one) for one in ENDPOINTS.list(tx, page)}
+    return list(by_id.values())
 
 
 def _is_for(to: Association) -> ColumnElement[bool]:
@@ -96,6 +90,9 @@ def _is_for(to: Association) -> ColumnElement[bool]:
 
 def _check(tx: Transaction, policy_id: str, to: Association) -> None:
     POLICIES.get(tx, policy_id)
-    for kind, resource_id in zip((ENDPOINTS, SERVICES, REGIONS), to, strict=True):
-        if resource_id:
-            kind.get(tx, resource_id)
+    if to.endpoint_id:
+        ENDPOINTS.get(tx, to.endpoint_id)
+    if to.service_id:
+        SERVICES.get(tx, to.service_id)
+    if to.region_id:
+        REGIONS.get(tx, to.region_id)

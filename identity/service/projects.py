@@ -12,64 +12,49 @@ from sqlalchemy import Connection, false, select, true
 from atoll.json_types import Json
 from atoll.listing import Page
 from identity.driver.query import ALL, where
-from identity.errors import ForbiddenError, InvalidError, MissingError
+from identity.errors import ForbiddenError, InvalidError, NotFoundError
 from identity.model.people import projects
 from identity.rbac.roles import DOMAIN, PROJECT
-from identity.service.kinds import PROJECTS
 from identity.service.options import OF_RESOURCES, check_mutable, merged
+from identity.service.records import Project
+from identity.service.tables import PROJECTS
 from identity.service.transaction import Transaction
 
 _NOT_OF_DOMAINS = ("domain_id", "parent_id", "is_domain")
 
 
-def get(tx: Transaction, project_id: str) -> Json:
-    """Return a project or domain.
-
-    Raises:
-        MissingError: there is none.
-    """
+def get(tx: Transaction, project_id: str) -> Project:
+    """Return a project or domain, or raise `NotFoundError`."""
     return PROJECTS.get(tx, project_id)
 
 
-def get_domain(tx: Transaction, domain_id: str) -> Json:
-    """Return a domain.
-
-    Raises:
-        MissingError: there is none.
-    """
-    found = PROJECTS.find(tx, domain_id)
-    if found is None or not found["is_domain"]:
-        raise MissingError("domain", domain_id)
-    return as_domain(found)
+def get_domain(tx: Transaction, domain_id: str) -> Project:
+    """Return a domain, or raise `NotFoundError`."""
+    domain = PROJECTS.find(tx, domain_id)
+    if domain is None or not domain["is_domain"]:
+        raise NotFoundError("domain", domain_id)
+    return domain
 
 
-def as_domain(project: Json) -> Json:
+def as_domain(project: Project) -> Json:
     """Return a domain in the API's format for domains."""
     return {name: value for name, value in project.items() if name not in _NOT_OF_DOMAINS}
 
 
-def named(tx: Transaction, domain_id: str, name: str) -> Json:
-    """Return the project with this name in a domain.
-
-    Raises:
-        MissingError: there is none.
-    """
-    found = PROJECTS.list(tx, where(domain_id=domain_id, name=name))
-    if not found:
-        raise MissingError("project", name)
-    return found[0]
+def named(tx: Transaction, domain_id: str, name: str) -> Project:
+    """Return the project with this name in a domain, or raise `NotFoundError`."""
+    rows = PROJECTS.list(tx, where(domain_id=domain_id, name=name))
+    if not rows:
+        raise NotFoundError("project", name)
+    return rows[0]
 
 
-def domain_named(tx: Transaction, name: str) -> Json:
-    """Return the domain with this name.
-
-    Raises:
-        MissingError: there is none.
-    """
-    found = PROJECTS.list(tx, where(name=name), projects.c.is_domain == true())
-    if not found:
-        raise MissingError("domain", name)
-    return as_domain(found[0])
+def domain_named(tx: Transaction, name: str) -> Project:
+    """Return the domain with this name, or raise `NotFoundError`."""
+    rows = PROJECTS.list(tx, where(name=name), projects.c.is_domain == true())
+    if not rows:
+        raise NotFoundError("domain", name)
+    return rows[0]
 
 
 def names(connection: Connection) -> dict[str, str]:
@@ -78,30 +63,30 @@ def names(connection: Connection) -> dict[str, str]:
     return {row.id: row.name for row in connection.execute(query)}
 
 
-def list_all(tx: Transaction, page: Page = ALL) -> list[Json]:
+def list_all(tx: Transaction, page: Page = ALL) -> list[Project]:
     """Return projects by name; domains only if the filters ask for them."""
     wants_domains = any(one.name == "is_domain" for one in page.filters)
     conditions = () if wants_domains else (projects.c.is_domain == false(),)
     return PROJECTS.list(tx, page, *conditions)
 
 
-def list_domains(tx: Transaction, page: Page = ALL) -> list[Json]:
+def list_domains(tx: Transaction, page: Page = ALL) -> list[Project]:
     """Return domains by name."""
-    return [as_domain(one) for one in PROJECTS.list(tx, page, projects.c.is_domain == true())]
+    return PROJECTS.list(tx, page, projects.c.is_domain == true())
 
 
-def list_some(tx: Transaction, ids: Iterable[str]) -> list[Json]:
+def list_some(tx: Transaction, ids: Iterable[str]) -> list[Project]:
     """Return the existing projects and domains among some ids, by name."""
     return PROJECTS.list(tx, ALL, projects.c.id.in_(list(ids)))
 
 
-def create(tx: Transaction, ref: Json) -> Json:
+def create(tx: Transaction, ref: Json) -> Project:
     """Create a project, or a domain if `is_domain` is set.
 
     Raises:
         InvalidError: its parent and domain are inconsistent.
         ForbiddenError: it would be nested too deeply.
-        MissingError: its domain or parent does not exist.
+        NotFoundError: its domain or parent does not exist.
         ConflictError: its name is already taken.
     """
     new = {"id": tx.new_id(), "enabled": True, "description": "", "is_domain": False, **ref}
@@ -117,7 +102,7 @@ def create(tx: Transaction, ref: Json) -> Json:
     return PROJECTS.create(tx, new)
 
 
-def create_domain(tx: Transaction, ref: Json) -> Json:
+def create_domain(tx: Transaction, ref: Json) -> Project:
     """Create a domain. `explicit_domain_id` may set its id.
 
     Raises:
@@ -127,7 +112,7 @@ def create_domain(tx: Transaction, ref: Json) -> Json:
     explicit_id = new.pop("explicit_domain_id", None)
     if explicit_id:
         new["id"] = explicit_id
-    return as_domain(create(tx, {**new, "is_domain": True}))
+    return create(tx, {**new, "is_domain": True})
 
 
 def _check_parent(tx: Transaction, new: Json) -> None:
@@ -145,25 +130,24 @@ def _check_parent(tx: Transaction, new: Json) -> None:
             f"specifies a parent in a different domain ({parent['domain_id']})."
         )
     above = [parent, *parents(tx, parent)]
-    for one in above:
-        if not one["enabled"]:
+    for ancestor in above:
+        if not ancestor["enabled"]:
             raise InvalidError(
-                f"cannot create a project in a branch containing a disabled project: {one['id']}"
+                "cannot create a project in a branch containing a disabled project: "
+                f"{ancestor['id']}"
             )
     if len(above) > tx.settings.project_depth_max:
         raise ForbiddenError(f"Max hierarchy depth reached for {parent['id']} branch.")
 
 
-def update(tx: Transaction, project_id: str, changes: Json, *, cascade: bool = False) -> Json:
+def update(tx: Transaction, project_id: str, changes: Json, *, cascade: bool = False) -> Project:
     """Change a project or domain.
 
     Args:
-        tx: the transaction.
-        changes: attributes.
         cascade: whether to enable or disable all projects below it, too.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         ForbiddenError: the state of projects above or below, or an option, forbids it.
         InvalidError: the change is not possible.
         ConflictError: its name is already taken.
@@ -189,13 +173,13 @@ def update(tx: Transaction, project_id: str, changes: Json, *, cascade: bool = F
     return PROJECTS.change(tx, old, new)
 
 
-def update_domain(tx: Transaction, domain_id: str, changes: Json) -> Json:
+def update_domain(tx: Transaction, domain_id: str, changes: Json) -> Project:
     """Change a domain; see `update`."""
     get_domain(tx, domain_id)
-    return as_domain(update(tx, domain_id, changes))
+    return update(tx, domain_id, changes)
 
 
-def _checked_changes(old: Json, changes: Json) -> Json:
+def _checked_changes(old: Project, changes: Json) -> Json:
     """Check changes, and return those to store.
 
     Raises:
@@ -227,25 +211,25 @@ def change_tag(tx: Transaction, project_id: str, tag: str, *, is_on: bool) -> No
     update(tx, project_id, {"tags": list(tags)})
 
 
-def parents(tx: Transaction, project: Json) -> list[Json]:
+def parents(tx: Transaction, project: Project) -> list[Project]:
     """Return the ancestors of a project, the nearest first and its domain last."""
-    found: list[Json] = []
+    ancestors: list[Project] = []
     above = project["parent_id"]
     while above:
-        found.append(get(tx, above))
-        above = found[-1]["parent_id"]
-    return found
+        ancestors.append(get(tx, above))
+        above = ancestors[-1]["parent_id"]
+    return ancestors
 
 
-def subtree(tx: Transaction, project_id: str) -> list[Json]:
+def subtree(tx: Transaction, project_id: str) -> list[Project]:
     """Return all projects below a project or domain, each after its parent."""
-    found: list[Json] = []
+    descendants: list[Project] = []
     level = [project_id]
     while level:
         below = PROJECTS.list(tx, ALL, projects.c.parent_id.in_(level))
-        found += below
+        descendants += below
         level = [one["id"] for one in below]
-    return found
+    return descendants
 
 
 def targets_below(tx: Transaction, target: str) -> list[str]:
@@ -256,7 +240,7 @@ def targets_below(tx: Transaction, target: str) -> list[str]:
     return [PROJECT + one["id"] for one in subtree(tx, target[1:])]
 
 
-def targets_above(tx: Transaction, project: Json) -> tuple[str, ...]:
+def targets_above(tx: Transaction, project: Project) -> tuple[str, ...]:
     """Return the targets above a project, whose grants it may inherit."""
     return tuple(
         (DOMAIN if one["is_domain"] else PROJECT) + one["id"] for one in parents(tx, project)

@@ -12,7 +12,7 @@ from types import MappingProxyType
 
 from sqlalchemy import Connection, delete, func, insert, select, update
 
-from identity.errors import MissingError
+from identity.errors import NotFoundError
 from identity.model.delegation import application_credentials, credentials, trusts
 from identity.model.people import grants
 from identity.model.people import projects as project_table
@@ -20,6 +20,7 @@ from identity.model.people import roles as role_table
 from identity.model.tokens import changes, revisions, revocations
 from identity.roster.entries import (
     DelegationEntry,
+    EntryKind,
     Fields,
     KeyEntry,
     ProjectEntry,
@@ -27,11 +28,10 @@ from identity.roster.entries import (
     UserEntry,
     pack_entry,
 )
-from identity.roster.entries import Kind as Letter
 from identity.roster.file import RosterFile
 from identity.service import access_keys, catalog, projects, roles, tokens, users
 from identity.service import application_credentials as application_credentials_service
-from identity.service.kinds import PROJECTS, ROLES
+from identity.service.tables import PROJECTS, ROLES
 from identity.service.transaction import Transaction
 
 REVISIONS_KEPT = 10_000
@@ -68,7 +68,7 @@ def skip_revisions(connection: Connection) -> None:
     connection.execute(delete(changes))
     connection.execute(delete(revisions))
     connection.execute(insert(revisions).values(id=1, latest=latest + REVISIONS_SKIPPED))
-    note = {"revision": latest + REVISIONS_SKIPPED, "entry": Letter.CATALOG}
+    note = {"revision": latest + REVISIONS_SKIPPED, "entry": EntryKind.CATALOG}
     connection.execute(insert(changes).values(note))
 
 
@@ -76,7 +76,6 @@ def find_stale(tx: Transaction, known: int) -> tuple[list[tuple[bytes, bytes | N
     """Return the entries that a roster needs, their revision, and whether these are all entries.
 
     Args:
-        tx: the transaction.
         known: the last revision that is in the roster.
     """
     latest = tx.connection.scalar(select(func.max(revisions.c.latest))) or 0
@@ -114,10 +113,10 @@ def _pack(tx: Transaction, name: str) -> bytes | None:
 
 
 def _user(tx: Transaction, user_id: str) -> Fields | None:
-    found = tx.directory.bearer(user_id)
-    if found is None:
+    bearer = tx.directory.bearer(user_id)
+    if bearer is None:
         return None
-    user, group_ids = found
+    user, group_ids = bearer
     is_enabled = users.is_usable(user, tx.settings, tx.now_s)
     expires_s = user.passwords[-1].expires_s if user.passwords else None
     ends = (user.valid_from_s, tuple(group_ids), expires_s)
@@ -125,53 +124,51 @@ def _user(tx: Transaction, user_id: str) -> Fields | None:
 
 
 def _project(tx: Transaction, project_id: str) -> Fields | None:
-    one = PROJECTS.find(tx, project_id)
-    if one is None:
+    project = PROJECTS.find(tx, project_id)
+    if project is None:
         return None
-    above = projects.targets_above(tx, one)
-    return ProjectEntry(one["name"], one["domain_id"] or "", one["enabled"], above)
+    above = projects.targets_above(tx, project)
+    return ProjectEntry(project["name"], project["domain_id"] or "", project["enabled"], above)
 
 
 def _role(tx: Transaction, role_id: str) -> Fields | None:
-    one = ROLES.find(tx, role_id)
-    if one is None:
+    role = ROLES.find(tx, role_id)
+    if role is None:
         return None
     implied = tuple(roles.implied_by(tx, role_id))
-    return RoleEntry(one["name"], one["domain_id"] or "", implied)
+    return RoleEntry(role["name"], role["domain_id"] or "", implied)
 
 
 def _grants(tx: Transaction, actor_id: str) -> Fields | None:
-    found = select(grants.c.role_id, grants.c.target, grants.c.is_inherited)
-    rows = tx.connection.execute(found.where(grants.c.actor_id == actor_id)).all()
+    query = select(grants.c.role_id, grants.c.target, grants.c.is_inherited)
+    rows = tx.connection.execute(query.where(grants.c.actor_id == actor_id)).all()
     return tuple(map(tuple, rows)) or None
 
 
 def _delegation(tx: Transaction, delegation_id: str) -> Fields | None:
-    trust = tx.connection.execute(select(trusts).where(trusts.c.id == delegation_id)).first()
-    if trust is not None:
-        if trust.deleted_s is not None:
+    if trust := tx.find(trusts, delegation_id):
+        if trust["deleted_s"] is not None:
             return None
         return DelegationEntry(
-            trust.trustor_user_id,
-            trust.trustee_user_id,
-            trust.project_id or "",
-            tuple(trust.role_ids.split()),
-            int(trust.expires_s or 0),
-            trust.impersonation,
+            trust["trustor_user_id"],
+            trust["trustee_user_id"],
+            trust["project_id"] or "",
+            tuple(trust["role_ids"].split()),
+            int(trust["expires_s"] or 0),
+            trust["impersonation"],
         )
-    table = application_credentials
-    row = tx.connection.execute(select(table).where(table.c.id == delegation_id)).first()
+    row = tx.find(application_credentials, delegation_id)
     if row is None:
         return None
     return DelegationEntry(
-        row.user_id,
-        row.user_id,
-        row.project_id,
-        tuple(row.role_ids.split()),
-        int(row.expires_s or 0),
+        row["user_id"],
+        row["user_id"],
+        row["project_id"],
+        tuple(row["role_ids"].split()),
+        int(row["expires_s"] or 0),
         True,
-        row.name,
-        not row.unrestricted,
+        row["name"],
+        not row["unrestricted"],
         application_credentials_service.rules_of(tx, delegation_id),
     )
 
@@ -179,16 +176,16 @@ def _delegation(tx: Transaction, delegation_id: str) -> Fields | None:
 def _key(tx: Transaction, access: str) -> Fields | None:
     try:
         key = access_keys.get_key(tx, access)
-    except MissingError:
+    except NotFoundError:
         return None
     sealed = tx.sealer.seal(key.secret.encode(), access.encode())
     return KeyEntry(sealed, key.user_id, key.project_id, key.delegation_id)
 
 
 def _revocation(tx: Transaction, audit_id: str) -> Fields | None:
-    expires_s = select(revocations.c.expires_s).where(revocations.c.audit_id == audit_id)
-    found = tx.connection.scalar(expires_s)
-    return None if found is None else (found,)
+    query = select(revocations.c.expires_s).where(revocations.c.audit_id == audit_id)
+    last_s = tx.connection.scalar(query)
+    return None if last_s is None else (last_s,)
 
 
 def _token_keys(tx: Transaction, _: str) -> Fields | None:
@@ -201,34 +198,34 @@ def _catalog(tx: Transaction, _: str) -> Fields | None:
 
 _MAKERS: Mapping[str, Callable[[Transaction, str], Fields | None]] = MappingProxyType(
     {
-        Letter.USER: _user,
-        Letter.PROJECT: _project,
-        Letter.ROLE: _role,
-        Letter.GRANTS: _grants,
-        Letter.DELEGATION: _delegation,
-        Letter.KEY: _key,
-        Letter.REVOCATION: _revocation,
-        Letter.TOKEN_KEYS: _token_keys,
-        Letter.CATALOG: _catalog,
-        Letter.SHOWN: catalog.shown_entry,
+        EntryKind.USER: _user,
+        EntryKind.PROJECT: _project,
+        EntryKind.ROLE: _role,
+        EntryKind.GRANTS: _grants,
+        EntryKind.DELEGATION: _delegation,
+        EntryKind.KEY: _key,
+        EntryKind.REVOCATION: _revocation,
+        EntryKind.TOKEN_KEYS: _token_keys,
+        EntryKind.CATALOG: _catalog,
+        EntryKind.SHOWN: catalog.shown_entry,
     }
 )
 
 
 def _all_entries(tx: Transaction) -> Iterator[str]:
     """Yield the names of all entries that the roster should contain."""
-    yield Letter.TOKEN_KEYS
-    yield Letter.CATALOG
-    yield from (Letter.USER + user_id for user_id in tx.directory.bearers())
+    yield EntryKind.TOKEN_KEYS
+    yield EntryKind.CATALOG
+    yield from (EntryKind.USER + user_id for user_id in tx.directory.bearers())
     for letter, column in (
-        (Letter.PROJECT, project_table.c.id),
-        (Letter.SHOWN, project_table.c.id),
-        (Letter.ROLE, role_table.c.id),
-        (Letter.GRANTS, grants.c.actor_id),
-        (Letter.DELEGATION, trusts.c.id),
-        (Letter.DELEGATION, application_credentials.c.id),
-        (Letter.REVOCATION, revocations.c.audit_id),
+        (EntryKind.PROJECT, project_table.c.id),
+        (EntryKind.SHOWN, project_table.c.id),
+        (EntryKind.ROLE, role_table.c.id),
+        (EntryKind.GRANTS, grants.c.actor_id),
+        (EntryKind.DELEGATION, trusts.c.id),
+        (EntryKind.DELEGATION, application_credentials.c.id),
+        (EntryKind.REVOCATION, revocations.c.audit_id),
     ):
-        for found in tx.connection.scalars(select(column).distinct()).all():
-            yield letter + found
+        for id_ in tx.connection.scalars(select(column).distinct()).all():
+            yield letter + id_
     yield from sorted(access_keys.key_entries(tx, credentials.c.type == access_keys.EC2))

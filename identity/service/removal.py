@@ -6,7 +6,6 @@ from collections.abc import Iterable, Sequence
 
 from sqlalchemy import ColumnElement, Table, delete, or_, select
 
-from atoll.json_types import Json
 from identity.driver.interface import ReadOnlyError
 from identity.driver.query import ALL
 from identity.driver.shadow_users import portions
@@ -16,21 +15,21 @@ from identity.model.people import grants, implied_roles
 from identity.model.people import projects as project_table
 from identity.model.people import roles as role_table
 from identity.rbac.roles import DOMAIN, PROJECT
-from identity.roster.entries import Kind as Letter
-from identity.service import grants as granting
+from identity.roster.entries import EntryKind
 from identity.service import groups, projects, users
 from identity.service.access_keys import key_entries
-from identity.service.grants import Place
-from identity.service.kinds import PROJECTS, ROLES
+from identity.service.grants import GrantKey, delete_where, revoke
 from identity.service.options import check_mutable
+from identity.service.records import Project
+from identity.service.tables import PROJECTS, ROLES
 from identity.service.transaction import Transaction
 
 
-def delete_project(tx: Transaction, project_id: str, *, cascade: bool = False) -> list[Json]:
+def delete_project(tx: Transaction, project_id: str, *, cascade: bool = False) -> list[Project]:
     """Delete a project, with `cascade` also all projects below it; return the deleted projects.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         ForbiddenError: it is immutable, or there are projects below it that must not be deleted.
     """
     project = projects.get(tx, project_id)
@@ -47,45 +46,45 @@ def delete_project(tx: Transaction, project_id: str, *, cascade: bool = False) -
         raise ForbiddenError(
             f"Cannot delete project {project_id} since its subtree contains enabled projects."
         )
-    gone = [*reversed(below), project]
-    for one in gone:
-        _forget_project(tx, one["id"])
-    return gone
+    deleted = [*reversed(below), project]
+    for one in deleted:
+        _purge_project(tx, one["id"])
+    return deleted
 
 
-def delete_domain(tx: Transaction, domain_id: str) -> list[Json]:
+def delete_domain(tx: Transaction, domain_id: str) -> list[Project]:
     """Delete a domain with everything in it; return the deleted projects, the domain last.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         ForbiddenError: it is immutable, or still enabled.
     """
     domain = projects.get_domain(tx, domain_id)
     check_mutable("domain", domain)
     if domain["enabled"]:
         raise ForbiddenError("Cannot delete a domain that is enabled, please disable it first.")
-    tx.stale.update(Letter.USER + user_id for user_id in tx.directory.bearers(domain_id))
+    tx.stale.update(EntryKind.USER + user_id for user_id in tx.directory.bearers(domain_id))
     user_ids, group_ids = tx.directory.delete_domain(domain_id)
-    _forget_users(tx, user_ids)
-    for some in portions(group_ids):
-        granting.forget(tx, grants.c.actor_id.in_(some))
-    gone = PROJECTS.list(tx, ALL, project_table.c.domain_id == domain_id)
-    for one in gone:
-        _forget_project(tx, one["id"])
+    _purge_users(tx, user_ids)
+    for chunk in portions(group_ids):
+        delete_where(tx, grants.c.actor_id.in_(chunk))
+    deleted = PROJECTS.list(tx, ALL, project_table.c.domain_id == domain_id)
+    for one in deleted:
+        _purge_project(tx, one["id"])
     for role_id in tx.connection.scalars(
         select(role_table.c.id).where(role_table.c.domain_id == domain_id)
     ).all():
         delete_role(tx, role_id)
-    granting.forget(tx, grants.c.target == DOMAIN + domain_id)
+    delete_where(tx, grants.c.target == DOMAIN + domain_id)
     PROJECTS.delete(tx, domain_id)
-    return [*gone, domain]
+    return [*deleted, domain]
 
 
 def delete_user(tx: Transaction, user_id: str) -> None:
     """Delete a user with the user's roles, keys and delegations.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         ForbiddenError: the directory is read-only.
     """
     users.find(tx, user_id)
@@ -93,28 +92,28 @@ def delete_user(tx: Transaction, user_id: str) -> None:
         tx.directory.delete_user(user_id)
     except ReadOnlyError as error:
         raise ForbiddenError from error
-    _forget_users(tx, [user_id])
-    tx.stale.add(Letter.USER + user_id)
+    _purge_users(tx, [user_id])
+    tx.stale.add(EntryKind.USER + user_id)
 
 
-def _forget_users(tx: Transaction, user_ids: Sequence[str]) -> None:
+def _purge_users(tx: Transaction, user_ids: Sequence[str]) -> None:
     """Delete the roles, keys and delegations of deleted users."""
-    for some in portions(user_ids):
-        granting.forget(tx, grants.c.actor_id.in_(some))
-        _forget_delegations(
+    for chunk in portions(user_ids):
+        delete_where(tx, grants.c.actor_id.in_(chunk))
+        _delete_delegations(
             tx,
-            or_(trusts.c.trustor_user_id.in_(some), trusts.c.trustee_user_id.in_(some)),
-            application_credentials.c.user_id.in_(some),
+            or_(trusts.c.trustor_user_id.in_(chunk), trusts.c.trustee_user_id.in_(chunk)),
+            application_credentials.c.user_id.in_(chunk),
         )
-        _forget_keys(tx, credentials.c.user_id.in_(some))
-        tx.connection.execute(delete(access_rules).where(access_rules.c.user_id.in_(some)))
+        _delete_keys(tx, credentials.c.user_id.in_(chunk))
+        tx.connection.execute(delete(access_rules).where(access_rules.c.user_id.in_(chunk)))
 
 
 def delete_group(tx: Transaction, group_id: str) -> None:
     """Delete a group with its grants.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         ForbiddenError: the directory is read-only.
     """
     groups.find(tx, group_id)
@@ -122,56 +121,56 @@ def delete_group(tx: Transaction, group_id: str) -> None:
         raise ForbiddenError
     members = [user.id for user in tx.directory.members(group_id)]
     tx.directory.delete_group(group_id)
-    granting.forget(tx, grants.c.actor_id == group_id)
-    tx.stale.update(Letter.USER + user_id for user_id in members)
+    delete_where(tx, grants.c.actor_id == group_id)
+    tx.stale.update(EntryKind.USER + user_id for user_id in members)
 
 
 def delete_role(tx: Transaction, role_id: str) -> None:
     """Delete a role and all its grants.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         ForbiddenError: it is immutable.
     """
     role = ROLES.get(tx, role_id)
     check_mutable("role", role)
-    granting.forget(tx, grants.c.role_id == role_id)
+    delete_where(tx, grants.c.role_id == role_id)
     prior = select(implied_roles.c.prior_role_id).where(implied_roles.c.implied_role_id == role_id)
     for prior_id in tx.connection.scalars(prior):
         ROLES.touch(tx, prior_id)
     ROLES.delete(tx, role_id)
 
 
-def revoke_grant(tx: Transaction, place: Place, role_id: str) -> None:
+def revoke_grant(tx: Transaction, key: GrantKey, role_id: str) -> None:
     """Revoke a role, and delete the user's application credentials for the project.
 
     Raises:
-        MissingError: it is not granted.
+        NotFoundError: it is not granted.
     """
-    granting.revoke(tx, place, role_id)
-    if not place.is_group and place.target.startswith(PROJECT):
+    revoke(tx, key, role_id)
+    if not key.is_group and key.target.startswith(PROJECT):
         table = application_credentials.c
-        is_theirs = (table.user_id == place.actor_id) & (table.project_id == place.target[1:])
-        _delete(tx, application_credentials, is_theirs, Letter.DELEGATION)
+        is_theirs = (table.user_id == key.actor_id) & (table.project_id == key.target[1:])
+        _delete(tx, application_credentials, is_theirs, EntryKind.DELEGATION)
 
 
-def _forget_project(tx: Transaction, project_id: str) -> None:
-    granting.forget(tx, grants.c.target == PROJECT + project_id)
-    _forget_delegations(
+def _purge_project(tx: Transaction, project_id: str) -> None:
+    delete_where(tx, grants.c.target == PROJECT + project_id)
+    _delete_delegations(
         tx, trusts.c.project_id == project_id, application_credentials.c.project_id == project_id
     )
-    _forget_keys(tx, credentials.c.project_id == project_id)
+    _delete_keys(tx, credentials.c.project_id == project_id)
     PROJECTS.delete(tx, project_id)
 
 
-def _forget_delegations(
+def _delete_delegations(
     tx: Transaction, of_trusts: ColumnElement[bool], of_credentials: ColumnElement[bool]
 ) -> None:
-    _delete(tx, trusts, of_trusts, Letter.DELEGATION)
-    _delete(tx, application_credentials, of_credentials, Letter.DELEGATION)
+    _delete(tx, trusts, of_trusts, EntryKind.DELEGATION)
+    _delete(tx, application_credentials, of_credentials, EntryKind.DELEGATION)
 
 
-def _forget_keys(tx: Transaction, condition: ColumnElement[bool]) -> None:
+def _delete_keys(tx: Transaction, condition: ColumnElement[bool]) -> None:
     tx.stale.update(key_entries(tx, condition))
     tx.connection.execute(delete(credentials).where(condition))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from identity.errors import ForbiddenError, MissingError, UnknownCallerError, expected
+from identity.errors import ForbiddenError, NotFoundError, UnknownCallerError, expected
 from identity.rbac.roles import DOMAIN, PROJECT, SYSTEM
 from identity.service import projects, trusts, users
 from identity.service.methods import Proof, domain_id_of
@@ -30,13 +30,12 @@ class Scope(NamedTuple):
     is_counted: bool = False
 
 
-def find_scope(tx: Transaction, proof: Proof, wanted: object) -> Scope:
-    """Return the scope that a request asks for, or else the user's default scope.
+def find_scope(tx: Transaction, proof: Proof, scope: object) -> Scope:
+    """Return the requested scope, or else the user's default scope.
 
     Args:
-        tx: the transaction.
         proof: the authenticated user.
-        wanted: the request's "scope".
+        scope: the request's "scope".
 
     Raises:
         InvalidError: the request's scope is invalid.
@@ -44,41 +43,41 @@ def find_scope(tx: Transaction, proof: Proof, wanted: object) -> Scope:
         ForbiddenError: the token used for authentication does not permit this scope.
     """
     if proof.project_id:
-        if wanted is not None:
+        if scope is not None:
             raise UnknownCallerError("application credentials cannot request a scope")
         return Scope(PROJECT + proof.project_id)
-    if wanted is None:
+    if scope is None:
         default = users.find(tx, proof.user_id).default_project_id
         return Scope(PROJECT + default, is_default=True) if default else Scope("")
-    if wanted == "unscoped":
+    if scope == "unscoped":
         return Scope("")
-    if not isinstance(wanted, Mapping) or sum(kind in wanted for kind in _KINDS) != 1:
+    if not isinstance(scope, Mapping) or sum(kind in scope for kind in _KINDS) != 1:
         raise expected("system, project, domain, OS-TRUST:trust or unscoped", "scope")
-    if "unscoped" in wanted:
+    if "unscoped" in scope:
         return Scope("")
-    if "system" in wanted:
+    if "system" in scope:
         return Scope(SYSTEM)
     if proof.is_system:
         raise ForbiddenError
-    if "OS-TRUST:trust" in wanted:
-        trust = trusts.to_be_used(tx, str(wanted["OS-TRUST:trust"].get("id")), proof.user_id)
+    if "OS-TRUST:trust" in scope:
+        trust = trusts.get_for_trustee(tx, str(scope["OS-TRUST:trust"].get("id")), proof.user_id)
         is_counted = trust["remaining_uses"] is not None
-        return Scope(PROJECT + trust["project_id"], trust["id"], is_counted=is_counted)
-    if "domain" in wanted:
-        domain_id = domain_id_of(tx, wanted["domain"])
+        return Scope(f"{PROJECT}{trust['project_id']}", trust["id"], is_counted=is_counted)
+    if "domain" in scope:
+        domain_id = domain_id_of(tx, scope["domain"])
         if not domain_id:
             raise UnknownCallerError("there is no such domain")
         return Scope(DOMAIN + domain_id)
-    return Scope(PROJECT + _project_id(tx, wanted["project"]))
+    return Scope(PROJECT + _project_id(tx, scope["project"]))
 
 
-def _project_id(tx: Transaction, wanted: Mapping[str, Any]) -> str:
+def _project_id(tx: Transaction, selector: Mapping[str, Any]) -> str:
     try:
-        if wanted.get("id"):
-            return str(projects.get(tx, str(wanted["id"]))["id"])
-        if not isinstance(wanted.get("domain"), Mapping):
+        if selector.get("id"):
+            return str(projects.get(tx, str(selector["id"]))["id"])
+        if not isinstance(selector.get("domain"), Mapping):
             raise expected("domain", "project")
-        domain_id = domain_id_of(tx, wanted["domain"])
-        return str(projects.named(tx, domain_id, str(wanted.get("name")))["id"])
-    except MissingError as error:
+        domain_id = domain_id_of(tx, selector["domain"])
+        return str(projects.named(tx, domain_id, str(selector.get("name")))["id"])
+    except NotFoundError as error:
         raise UnknownCallerError(str(error)) from error

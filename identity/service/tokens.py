@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from sqlalchemy import delete, insert, select
 
 from identity.model.tokens import revocations, token_keys
-from identity.roster.entries import Kind as Letter
+from identity.roster.entries import EntryKind
 from identity.service.transaction import Transaction
 from identity.tokens.encryption import new_key, rotate
 
@@ -22,39 +22,37 @@ def keys(tx: Transaction) -> tuple[str, ...]:
 
 def rotate_keys(tx: Transaction) -> None:
     """Make the staged key the current one, stage a new key, and delete the oldest."""
-    held = keys(tx)
-    if held:
-        held = rotate(held, new_key(tx.random), tx.settings.token_keys_max)
+    current = keys(tx)
+    if current:
+        current = rotate(current, new_key(tx.random), tx.settings.token_keys_max)
     else:
-        held = tuple(new_key(tx.random) for _ in range(KEYS_AT_FIRST))
-    _put_keys(tx, held)
+        current = tuple(new_key(tx.random) for _ in range(KEYS_AT_FIRST))
+    _put_keys(tx, current)
 
 
-def _put_keys(tx: Transaction, held: Sequence[str]) -> None:
+def _put_keys(tx: Transaction, new_keys: Sequence[str]) -> None:
     tx.connection.execute(delete(token_keys))
     rows = [
-        {"place": place, "sealed_key": tx.sealer.seal(key.encode(), _about(place))}
-        for place, key in enumerate(held)
+        {"place": position, "sealed_key": tx.sealer.seal(key.encode(), _about(position))}
+        for position, key in enumerate(new_keys)
     ]
     tx.connection.execute(insert(token_keys), rows)
-    tx.stale.add(Letter.TOKEN_KEYS)
+    tx.stale.add(EntryKind.TOKEN_KEYS)
 
 
-def _about(place: int) -> bytes:
-    return b"token key %d" % place
+def _about(position: int) -> bytes:
+    return b"token key %d" % position
 
 
 def revoke(tx: Transaction, audit_id: str, expires_s: int) -> None:
     """Revoke a token, or a whole chain of tokens by the audit id of the first.
 
     Args:
-        tx: the transaction.
-        audit_id: of the token or chain.
         expires_s: when the last of these tokens expires.
     """
     outdated = revocations.c.expires_s < tx.now_s - tx.settings.expired_token_window_s
     gone = tx.connection.scalars(select(revocations.c.audit_id).where(outdated)).all()
-    tx.stale.update(Letter.REVOCATION + one for one in (*gone, audit_id))
+    tx.stale.update(EntryKind.REVOCATION + one for one in (*gone, audit_id))
     tx.connection.execute(
         delete(revocations).where(outdated | (revocations.c.audit_id == audit_id))
     )

@@ -1,9 +1,8 @@
-"""One transaction of identity: what its functions receive, and how they access rows.
+"""Identity's transaction, and access to the resources that are stored as rows.
 
-A function's first argument is a `Transaction`. It must act only through that object, because it
-runs again
-if another transaction wins a conflict. It marks the roster's entries that it makes outdated as
-stale.
+A service function acts only through its `Transaction`, because it runs again if it loses a
+conflict.
+It adds the roster entries that it makes outdated to `Transaction.stale`.
 """
 
 from __future__ import annotations
@@ -17,7 +16,8 @@ from atoll.json_types import Json
 from atoll.sealer import Sealer
 from atoll.sql import TableOperations, transaction
 from identity.driver.by_domain import DirectoriesByDomain
-from identity.errors import ConflictError, MissingError, duplicate
+from identity.errors import ConflictError, NotFoundError, duplicate
+from identity.service.records import RecordT
 from identity.settings import IdentitySettings
 
 ID_SIZE_BYTES: Final = 16
@@ -25,7 +25,7 @@ ID_SIZE_BYTES: Final = 16
 
 @dataclass(kw_only=True, eq=False)
 class Transaction(transaction.Transaction):
-    """A transaction.
+    """A transaction on identity's tables and directories.
 
     Attributes:
         directory: users and groups.
@@ -52,8 +52,8 @@ class Transaction(transaction.Transaction):
 
 
 @dataclass(frozen=True, slots=True)
-class Kind(TableOperations[Transaction]):
-    """A kind of resource with its own table.
+class ResourceTable(TableOperations[Transaction, RecordT]):
+    """A resource type that has its own table.
 
     Attributes:
         roster: the letter of its entries in the roster, if it has any.
@@ -71,9 +71,9 @@ class Kind(TableOperations[Transaction]):
         """Return a new unique id."""
         return tx.new_id()
 
-    def missing(self, resource_id: str) -> MissingError:
+    def missing(self, resource_id: str) -> NotFoundError:
         """Return the error for an id that does not exist."""
-        return MissingError(self.name, resource_id)
+        return NotFoundError(self.name, resource_id)
 
     def taken(self, ref: Json) -> ConflictError:
         """Return the error for a name that already exists."""

@@ -18,22 +18,21 @@ from atoll.sql.transaction import SYSTEM
 from atoll.world import World, wall_s
 from identity.driver.loader import Directories, read_config
 from identity.driver.options import LDAP
-from identity.driver.remote import Question, UnansweredError, translated
-from identity.driver.shadow_users import Outsider, Outsiders
-from identity.roster.entries import SECRETS_CONTEXT
-from identity.roster.entries import Kind as Letter
-from identity.service.kinds import PROJECTS
+from identity.driver.remote import DirectoryQuery, UnansweredError, translated
+from identity.driver.shadow_users import ShadowActor, ShadowActors
+from identity.roster.entries import SECRETS_CONTEXT, EntryKind
 from identity.service.publisher import note_changes
+from identity.service.tables import PROJECTS
 from identity.service.transaction import Transaction
 from identity.settings import IdentitySettings
 
 P = ParamSpec("P")
 T = TypeVar("T")
-Answers: TypeAlias = dict[Question, Any]
+Answers: TypeAlias = dict[DirectoryQuery, Any]
 
 
 class Transactions:
-    """Gives access to identity's tables, and to users and groups.
+    """Runs functions in transactions on identity's tables and directories.
 
     Args:
         database: identity's database.
@@ -75,7 +74,7 @@ class Transactions:
             DatabaseError: the database cannot answer.
         """
         find = partial(self._find, lambda tx: function(tx, *args, **kwargs))
-        return await self._informed(partial(self._database.read, find))
+        return await self._run_with_answers(partial(self._database.read, find))
 
     async def write(
         self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
@@ -90,7 +89,7 @@ class Transactions:
         result, _ = await self._write(lambda tx: function(tx, *args, **kwargs))
         return result
 
-    async def ask(self, question: Question) -> Any:
+    async def ask(self, question: DirectoryQuery) -> Any:
         """Return the answer of a domain's server, and store the users and groups in it.
 
         Raises:
@@ -100,9 +99,11 @@ class Transactions:
         domain_id = question.domain_id
         config = await self._database.read(read_config, self._sealer, domain_id)
         server = self.directories.server(domain_id, config.get(LDAP, {}))
-        answer, told = translated(await server.ask(question.method, *question.arguments))
-        if told and await self._database.read(lambda tables: Outsiders(tables).news(told)):
-            await self.write(_keep, domain_id, told)
+        answer, actors = translated(await server.ask(question.method, *question.arguments))
+        if actors and await self._database.read(
+            lambda tables: ShadowActors(tables).changed(actors)
+        ):
+            await self.write(_keep, domain_id, actors)
         return answer
 
     async def _write(self, function: Callable[[Transaction], T]) -> tuple[T, bool]:
@@ -111,9 +112,9 @@ class Transactions:
         Return its result, and whether rosters need an update.
         """
         change = partial(self._change, function)
-        return await self._informed(partial(self._database.write, change))
+        return await self._run_with_answers(partial(self._database.write, change))
 
-    async def _informed(self, run: Callable[[Answers], Awaitable[T]]) -> T:
+    async def _run_with_answers(self, run: Callable[[Answers], Awaitable[T]]) -> T:
         """Run a transaction; repeat it with each further answer of another server that it needs."""
         answers: Answers = {}
         while True:
@@ -122,15 +123,15 @@ class Transactions:
             except UnansweredError as error:
                 answers[error.question] = await self.ask(error.question)
 
-    def _work(self, connection: Connection, answers: Answers) -> Transaction:
-        def tell(question: Question) -> Any:
+    def _transaction(self, connection: Connection, answers: Answers) -> Transaction:
+        def lookup(question: DirectoryQuery) -> Any:
             if question not in answers:
                 raise UnansweredError(question)
             return answers[question]
 
         return Transaction(
             connection=connection,
-            directory=self.directories.open(connection, self._sealer, tell),
+            directory=self.directories.open(connection, self._sealer, lookup),
             settings=self.settings,
             random=self.world.random,
             sealer=self._sealer,
@@ -141,22 +142,22 @@ class Transactions:
     def _find(
         self, function: Callable[[Transaction], T], connection: Connection, answers: Answers
     ) -> T:
-        return function(self._work(connection, answers))
+        return function(self._transaction(connection, answers))
 
     def _change(
         self, function: Callable[[Transaction], T], connection: Connection, answers: Answers
     ) -> tuple[T, bool]:
-        tx = self._work(connection, answers)
+        tx = self._transaction(connection, answers)
         result = function(tx)
         note_changes(tx)
         return result, bool(tx.stale)
 
 
-def _keep(tx: Transaction, domain_id: str, told: Sequence[Outsider]) -> None:
+def _keep(tx: Transaction, domain_id: str, actors: Sequence[ShadowActor]) -> None:
     """Store users and groups from a server's answer; update the roster for those with tokens."""
     if PROJECTS.find(tx, domain_id) is None:  # the domain was deleted meanwhile
         return
-    known = Outsiders(tx.connection)
-    news = known.news(told)
-    known.keep(news)
-    tx.stale.update(Letter.USER + one.id for one in news if one.group_ids is not None)
+    known = ShadowActors(tx.connection)
+    changed = known.changed(actors)
+    known.keep(changed)
+    tx.stale.update(EntryKind.USER + one.id for one in changed if one.group_ids is not None)

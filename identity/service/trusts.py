@@ -2,35 +2,32 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from sqlalchemy import ColumnElement, insert, select, true, update
 
 from atoll.json_types import Json
 from atoll.times import TimeFormat, format_time, parse_time
-from identity.errors import ForbiddenError, InvalidError, MissingError, UnknownCallerError
-from identity.model.delegation import trusts
+from identity.errors import ForbiddenError, InvalidError, NotFoundError, UnknownCallerError
+from identity.model.delegation import TrustRow, trusts
 from identity.rbac.roles import PROJECT
-from identity.roster.entries import Kind as Letter
+from identity.roster.entries import EntryKind
 from identity.service import users
-from identity.service.kinds import ROLES
+from identity.service.records import Trust
 from identity.service.role_assignments import roles_on
 from identity.service.role_names import named_roles
+from identity.service.tables import ROLES
 from identity.service.transaction import Transaction
 
 _OWN_FIELDS = frozenset(trusts.c.keys()) | {"roles", "expires_at", "allow_redelegation"}
 
 
-def create(tx: Transaction, ref: Json, source_id: str) -> Json:
+def create(tx: Transaction, ref: Json, source_id: str) -> Trust:
     """Create a trust.
 
     Args:
-        tx: the transaction.
-        ref: attributes.
         source_id: the trust that is delegated further, if any.
 
     Raises:
-        MissingError: the trustee, project or role does not exist, or the trustor does not have the
+        NotFoundError: the trustee, project or role does not exist, or the trustor does not have the
             role.
         ForbiddenError: the trust that is delegated further does not allow it.
         InvalidError: the attributes are inconsistent.
@@ -42,10 +39,10 @@ def create(tx: Transaction, ref: Json, source_id: str) -> Json:
         raise ForbiddenError
     source = get(tx, source_id) if source_id else None
     owner_id = _first_trustor(tx, source) if source else ref["trustor_user_id"]
-    held = roles_on(tx, owner_id, PROJECT + project_id) if project_id else frozenset()
+    owner_roles = roles_on(tx, owner_id, PROJECT + project_id) if project_id else frozenset()
     for role_id in role_ids:
-        if role_id not in held:
-            raise MissingError("role", role_id)
+        if role_id not in owner_roles:
+            raise NotFoundError("role", role_id)
     row = {
         "id": tx.new_id(),
         "trustor_user_id": ref["trustor_user_id"],
@@ -59,32 +56,32 @@ def create(tx: Transaction, ref: Json, source_id: str) -> Json:
         "extra": {name: ref[name] for name in ref if name not in _OWN_FIELDS},
     }
     if source is not None:
-        row |= _handed_on(row, source, ref)
+        row |= _redelegated(row, source, ref)
     tx.connection.execute(insert(trusts).values(row))
-    tx.stale.add(Letter.DELEGATION + row["id"])
+    tx.stale.add(EntryKind.DELEGATION + row["id"])
     return get(tx, row["id"])
 
 
-def get(tx: Transaction, trust_id: str) -> Json:
+def get(tx: Transaction, trust_id: str) -> Trust:
     """Return a trust.
 
     Raises:
-        MissingError: there is none, or it has expired.
+        NotFoundError: there is none, or it has expired.
     """
-    found = find(tx, trusts.c.id == trust_id)
-    if not found:
-        raise MissingError("trust", trust_id)
-    return found[0]
+    rows = find(tx, trusts.c.id == trust_id)
+    if not rows:
+        raise NotFoundError("trust", trust_id)
+    return rows[0]
 
 
-def find(tx: Transaction, condition: ColumnElement[bool] | None = None) -> list[Json]:
+def find(tx: Transaction, condition: ColumnElement[bool] | None = None) -> list[Trust]:
     """Return the valid trusts among those whose rows match a condition."""
-    wanted = true() if condition is None else condition
-    statement = select(trusts).where(wanted, trusts.c.deleted_s.is_(None)).order_by(trusts.c.id)
+    query = select(trusts).where(true() if condition is None else condition)
+    query = query.where(trusts.c.deleted_s.is_(None)).order_by(trusts.c.id)
     return [
         _show(tx, row)
-        for row in tx.connection.execute(statement)
-        if (row.expires_s is None or row.expires_s > tx.now_s) and row.remaining_uses != 0
+        for row in tx.rows(query, TrustRow)
+        if (row["expires_s"] is None or row["expires_s"] > tx.now_s) and row["remaining_uses"] != 0
     ]
 
 
@@ -92,20 +89,20 @@ def delete(tx: Transaction, trust_id: str) -> None:
     """Delete a trust, and all trusts that were derived from it.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
     """
     get(tx, trust_id)
     waiting = [trust_id]
     while waiting:
-        one = waiting.pop()
-        further = select(trusts.c.id).where(trusts.c.redelegated_trust_id == one)
+        id_ = waiting.pop()
+        further = select(trusts.c.id).where(trusts.c.redelegated_trust_id == id_)
         waiting += tx.connection.scalars(further)
-        is_it = trusts.c.id == one
-        tx.connection.execute(update(trusts).where(is_it).values(deleted_s=tx.now_s))
-        tx.stale.add(Letter.DELEGATION + one)
+        is_row = trusts.c.id == id_
+        tx.connection.execute(update(trusts).where(is_row).values(deleted_s=tx.now_s))
+        tx.stale.add(EntryKind.DELEGATION + id_)
 
 
-def to_be_used(tx: Transaction, trust_id: str, user_id: str) -> Json:
+def get_for_trustee(tx: Transaction, trust_id: str, user_id: str) -> Trust:
     """Return a trust, if a user may get a token for it.
 
     Raises:
@@ -114,7 +111,7 @@ def to_be_used(tx: Transaction, trust_id: str, user_id: str) -> Json:
     """
     try:
         trust = get(tx, trust_id)
-    except MissingError as error:
+    except NotFoundError as error:
         raise UnknownCallerError(str(error)) from error
     if trust["trustee_user_id"] != user_id or not trust["project_id"]:
         raise ForbiddenError
@@ -135,23 +132,24 @@ def note_use(tx: Transaction, trust_id: str) -> None:
         raise ForbiddenError
 
 
-def _show(tx: Transaction, row: Any) -> Json:
-    found = [ROLES.find(tx, role_id) for role_id in row.role_ids.split()]
+def _show(tx: Transaction, row: TrustRow) -> Trust:
+    roles = [ROLES.find(tx, role_id) for role_id in row["role_ids"].split()]
+    expires_s = row["expires_s"]
     return {
-        **row.extra,
-        "id": row.id,
-        "trustor_user_id": row.trustor_user_id,
-        "trustee_user_id": row.trustee_user_id,
-        "project_id": row.project_id,
-        "impersonation": row.impersonation,
+        **row["extra"],
+        "id": row["id"],
+        "trustor_user_id": row["trustor_user_id"],
+        "trustee_user_id": row["trustee_user_id"],
+        "project_id": row["project_id"],
+        "impersonation": row["impersonation"],
         "expires_at": None
-        if row.expires_s is None
-        else format_time(row.expires_s, TimeFormat.MICROSECONDS),
+        if expires_s is None
+        else format_time(expires_s, TimeFormat.MICROSECONDS),
         "deleted_at": None,
-        "remaining_uses": row.remaining_uses,
-        "redelegated_trust_id": row.redelegated_trust_id,
-        "redelegation_count": row.redelegation_count,
-        "roles": [role for role in found if role is not None],
+        "remaining_uses": row["remaining_uses"],
+        "redelegated_trust_id": row["redelegated_trust_id"],
+        "redelegation_count": row["redelegation_count"],
+        "roles": [role for role in roles if role is not None],
     }
 
 
@@ -176,23 +174,23 @@ def _expiry(text: str | None, now_s: float) -> float | None:
 
 def _depth(tx: Transaction, ref: Json) -> int:
     """Return how often a new trust may be delegated further."""
-    limit, wanted = tx.settings.redelegations_max, ref.get("redelegation_count")
-    if not ref.get("allow_redelegation") or wanted == 0:
+    limit, requested = tx.settings.redelegations_max, ref.get("redelegation_count")
+    if not ref.get("allow_redelegation") or requested == 0:
         return 0
-    if wanted is not None and wanted > limit:
+    if requested is not None and requested > limit:
         raise ForbiddenError
     if ref.get("remaining_uses") is not None:
         raise InvalidError("remaining_uses must not be set if redelegation is allowed")
-    return limit if wanted is None else int(wanted)
+    return limit if requested is None else int(requested)
 
 
-def _first_trustor(tx: Transaction, trust: Json) -> str:
+def _first_trustor(tx: Transaction, trust: Trust) -> str:
     while trust["redelegated_trust_id"]:
         trust = get(tx, trust["redelegated_trust_id"])
-    return str(trust["trustor_user_id"])
+    return trust["trustor_user_id"]
 
 
-def _handed_on(row: Json, source: Json, ref: Json) -> Json:
+def _redelegated(row: Json, source: Trust, ref: Json) -> Json:
     """Return the attributes that a trust takes over from the one that it is derived from.
 
     Raises:

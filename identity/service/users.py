@@ -14,8 +14,8 @@ from atoll.times import TimeFormat, format_time
 from identity.credentials.passwords import SECRET_SIZE_BYTES_MAX, is_secret
 from identity.driver.interface import NameTakenError, Password, ReadOnlyError, User
 from identity.driver.query import ALL, Cut
-from identity.errors import ForbiddenError, InvalidError, MissingError, duplicate
-from identity.roster.entries import Kind as Letter
+from identity.errors import ForbiddenError, InvalidError, NotFoundError, duplicate
+from identity.roster.entries import EntryKind
 from identity.service import projects
 from identity.service.options import (
     IGNORE_EXPIRY,
@@ -26,6 +26,7 @@ from identity.service.options import (
     OF_USERS,
     merged,
 )
+from identity.service.records import UserView, with_extra
 from identity.service.transaction import Transaction
 from identity.settings import IdentitySettings
 
@@ -33,11 +34,10 @@ DAY_S = 86_400
 _OWN_FIELDS = frozenset(("id", "name", "domain_id", "enabled", "default_project_id", "options"))
 
 
-def show(user: User) -> Json:
+def show(user: User) -> UserView:
     """Return a user as the API shows it."""
     expires_s = user.passwords[-1].expires_s if user.passwords else None
-    ref = {
-        **user.extra,
+    view: UserView = {
         "id": user.id,
         "name": user.name,
         "domain_id": user.domain_id,
@@ -48,52 +48,51 @@ def show(user: User) -> Json:
         else format_time(expires_s, TimeFormat.MICROSECONDS_NO_ZONE),
     }
     if user.default_project_id:
-        ref["default_project_id"] = user.default_project_id
-    return ref
+        view["default_project_id"] = user.default_project_id
+    return with_extra(view, user.extra)
 
 
 def find(tx: Transaction, user_id: str) -> User:
     """Return a user as last known here, without asking another server.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
     """
-    found = tx.directory.known_user(user_id)
-    if found is None:
-        raise MissingError("user", user_id)
-    return found
+    user = tx.directory.known_user(user_id)
+    if user is None:
+        raise NotFoundError("user", user_id)
+    return user
 
 
-def get(tx: Transaction, user_id: str) -> Json:
+def get(tx: Transaction, user_id: str) -> UserView:
     """Return a user as the API shows it.
 
     Raises:
-        MissingError: there is none.
+        NotFoundError: it does not exist.
         DirectoryError: the server that keeps the user cannot answer.
     """
-    found = tx.directory.user(user_id)
-    if found is None:
-        raise MissingError("user", user_id)
-    return show(found)
+    user = tx.directory.user(user_id)
+    if user is None:
+        raise NotFoundError("user", user_id)
+    return show(user)
 
 
-def list_all(tx: Transaction, page: Page = ALL) -> list[Json]:
+def list_all(tx: Transaction, page: Page = ALL) -> list[UserView]:
     """Return users by name."""
-    found = tx.directory.users(page)
-    shown = [show(user) for user in found]
-    return Cut(shown) if isinstance(found, Cut) else shown
+    users = tx.directory.users(page)
+    views = [show(user) for user in users]
+    return Cut(views) if isinstance(users, Cut) else views
 
 
-def create(tx: Transaction, ref: Json, password_hash: str | None) -> Json:
+def create(tx: Transaction, ref: Json, password_hash: str | None) -> UserView:
     """Create a user.
 
     Args:
-        tx: the transaction.
         ref: attributes, without "password".
         password_hash: hash of the first password, if there is one.
 
     Raises:
-        MissingError: the domain or default project does not exist.
+        NotFoundError: the domain or default project does not exist.
         ConflictError: the name is taken.
     """
     projects.get_domain(tx, ref["domain_id"])
@@ -114,11 +113,11 @@ def create(tx: Transaction, ref: Json, password_hash: str | None) -> Json:
     return show(user)
 
 
-def update(tx: Transaction, user_id: str, changes: Json, password_hash: str | None) -> Json:
+def update(tx: Transaction, user_id: str, changes: Json, password_hash: str | None) -> UserView:
     """Change a user. Disabling the user or setting a password invalidates the user's tokens.
 
     Raises:
-        MissingError: there is no such user or default project.
+        NotFoundError: there is no such user or default project.
         InvalidError: the change is not possible.
         ConflictError: the new name is taken.
     """
@@ -154,10 +153,10 @@ def set_own_password(tx: Transaction, user_id: str, password_hash: str) -> None:
     put(tx, user._replace(valid_from_s=_from_now(tx), failures=0))
 
 
-def void_tokens(tx: Transaction, user_id: str) -> None:
+def revoke_tokens(tx: Transaction, user_id: str) -> None:
     """Invalidate all tokens of a user."""
-    tx.directory.void_tokens(find(tx, user_id), _from_now(tx))
-    tx.stale.add(Letter.USER + user_id)
+    tx.directory.revoke_tokens(find(tx, user_id), _from_now(tx))
+    tx.stale.add(EntryKind.USER + user_id)
 
 
 def put(tx: Transaction, user: User) -> None:
@@ -173,7 +172,7 @@ def put(tx: Transaction, user: User) -> None:
         raise duplicate("user", user.name, user.domain_id) from error
     except ReadOnlyError as error:
         raise ForbiddenError from error
-    tx.stale.add(Letter.USER + user.id)
+    tx.stale.add(EntryKind.USER + user.id)
 
 
 def _from_now(tx: Transaction) -> int:
@@ -270,14 +269,14 @@ def with_password(
 
 
 def is_locked_out(user: User, settings: IdentitySettings, now_s: float) -> bool:
-    """Tell whether there were too many wrong passwords recently."""
+    """Return whether there were too many wrong passwords recently."""
     if not settings.lockout_failures or user.options.get(IGNORE_LOCKOUT):
         return False
     return user.failures >= settings.lockout_failures and now_s < user.failed_s + settings.lockout_s
 
 
 def is_usable(user: User, settings: IdentitySettings, now_s: float) -> bool:
-    """Tell whether a user is enabled, and has not been inactive for too long."""
+    """Return whether a user is enabled, and has not been inactive for too long."""
     days = settings.inactive_days_max
     is_away = bool(days) and 0 < user.active_s < now_s - days * DAY_S  # 0: checked elsewhere
     return user.enabled and (not is_away or bool(user.options.get(IGNORE_INACTIVITY)))

@@ -12,7 +12,7 @@ from identity.rbac.roles import DOMAIN, PROJECT, SYSTEM
 from identity.roster.bearer import Bearer, find_delegation, find_project, find_user
 from identity.roster.entries import (
     EndpointEntry,
-    Kind,
+    EntryKind,
     ServiceEntry,
     ShownEntry,
     unpack_catalog,
@@ -25,7 +25,7 @@ _PLACEHOLDER = re.compile(r"[$%]\((\w+)\)s")
 
 
 def token_body(view: RosterView, claim: Claim, bearer: Bearer, *, with_catalog: bool) -> Json:
-    """Return a token's content, with user, roles and catalogue as they are now."""
+    """Return a token's content, with user, roles and catalog as they are now."""
     body: Json = {
         "methods": list(claim.methods),
         "user": _user(view, bearer.user_id),
@@ -74,7 +74,7 @@ def receipt_body(view: RosterView, claim: Claim) -> Json:
 
 
 def catalog_body(view: RosterView, user_id: str, target: str) -> list[Json]:
-    """Return the catalogue that a user sees, with complete addresses.
+    """Return the catalog that a user sees, with complete addresses.
 
     Args:
         view: a view of the roster.
@@ -86,7 +86,7 @@ def catalog_body(view: RosterView, user_id: str, target: str) -> list[Json]:
     shown: ShownEntry | None = None
     if target.startswith(PROJECT):
         words |= {"project_id": target[1:], "tenant_id": target[1:]}
-        shown = view.find(Kind.SHOWN + target[1:], _read_shown)
+        shown = view.find(EntryKind.SHOWN + target[1:], _read_shown)
     return [
         {
             "endpoints": list(_endpoints(service, shown, words)),
@@ -94,7 +94,7 @@ def catalog_body(view: RosterView, user_id: str, target: str) -> list[Json]:
             "type": service.type,
             "name": service.name,
         }
-        for service in view.find(Kind.CATALOG, unpack_catalog) or ()
+        for service in view.find(EntryKind.CATALOG, unpack_catalog) or ()
     ]
 
 

@@ -13,8 +13,8 @@ from identity.driver.interface import Directory
 from identity.driver.ldap.connection import LdapServers
 from identity.driver.ldap.directory import LdapDirectory
 from identity.driver.ldap.options import LdapOptions
-from identity.driver.remote import Question, RemoteDirectory, translated
-from identity.driver.shadow_users import Outsiders
+from identity.driver.remote import DirectoryQuery, RemoteDirectory, translated
+from identity.driver.shadow_users import ShadowActors
 from identity.driver.values import read_options
 from identity.model import SCHEMA
 from identity.model.people import projects
@@ -37,10 +37,10 @@ def new_tables() -> Iterator[Connection]:
 @contextmanager
 def remote_people(tables: Connection, given: Mapping[str, object]) -> Iterator[Directory]:
     """Have the people of a server that is configured so."""
-    options, known = read_options(LdapOptions, given), Outsiders(tables)
+    options, known = read_options(LdapOptions, given), ShadowActors(tables)
     server = LdapDirectory(DOMAIN, options, LdapServers(options, real_world().clock.monotonic_s))
 
-    def tell(question: Question) -> Any:
+    def tell(question: DirectoryQuery) -> Any:
         answer, told = translated(getattr(server, question.method)(*question.arguments))
         known.keep(known.news(told))
         return answer

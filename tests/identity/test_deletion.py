@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from identity.service import projects, removal
-from identity.service.deletion import DELETE_PROJECT, Estate
+from identity.service.deletion import DELETE_PROJECT, DeletionContext
 from identity.service.transaction import Transaction
 from tests.chassis.library.api import SERVICE as LIBRARY
 from tests.chassis.saga_trial import try_saga
@@ -27,17 +27,17 @@ async def test_deleting_a_project(cloud: IdentityCloud, tmp_path: Path) -> None:
     async def purge(project_id: str) -> None:
         held.discard(project_id)
 
-    async def begin() -> Estate:
+    async def begin() -> DeletionContext:
         if PROJECT_ID in await names():
             await identity.write(removal.delete_project, PROJECT_ID)
         await identity.write(make)
         held.update((PROJECT_ID, "another"))
-        return Estate(identity, purge)
+        return DeletionContext(identity, purge)
 
     async def names() -> set[str]:
         return {one["id"] for one in await identity.read(projects.list_all)}
 
-    async def look(_estate: Estate) -> object:
+    async def look(_estate: DeletionContext) -> object:
         return PROJECT_ID in await names(), frozenset(held)
 
     facts = {"id": PROJECT_ID, "project_ids": [PROJECT_ID]}

@@ -12,7 +12,7 @@ from atoll.registry import load_registry
 from atoll.sealer import Sealer, UnsealError
 from atoll.sql import DatabaseSettings
 from atoll.world import real_world
-from identity.roster.entries import SECRETS_CONTEXT, Kind
+from identity.roster.entries import SECRETS_CONTEXT, EntryKind
 from identity.roster.file import RosterFile
 from identity.roster.folder import IdentityFolder
 from identity.roster.offline import RosterUsers
@@ -44,7 +44,7 @@ class OtherMachine:
     def knows(self, user_id: str) -> bool:
         """Return whether there is such a user."""
         with self.roster.view() as view:
-            return view.get(f"{Kind.USER}{user_id}".encode()) is not None
+            return view.get(f"{EntryKind.USER}{user_id}".encode()) is not None
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from sqlalchemy import delete
 from identity.driver import thread_pool
 from identity.model.people import outsiders
 from identity.roster.folder import IdentityFolder
-from identity.service.ldap_refresh import visit
+from identity.service.ldap_refresh import refresh
 from identity.service.transaction import Transaction
 from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
 from tests.identity.slapd import OPTIONS, group, slapd, user
@@ -225,18 +225,18 @@ async def test_who_leaves_loses_tokens_and_keys(cloud: IdentityCloud) -> None:
         firm = await new_firm(cloud, "firm", url)
         scope = {"project": {"id": await firm.project_of("some")}}
         token = (await firm.log_in("bob", scope=scope)).headers["x-subject-token"]
-        assert await visit(cloud.identity) == {"asked": 1, "changed": 0, "silent": 0}
+        assert await refresh(cloud.identity) == {"asked": 1, "changed": 0, "silent": 0}
         assert await cloud.workers.identify(token) is not None
         change = {"config": {"ldap": {"group_filter": "(cn=others)"}}}
         path = f"/v3/domains/{firm.id}/config"
         await cloud.admin.do("PATCH", path, change, 200)
-        assert (await visit(cloud.identity))["changed"] == 1
+        assert (await refresh(cloud.identity))["changed"] == 1
         assert await cloud.workers.identify(token) is None, "bob is in no group"
         back = {"config": {"ldap": {"group_filter": None}}}
         await cloud.admin.do("PATCH", path, back, 200)
-        assert (await visit(cloud.identity))["changed"] == 1
+        assert (await refresh(cloud.identity))["changed"] == 1
         assert await cloud.workers.identify(token) is not None
-    assert (await visit(cloud.identity))["silent"] == 1
+    assert (await refresh(cloud.identity))["silent"] == 1
     assert await cloud.workers.identify(token) is not None
 
 
@@ -249,7 +249,7 @@ async def test_people_from_before_there_was_a_list_of_them(cloud: IdentityCloud,
 
     await cloud.identity.write(forget)
     assert (await cloud.log_in(token={"id": token})).status != 201
-    await visit(cloud.identity)
+    await refresh(cloud.identity)
     assert (await cloud.log_in(token={"id": token})).status == 201
 
 

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from identity.rbac.assignments import Assignment, Unfolding, unfold
+from identity.rbac.assignments import Assignment, Lookups, expand
 from identity.rbac.roles import Grant, granted_on, with_implied
 
 # A tree: domain D, projects p1 > p2 > p3 and p4 in it.
@@ -74,7 +74,7 @@ def test_the_list_of_effective_assignments_is_what_tokens_have(
     def implied_by(role: str) -> list[str]:
         return sorted(implied.get(role, ()))
 
-    unfolded = unfold(assignments, Unfolding(lambda group: MEMBERS[group], below, implied_by))
+    unfolded = expand(assignments, Lookups(lambda group: MEMBERS[group], below, implied_by))
     assert len(set(unfolded)) == len(unfolded)
     for user in ("ann", "bob"):
         actors = {user, *(group for group, members in MEMBERS.items() if user in members)}
@@ -86,8 +86,8 @@ def test_the_list_of_effective_assignments_is_what_tokens_have(
 
 def test_an_unfolded_assignment_says_where_it_comes_from() -> None:
     given_one = Assignment("r1", "dD", group_id="g2", is_inherited=True)
-    facts = Unfolding(lambda group: MEMBERS[group], lambda _: ["pp4"], {"r1": ["r2"], "r2": []}.get)  # type: ignore[arg-type]
-    assert unfold([given_one], facts) == [
+    facts = Lookups(lambda group: MEMBERS[group], lambda _: ["pp4"], {"r1": ["r2"], "r2": []}.get)  # type: ignore[arg-type]
+    assert expand([given_one], facts) == [
         Assignment("r1", "pp4", "bob", by_group="g2", by_target="dD"),
         Assignment("r2", "pp4", "bob", by_group="g2", by_target="dD", by_role="r1"),
     ]

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from identity.credentials.passwords import FOR_MACHINES, Cost, hash_secret, is_secret
 from identity.credentials.signatures import is_ec2_signature, is_s3_signature
 from identity.credentials.totp import is_passcode
-from identity.service.login_throttle import KNOWN_MAX, Guesses
+from identity.service.login_throttle import KNOWN_MAX, LoginThrottle
 from identity.service.methods import NOBODY
 
 SOURCE = random.Random(3)
@@ -112,7 +112,7 @@ def test_signatures_for_s3() -> None:
 
 
 def test_guesses_come_back_with_time() -> None:
-    guesses = Guesses(per_minute_max=3)
+    guesses = LoginThrottle(per_minute_max=3)
     for _ in range(3):
         assert guesses.wait_s("ann", "1.2.3.4", 0) == 0
         guesses.note("ann", "1.2.3.4", 0)
@@ -123,7 +123,7 @@ def test_guesses_come_back_with_time() -> None:
 
 
 def test_guesses_are_forgotten_before_memory_is_full() -> None:
-    guesses = Guesses(per_minute_max=1)
+    guesses = LoginThrottle(per_minute_max=1)
     for number in range(KNOWN_MAX + 1):
         guesses.note(str(number), "", 0)
     assert guesses.wait_s("0", "", 0) == 0

@@ -159,7 +159,7 @@ class LdapServers:
         return Entries(found[:entries_max], is_all)
 
     def is_password(self, dn: str, password: str) -> bool:
-        """Tell whether a password is that of the entry with this distinguished name.
+        """Return whether a password is that of the entry with this distinguished name.
 
         Raises:
             DirectoryError: no server answers.
@@ -257,7 +257,7 @@ class LdapServers:
 
 
 def _is_entry(answer: Mapping[str, object]) -> bool:
-    """Tell whether an answer is an entry, and not a referral to another server."""
+    """Return whether an answer is an entry, and not a referral to another server."""
     return answer["type"] == "searchResEntry"
 
 
@@ -278,7 +278,7 @@ def _reason(connection: Connection) -> str:
 
 
 def _is_open(connection: Connection) -> bool:
-    """Tell whether the server still holds an idle connection.
+    """Return whether the server still holds an idle connection.
 
     If data is readable, it has closed it.
     """

@@ -43,7 +43,7 @@ _PATTERNS = {
     "endswith": "*{}",
 }
 """The operators of filters that a server can evaluate."""
-_TOLD = frozenset((("name", "eq"), ("name", "in")))
+_SERVER_SIDE = frozenset((("name", "eq"), ("name", "in")))
 """Filters that only the server evaluates, because it knows which names are equal."""
 
 T = TypeVar("T", User, Group)
@@ -119,7 +119,7 @@ class LdapDirectory:
         return _page(self._users(found.found), user_attributes, page, is_all=found.is_all)
 
     def is_password(self, user: User, password: str) -> bool:
-        """Tell whether a password is the user's."""
+        """Return whether a password is the user's."""
         return self._servers.is_password(str(user.extra["dn"]), password)
 
     def group(self, group_id: str) -> Group | None:
@@ -243,7 +243,7 @@ class LdapDirectory:
         return (read_name(one.dn) in names for one in entries)
 
     def _is_enabled(self, entry: Entry) -> bool:
-        """Tell whether an entry's attributes allow its user to log in."""
+        """Return whether an entry's attributes allow its user to log in."""
         options = self._options
         if "enabled" in options.user_attribute_ignore:
             return True
@@ -278,12 +278,12 @@ class LdapDirectory:
 
     def _group(self, entry: Entry) -> Group:
         options = self._options
-        is_told = "description" not in options.group_attribute_ignore
+        is_mapped = "description" not in options.group_attribute_ignore
         return Group(
             id=_values(entry, self._of_groups.id)[0].hex(),
             name=_text(entry, self._of_groups.name),
             domain_id=self._domain_id,
-            description=_text(entry, options.group_desc_attribute) if is_told else "",
+            description=_text(entry, options.group_desc_attribute) if is_mapped else "",
             extra=_mapped(entry, options.group_additional_attribute_mapping),
         )
 
@@ -309,7 +309,7 @@ def _page(
 ) -> list[T]:
     """Apply the remaining filters, the order and the page to entries that the server found."""
     by_id = {one.id: one for one in people}
-    rest = (one for one in page.filters if (one.name, one.operator) not in _TOLD)
+    rest = (one for one in page.filters if (one.name, one.operator) not in _SERVER_SIDE)
     wanted = replace(page, filters=tuple(rest))
     found = [by_id[ref["id"]] for ref in select(map(attributes, by_id.values()), wanted)]
     return found if is_all or len(found) >= page.limit else Cut(found)

@@ -25,7 +25,7 @@ _ESCAPED = re.compile(r"((?:\\[0-9a-fA-F]{2})+)|\\(.)", re.DOTALL)
 
 
 def is_name(dn: str) -> bool:
-    """Tell whether a text is a distinguished name. An empty one names the root."""
+    """Return whether a text is a distinguished name. An empty one names the root."""
     return all(kind for kind, _, _ in _pairs(dn))
 
 
