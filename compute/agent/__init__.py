@@ -1,1 +1,1 @@
-"""The agent of a host: makes its guests as control wants them."""
+"""The compute agent: reconciles one host's guests with their desired state."""

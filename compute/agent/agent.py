@@ -1,8 +1,8 @@
-"""Makes the guests of a host as control wants them, and tells how they are.
+"""The compute agent's reconciliation loop.
 
-Each look finds how the guests are, tells control, hears what is wanted, and begins what follows
-from the two. Nothing is begun that control did not want at that moment: a guest that waits for its
-first `Resume` may have been given to another host meanwhile.
+Each pass observes the guests, reports them to the control process, receives the desired state, and
+starts the steps that close the difference. No step starts without a fresh response: a guest that
+waits for its first `Resume` may have been moved to another host in the meantime.
 """
 
 from __future__ import annotations
@@ -18,68 +18,68 @@ from atoll.agent.loop import SyncLoop
 from atoll.bus import Bus
 from atoll.failures import Failure
 from atoll.log import get_logger
-from compute.agent.listener import Door
-from compute.agent.live_migration import Moves
+from compute.agent.listener import HostListener
+from compute.agent.live_migration import LiveMigrations
 from compute.agent.plan import CutPower, Forget, PressPower, Step, Suspend, Unplug, plan
-from compute.agent.rpc import Answers
+from compute.agent.rpc import RpcHandler
 from compute.agent.steps import Steps, TakeTap
-from compute.agent.sync import Following, Wish
+from compute.agent.sync import DesiredGuest, DesiredState
 from compute.driver.interface import Driver, DriverError, Found, Phase
 from compute.protocol.desired_state import CHANGED
 from compute.protocol.reports import Report
 
 REPEAT_S = 1.0
-"""After which a guest is asked again for what it has not done yet."""
+"""The interval at which an unfinished step, such as pressing the power button, is repeated."""
 STABLE_S = 60.0
-"""A guest that ran so long is started again at once when it ends."""
-REST_S_MAX = 60.0
+"""A guest that crashes after running this long is restarted without back-off."""
+BACKOFF_S_MAX = 60.0
 RETRY_S_MAX = 8.0
-"""After a step that failed: the disk or port that it lacked may be back at any moment."""
+"""The longest back-off after a failed step. It is short: a missing disk or port may return soon."""
 
 log = get_logger()
 
 
 @dataclass(slots=True, eq=False)
-class _Case:
-    """What the agent remembers of a guest.
+class _RetryState:
+    """The agent's retry state for one guest. It is reset when the desired state changes.
 
     Attributes:
-        revision: of the document that all this is about.
-        is_busy: whether steps are being carried out.
-        there_since: when it was started, or first seen; None where it is not there, or need not be.
-        failures: in a row.
-        rests_until: when it is tried again.
-        problem: what went wrong last.
+        revision: the revision of the desired state that this record applies to.
+        is_busy: whether steps are running.
+        alive_since: when the guest was started or first seen; None if it has no process.
+        failures: the number of consecutive failures.
+        retry_at: the earliest time of the next attempt, on trio's clock.
+        problem: the last error.
     """
 
     revision: int
     is_busy: bool = False
-    there_since: float | None = None
+    alive_since: float | None = None
     failures: int = 0
-    rests_until: float = 0.0
+    retry_at: float = 0.0
     problem: str = ""
 
-    def note(self, found: Found | None) -> None:
-        """Take in how the guest is: one that ended by itself has failed."""
+    def record(self, observed: Found | None) -> None:
+        """Record an observation. A guest whose process exited unexpectedly counts as a failure."""
         now = trio.current_time()
-        if found is not None and found.phase not in (Phase.DEAD, Phase.SAVED):
-            self.there_since = self.there_since or now
-        elif self.there_since is not None:
-            if now - self.there_since >= STABLE_S:
+        if observed is not None and observed.phase not in (Phase.DEAD, Phase.SAVED):
+            self.alive_since = self.alive_since or now
+        elif self.alive_since is not None:
+            if now - self.alive_since >= STABLE_S:
                 self.failures = 0
-            self.there_since = None
-            self.fail(found.reason if found and found.reason else "its process ended")
+            self.alive_since = None
+            self.fail(observed.reason if observed and observed.reason else "its process ended")
 
-    def fail(self, reason: str, rest_s_max: float = REST_S_MAX) -> None:
-        """Try again later: at once the first time, then after a pause that doubles."""
-        rest_s = min(2**self.failures, rest_s_max) if self.failures else 0
-        self.rests_until = trio.current_time() + rest_s
+    def fail(self, reason: str, backoff_s_max: float = BACKOFF_S_MAX) -> None:
+        """Schedule a retry: immediately the first time, then with exponential back-off."""
+        backoff_s = min(2**self.failures, backoff_s_max) if self.failures else 0
+        self.retry_at = trio.current_time() + backoff_s
         self.failures += 1
         self.problem = reason
 
 
 class Agent:
-    """Looks after the guests of one host."""
+    """Reconciles the guests of one host."""
 
     def __init__(
         self,
@@ -87,151 +87,160 @@ class Agent:
         name: str,
         driver: Driver,
         take_tap: TakeTap,
-        following: Following,
+        desired: DesiredState,
         bus: Bus,
-        door: Door | None = None,
+        listener: HostListener | None = None,
     ) -> None:
-        """Know nothing yet.
+        """Create the agent of the host `name`.
 
-        Args:
-            cloud: that the host belongs to.
-            driver: runs its guests.
-            take_tap: has the taps of their ports.
-            following: knows what is wanted.
-            bus: leads to control.
-            door: for consoles and live migrations; without it there are none.
+        Without a `listener`, the host offers neither consoles nor live migration.
         """
         self._cloud = cloud
         self._name = name
         self._driver = driver
-        self._door = door
+        self._listener = listener
         self._steps = Steps(cloud, driver, take_tap, bus)
         self._loop = SyncLoop(bus, name, group=f"compute.{name}", topic=CHANGED)
-        self._moves = Moves(driver, self._steps, door, self._loop.wake)
-        self._following = following
+        self._migrations = LiveMigrations(driver, self._steps, listener, self._loop.wake)
+        self._desired = desired
         self._bus = bus
-        self._cases: dict[str, _Case] = {}
-        self._found: Mapping[str, Found] = {}
-        self._looking = trio.Lock()
+        self._retries: dict[str, _RetryState] = {}
+        self._observed: Mapping[str, Found] = {}
+        self._reconciling = trio.Lock()
 
     async def run(self) -> None:
-        """Look after guests for ever. On cancel: they go on as they are."""
+        """Reconcile until cancelled. On cancel: the guests keep running."""
         async with trio.open_nursery() as nursery:
-            if self._door:
-                await nursery.start(self._door.serve)
-            answers = Answers(self._driver, self._door, lambda id_: id_ in self._found, nursery)
-            await nursery.start(self._bus.serve, f"compute.{self._name}", answers.answer)
+            if self._listener:
+                await nursery.start(self._listener.serve)
+            handler = RpcHandler(
+                self._driver, self._listener, lambda id_: id_ in self._observed, nursery
+            )
+            await nursery.start(self._bus.serve, f"compute.{self._name}", handler.handle)
             await nursery.start(self._loop.listen)
 
             async def sync(_was_woken: bool) -> float:
-                async with self._looking:
-                    return await self._look(nursery)
+                async with self._reconciling:
+                    return await self._reconcile(nursery)
 
             await self._loop.run(sync, local_change=self._driver.changed)
 
     @asynccontextmanager
-    async def resting(self) -> AsyncIterator[None]:
-        """Begin nothing until the end of the block. Reports go on: a silent host is evacuated."""
-        async with self._looking, trio.open_nursery() as nursery:
+    async def paused(self) -> AsyncIterator[None]:
+        """Start no steps during the block. Reports continue, as a silent host is evacuated."""
+        async with self._reconciling, trio.open_nursery() as nursery:
             self._loop.wake()
             nursery.start_soon(self._report_stopping)
             yield
             nursery.cancel_scope.cancel()
 
     async def _report_stopping(self) -> None:
-        """Report for ever. Control would take a guest that has halted for one that wants to."""
+        """Report until cancelled. Halted guests count as dead, so that control restarts them."""
         while True:
-            self._found = {
-                id_: replace(found, phase=Phase.DEAD) if found.phase is Phase.HALTED else found
-                for id_, found in (await self._driver.find()).items()
+            self._observed = {
+                id_: replace(observed, phase=Phase.DEAD)
+                if observed.phase is Phase.HALTED
+                else observed
+                for id_, observed in (await self._driver.find()).items()
             }
-            await self._following.ask(await self._report(is_stopping=True))
+            await self._desired.sync(await self._report(is_stopping=True))
             await trio.sleep(REPEAT_S)
 
     def status(self) -> Mapping[str, object]:
-        """Return how things stand, for `atoll status`."""
-        running = sum(found.phase is Phase.RUNNING for found in self._found.values())
-        unknown = len(self._found.keys() - self._following.wishes.keys())
-        problems = {id_: case.problem for id_, case in self._cases.items() if case.problem}
+        """Return guest counts and problems, for `atoll status`."""
+        running = sum(observed.phase is Phase.RUNNING for observed in self._observed.values())
+        unknown = len(self._observed.keys() - self._desired.guests.keys())
+        problems = {id_: retry.problem for id_, retry in self._retries.items() if retry.problem}
         return {
-            "guests": len(self._found),
+            "guests": len(self._observed),
             "running": running,
             **({"unknown": unknown} if unknown else {}),
             **({"problems": problems} if problems else {}),
         }
 
-    async def _look(self, nursery: trio.Nursery) -> float:
-        """Begin what is to be done; return after how long to look again, whatever happens."""
-        # What is found of these may be out of date by the time that control has answered.
-        busy = self._moves.busy() | {id_ for id_, case in self._cases.items() if case.is_busy}
-        self._found = await self._driver.find()
-        if not await self._following.ask(await self._report()):
+    async def _reconcile(self, nursery: trio.Nursery) -> float:
+        """Run one reconciliation pass; return the seconds until the next one is due."""
+        # The observations of busy guests may be stale by the time control responds.
+        busy = self._migrations.busy() | {
+            id_ for id_, retry in self._retries.items() if retry.is_busy
+        }
+        self._observed = await self._driver.find()
+        if not await self._desired.sync(await self._report()):
             return REPEAT_S
         delay_s = liveness.COMPUTE.report_s
-        for id_, wish in list(self._following.wishes.items()):
-            self._moves.steer(id_, wish.guest, nursery)
-            delay_s = min(delay_s, REPEAT_S if id_ in busy else self._tend(id_, wish, nursery))
+        for id_, target in list(self._desired.guests.items()):
+            self._migrations.abort_or_force(id_, target.guest, nursery)
+            delay_s = min(
+                delay_s, REPEAT_S if id_ in busy else self._reconcile_guest(id_, target, nursery)
+            )
         return delay_s
 
-    def _tend(self, guest_id: str, wish: Wish, nursery: trio.Nursery) -> float:
-        """Begin what is to be done for one guest; return after how long to look at it again."""
-        found, case = self._found.get(guest_id), self._cases.get(guest_id)
-        if wish.guest is None and found is None:
-            self._following.wishes.pop(guest_id)
-            self._cases.pop(guest_id, None)
+    def _reconcile_guest(self, guest_id: str, target: DesiredGuest, nursery: trio.Nursery) -> float:
+        """Start the steps that one guest needs; return the seconds until its next check."""
+        observed, retry = self._observed.get(guest_id), self._retries.get(guest_id)
+        if target.guest is None and observed is None:
+            self._desired.guests.pop(guest_id)
+            self._retries.pop(guest_id, None)
             return liveness.COMPUTE.report_s
-        if case is None or case.revision != wish.revision:
-            case = self._cases[guest_id] = _Case(wish.revision)
-        if found is not None and not self._is_ours(found):
-            case.problem = "what runs in its place was not started by this cloud"
+        if retry is None or retry.revision != target.revision:
+            retry = self._retries[guest_id] = _RetryState(target.revision)
+        if observed is not None and not self._is_ours(observed):
+            retry.problem = "a guest with this id exists, but was not started by this cloud"
             return liveness.COMPUTE.report_s
-        if wish.guest and found:
-            self._steps.grant_disks(wish.guest)
-        if wish.guest and wish.guest.migration:
-            self._moves.follow(wish.guest, wish.guest.migration, found, nursery)
+        if target.guest and observed:
+            self._steps.grant_disks(target.guest)
+        if target.guest and target.guest.migration:
+            self._migrations.start(target.guest, target.guest.migration, observed, nursery)
             return REPEAT_S
-        case.note(found)
+        retry.record(observed)
         now = trio.current_time()
-        if not (steps := plan(wish.guest, found, now - wish.since)):
+        if not (steps := plan(target.guest, observed, now - target.since)):
             return liveness.COMPUTE.report_s
-        if now < case.rests_until:
-            return case.rests_until - now
-        if found and found.phase is Phase.STALLED:  # it stalls again at once while its disk is away
-            case.rests_until = now + REPEAT_S
-        case.is_busy = True
-        nursery.start_soon(self._carry_out, guest_id, case, steps)
+        if now < retry.retry_at:
+            return retry.retry_at - now
+        if (
+            observed and observed.phase is Phase.STALLED
+        ):  # it stalls again while its disk is offline
+            retry.retry_at = now + REPEAT_S
+        retry.is_busy = True
+        nursery.start_soon(self._run_steps, guest_id, retry, steps)
         return REPEAT_S
 
-    def _is_ours(self, found: Found) -> bool:
-        """Return whether a guest may be changed. One whose start was broken off tells nothing."""
-        is_unmarked = found.phase in (Phase.DEAD, Phase.STARTING) and not found.cloud
-        return is_unmarked or found.cloud == self._cloud
+    def _is_ours(self, observed: Found) -> bool:
+        """Return whether this cloud owns a guest. An interrupted start leaves no cloud id."""
+        is_unmarked = observed.phase in (Phase.DEAD, Phase.STARTING) and not observed.cloud
+        return is_unmarked or observed.cloud == self._cloud
 
     async def _report(self, *, is_stopping: bool = False) -> Report:
         host = replace(await self._driver.describe(), is_stopping=is_stopping)
         return Report(
             cloud=self._cloud,
             name=self._name,
-            epoch=self._following.epoch.number,
-            revision=self._following.revision,
-            host=replace(host, address=self._door.address if self._door else ""),
-            guests={id_: self._moves.told(id_, found) for id_, found in self._found.items()},
-            failed_migrations=self._moves.failures(),
-            problems={id_: case.problem for id_, case in self._cases.items() if case.problem},
+            epoch=self._desired.epoch.number,
+            revision=self._desired.revision,
+            host=replace(host, address=self._listener.address if self._listener else ""),
+            guests={
+                id_: self._migrations.to_report(id_, observed)
+                for id_, observed in self._observed.items()
+            },
+            failed_migrations=self._migrations.failures(),
+            problems={id_: retry.problem for id_, retry in self._retries.items() if retry.problem},
         )
 
-    async def _carry_out(self, guest_id: str, case: _Case, steps: list[Step]) -> None:
-        """Do what was planned for a guest, and have the result looked at."""
+    async def _run_steps(self, guest_id: str, retry: _RetryState, steps: list[Step]) -> None:
+        """Run a guest's steps, record any failure, and wake the loop to check the result."""
         try:
             for step in steps:
                 await self._steps.do(guest_id, step)
                 if isinstance(step, CutPower | Forget | Suspend):
-                    case.there_since = None
-            case.problem = ""
+                    retry.alive_since = None
+            retry.problem = ""
         except (DriverError, Failure) as error:
-            case.fail(str(error), RETRY_S_MAX)
-            log.warning("a guest is not as it should be", guest=guest_id, reason=str(error))
+            retry.fail(str(error), RETRY_S_MAX)
+            log.warning(
+                "a guest did not reach its desired state", guest=guest_id, reason=str(error)
+            )
         finally:
-            case.is_busy = False
+            retry.is_busy = False
         if not all(isinstance(step, PressPower | Unplug) for step in steps):
-            self._loop.wake()  # else the guest takes its time, and the driver says when it is done
+            self._loop.wake()  # after those two, the driver signals when the guest has reacted

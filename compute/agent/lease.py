@@ -1,4 +1,7 @@
-"""The time for which control starts none of a host's guests elsewhere; see `watchdog`."""
+"""A host's lease: while it is valid, control starts none of the host's guests elsewhere.
+
+`compute.agent.watchdog` enforces it.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ log = get_logger()
 
 
 class Lease:
-    """The lease of one host: the age of a file, by the clock that also counts suspends."""
+    """A host's lease, stored as a file's mtime. The wall clock also counts system suspends."""
 
     def __init__(self, data: Path, world: World) -> None:
         self._data = data.absolute()
@@ -30,12 +33,12 @@ class Lease:
         self._file = guests_folder(data).with_name("lease")
 
     def renew(self) -> None:
-        """Note that control has just answered."""
-        with suppress(OSError):  # then it runs out, and the store vouches for the guests
+        """Renew the lease; called after each response from the control process."""
+        with suppress(OSError):  # the lease then expires, and the watchdog asks the store instead
             self._file.touch()
 
     def is_valid(self) -> bool:
-        """Return whether it has not run out."""
+        """Return whether the lease is unexpired."""
         try:
             age_s = wall_s(self._world.clock) - self._file.stat().st_mtime
         except OSError:
@@ -43,7 +46,7 @@ class Lease:
         return abs(age_s) < liveness.COMPUTE.lease_s
 
     async def enforce(self) -> None:
-        """Have a watchdog whenever there are guests, for ever. On cancel: it goes on."""
+        """Keep a watchdog process running while there are guests. On cancel: it keeps running."""
         guests, lock = guests_folder(self._data), watchdog_lock(self._data)
         command = (
             *("setsid", "--fork", "prlimit", f"--fsize={LOG_SIZE_BYTES_MAX}"),
@@ -52,8 +55,8 @@ class Lease:
         while True:
             try:
                 if holder(lock) is None and self._world.disk.entries(guests):
-                    with lock.with_suffix(".log").open("wb") as said:
-                        await launch(Path("/"), command, (), said.fileno())
+                    with lock.with_suffix(".log").open("wb") as output:
+                        await launch(Path("/"), command, (), output.fileno())
             except OSError as error:
                 log.error("guests have no watchdog", reason=str(error))
             await trio.sleep(CHECK_INTERVAL_S)

@@ -1,7 +1,7 @@
-"""Where streams reach a host: the memory of a guest that moves in, and people at its consoles.
+"""The host's listener for incoming live migrations and console sessions.
 
-Whoever connects sends `MAGIC` and a ticket. The agent knows each ticket from the bus, takes it
-once, and answers with `MAGIC`. Hosts speak TLS here if nodes do.
+A client sends `MAGIC` and a ticket. The agent learns each ticket over the bus, accepts it once, and
+replies with `MAGIC`. Connections use TLS if traffic between nodes does.
 """
 
 from __future__ import annotations
@@ -18,38 +18,37 @@ from compute.driver.streams import Buffered, serve_streams
 
 MAGIC = b"atoll-door-1\n"
 TICKET_SIZE_BYTES = 32
-KNOCK_S = 30.0
-"""So long either side waits for the other."""
+HANDSHAKE_DEADLINE_S = 30.0
+"""How long either side waits for the other to complete the handshake."""
 
 
 @asynccontextmanager
-async def knock(
+async def connect_to_host(
     world: World, tls: TlsContext | None, address: str, ticket: str
 ) -> AsyncIterator[Buffered]:
-    """Have the stream that a ticket opens at the door of a host.
+    """Connect to a host's listener, present a ticket, and yield the stream.
 
     Raises:
-        OSError: the host cannot be reached, or does not take the ticket.
+        OSError: the host is unreachable, or does not accept the ticket.
     """
     async with AsyncExitStack() as stack:
-        with trio.move_on_after(KNOCK_S) as waited:
+        with trio.move_on_after(HANDSHAKE_DEADLINE_S) as waited:
             plain = await stack.enter_async_context(aclosing(await world.network.connect(address)))
             stream = Buffered(await secure(plain, tls) if tls else plain)
             await stream.send(MAGIC + bytes.fromhex(ticket))
             if await stream.exactly(len(MAGIC)) != MAGIC:
-                raise ConnectionAbortedError("what answers there is no host")
+                raise ConnectionAbortedError("the peer is not an Atoll compute agent")
         if waited.cancelled_caught:
-            raise TimeoutError(f"no answer within {KNOCK_S:g} s")
+            raise TimeoutError(f"no answer within {HANDSHAKE_DEADLINE_S:g} s")
         yield stream
 
 
-class Door:
-    """The door of one host.
+class HostListener:
+    """Accepts connections to one host and matches them with tickets.
 
     Attributes:
-        world: network and random numbers.
         address: "host:port", or the path of a Unix socket.
-        client_tls: for the doors of others.
+        client_tls: the TLS context for connections to other hosts.
     """
 
     def __init__(self, world: World, address: str, nodes: NodesSettings | None = None) -> None:
@@ -58,47 +57,49 @@ class Door:
         self.client_tls = nodes.client(world.clock) if nodes else None
         self._server_tls = nodes.server(world.clock) if nodes else None
         self._waiting: dict[str, tuple[Buffered, trio.CancelScope]] = {}
-        self._knocked = trio.Event()
+        self._connected = trio.Event()
 
     async def serve(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Take connections for ever. On cancel: all of them end.
+        """Accept connections until cancelled. On cancel: all connections are closed.
 
         Raises:
-            RefusedError: the address cannot be used.
+            RefusedError: cannot listen on the address.
         """
-        await serve_streams(self.world, self.address, self._hold, task_status)
+        await serve_streams(self.world, self.address, self._park, task_status)
 
     @asynccontextmanager
     async def admit(self, ticket: str) -> AsyncIterator[Buffered]:
-        """Have the stream of whoever comes with a ticket.
+        """Wait for the client that presents `ticket`, and yield its stream.
 
         Raises:
-            OSError: nobody does in time.
+            OSError: no client presents the ticket in time.
         """
-        with trio.move_on_after(KNOCK_S):
+        with trio.move_on_after(HANDSHAKE_DEADLINE_S):
             while ticket not in self._waiting:
-                await self._knocked.wait()
+                await self._connected.wait()
         if ticket not in self._waiting:
-            raise TimeoutError(f"nobody came to {self.address} within {KNOCK_S:g} s")
-        stream, held = self._waiting.pop(ticket)
-        held.deadline = float("inf")
+            raise TimeoutError(
+                f"no client connected to {self.address} within {HANDSHAKE_DEADLINE_S:g} s"
+            )
+        stream, scope = self._waiting.pop(ticket)
+        scope.deadline = float("inf")
         try:
             await stream.send(MAGIC)
             yield stream
         finally:
-            held.cancel()
+            scope.cancel()
 
-    async def _hold(self, plain: Stream) -> None:
-        """Keep a connection for `admit`: control may tell the other side of a ticket first."""
+    async def _park(self, plain: Stream) -> None:
+        """Park a connection until `admit` claims it; the client may learn the ticket first."""
         tls = self._server_tls
-        with suppress(OSError), trio.move_on_after(KNOCK_S) as held:
+        with suppress(OSError), trio.move_on_after(HANDSHAKE_DEADLINE_S) as scope:
             stream = Buffered(await secure(plain, tls, server_side=True) if tls else plain)
             if await stream.exactly(len(MAGIC)) != MAGIC:
                 return
             ticket = (await stream.exactly(TICKET_SIZE_BYTES)).hex()
-            self._waiting[ticket] = stream, held
-            self._knocked.set()
-            self._knocked = trio.Event()
+            self._waiting[ticket] = stream, scope
+            self._connected.set()
+            self._connected = trio.Event()
             try:
                 await trio.sleep_forever()
             finally:

@@ -1,4 +1,7 @@
-"""This host's half of live migrations. It moves memory; control says where a guest goes on."""
+"""One host's side of live migrations.
+
+The agent only transfers memory. The control process decides on which host the guest resumes.
+"""
 
 from __future__ import annotations
 
@@ -10,21 +13,21 @@ import trio
 
 from atoll.failures import Failure
 from atoll.log import get_logger
-from compute.agent.listener import Door, knock
+from compute.agent.listener import HostListener, connect_to_host
 from compute.agent.plan import STOPPED
 from compute.agent.steps import Steps
 from compute.driver.interface import Driver, DriverError, Found, Phase
 from compute.protocol.desired_state import Guest, Migration
 
-LAST_WORD_S = 3.0
-"""A destination that failed hangs up so much later: control is to hear its reason first."""
+DISCONNECT_DELAY_S = 3.0
+"""A failed destination delays its disconnect, so that its error reaches control first."""
 
 log = get_logger()
 
 
 @dataclass(slots=True, eq=False)
-class _Move:
-    """A migration as far as it has come."""
+class _Transfer:
+    """The state of one live migration on this host."""
 
     migration: Migration
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
@@ -32,94 +35,106 @@ class _Move:
     failure: str = ""
 
 
-class Moves:
-    """The guests that leave a host or come to it."""
+class LiveMigrations:
+    """The incoming and outgoing live migrations of a host."""
 
     def __init__(
-        self, driver: Driver, steps: Steps, door: Door | None, changed: Callable[[], None]
+        self,
+        driver: Driver,
+        steps: Steps,
+        listener: HostListener | None,
+        changed: Callable[[], None],
     ) -> None:
         self._driver = driver
         self._steps = steps
-        self._door = door
+        self._listener = listener
         self._changed = changed
-        self._moves: dict[str, _Move] = {}
+        self._transfers: dict[str, _Transfer] = {}
 
     def failures(self) -> dict[str, str]:
-        """Return why migrations failed, by their ids."""
-        return {one.migration.id: one.failure for one in self._moves.values() if one.failure}
+        """Return the errors of failed migrations, by migration id."""
+        return {
+            transfer.migration.id: transfer.failure
+            for transfer in self._transfers.values()
+            if transfer.failure
+        }
 
     def busy(self) -> set[str]:
-        """Return the guests whose memory is on its way."""
-        return {id_ for id_, move in self._moves.items() if move.is_busy}
+        """Return the ids of the guests whose memory is being transferred."""
+        return {id_ for id_, transfer in self._transfers.items() if transfer.is_busy}
 
-    def told(self, guest_id: str, found: Found) -> Found:
-        """Return how a guest is, as control is to hear it."""
-        move = self._moves.get(guest_id)
-        if move is None or move.failure or found.migration_id != move.migration.id:
-            return found
-        return replace(found, phase=Phase.ARRIVED) if found.phase in STOPPED else found
+    def to_report(self, guest_id: str, observed: Found) -> Found:
+        """Return the state to report for a guest: `ARRIVED` once it has been fully received."""
+        transfer = self._transfers.get(guest_id)
+        if transfer is None or transfer.failure or observed.migration_id != transfer.migration.id:
+            return observed
+        return replace(observed, phase=Phase.ARRIVED) if observed.phase in STOPPED else observed
 
-    def steer(self, guest_id: str, wanted: Guest | None, nursery: trio.Nursery) -> None:
-        """Break a migration off or force it, if that is wanted by now."""
-        move, migration = self._moves.get(guest_id), wanted.migration if wanted else None
-        if move is None:
+    def abort_or_force(self, guest_id: str, desired: Guest | None, nursery: trio.Nursery) -> None:
+        """Abort or force a guest's running migration, if the desired state now demands that."""
+        transfer, migration = self._transfers.get(guest_id), desired.migration if desired else None
+        if transfer is None:
             return
-        if migration is None or migration.id != move.migration.id:
-            move.scope.cancel()
-            if not move.is_busy:
-                del self._moves[guest_id]
-        elif migration.destination and migration.is_forced and not move.migration.is_forced:
-            move.migration = migration
+        if migration is None or migration.id != transfer.migration.id:
+            transfer.scope.cancel()
+            if not transfer.is_busy:
+                del self._transfers[guest_id]
+        elif migration.destination and migration.is_forced and not transfer.migration.is_forced:
+            transfer.migration = migration
             nursery.start_soon(self._force, guest_id)
 
-    def follow(
-        self, guest: Guest, migration: Migration, found: Found | None, nursery: trio.Nursery
+    def start(
+        self, guest: Guest, migration: Migration, observed: Found | None, nursery: trio.Nursery
     ) -> None:
-        """Do this host's part of a migration once, unless an agent before us did."""
-        has_come = found is not None and found.migration_id == migration.id
-        has_left = found is not None and found.phase is Phase.SENT and bool(migration.destination)
-        move = self._moves.get(guest.id)
-        if move is None:
-            move = self._moves[guest.id] = _Move(replace(migration, is_forced=False))
-            if not (has_come or has_left):
-                move.is_busy = True
-                nursery.start_soon(self._run, guest, move)
-        if found and has_come and found.phase in (Phase.DEAD, Phase.HALTED, Phase.BROKEN):
-            self._fail(move, found.reason or "the guest ended on its way")
+        """Start sending or receiving a guest, unless this or an earlier agent process has."""
+        has_arrived = observed is not None and observed.migration_id == migration.id
+        has_left = (
+            observed is not None and observed.phase is Phase.SENT and bool(migration.destination)
+        )
+        transfer = self._transfers.get(guest.id)
+        if transfer is None:
+            transfer = self._transfers[guest.id] = _Transfer(replace(migration, is_forced=False))
+            if not (has_arrived or has_left):
+                transfer.is_busy = True
+                nursery.start_soon(self._run, guest, transfer)
+        if observed and has_arrived and observed.phase in (Phase.DEAD, Phase.HALTED, Phase.BROKEN):
+            self._fail(transfer, observed.reason or "the guest exited during the migration")
 
-    async def _run(self, guest: Guest, move: _Move) -> None:
-        door, migration = self._door, move.migration
+    async def _run(self, guest: Guest, transfer: _Transfer) -> None:
+        listener, migration = self._listener, transfer.migration
         try:
-            with move.scope:
-                if door is None:
-                    self._fail(move, "this host does not reach others")
+            with transfer.scope:
+                if listener is None:
+                    self._fail(transfer, "this host has no listener for live migrations")
                 elif address := migration.destination:
-                    async with knock(door.world, door.client_tls, address, migration.key) as stream:
+                    async with connect_to_host(
+                        listener.world, listener.client_tls, address, migration.key
+                    ) as stream:
                         await self._driver.send(guest.id, stream)
                 else:
-                    await self._receive(door, guest, move)
+                    await self._receive(listener, guest, transfer)
         except DriverError as error:
-            self._fail(move, str(error))
+            self._fail(transfer, str(error))
         except OSError as error:
-            self._fail(move, f"the hosts do not reach each other: {error}")
+            self._fail(transfer, f"the connection between the hosts failed: {error}")
         finally:
-            move.is_busy = False
+            transfer.is_busy = False
             self._changed()
 
-    async def _receive(self, door: Door, guest: Guest, move: _Move) -> None:
-        async with door.admit(move.migration.key) as stream:
+    async def _receive(self, listener: HostListener, guest: Guest, transfer: _Transfer) -> None:
+        async with listener.admit(transfer.migration.key) as stream:
             try:
                 await self._steps.receive(guest, stream)
             except (DriverError, Failure) as error:
-                self._fail(move, str(error))
-                await trio.sleep(LAST_WORD_S)
+                self._fail(transfer, str(error))
+                await trio.sleep(DISCONNECT_DELAY_S)
 
     async def _force(self, guest_id: str) -> None:
-        with suppress(DriverError):  # then the migration fails, too, and says why
+        with suppress(DriverError):  # the migration then fails too, and reports the reason
             await self._driver.pause(guest_id)
 
-    def _fail(self, move: _Move, reason: str) -> None:
-        if not move.failure:
-            log.warning("a migration failed", migration=move.migration.id, reason=reason)
-            move.failure = reason
+    def _fail(self, transfer: _Transfer, reason: str) -> None:
+        if not transfer.failure:
+            log.warning("a migration failed", migration=transfer.migration.id, reason=reason)
+            transfer.failure = reason
             self._changed()

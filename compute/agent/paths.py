@@ -1,4 +1,4 @@
-"""Where the agent of a host keeps its things."""
+"""The compute agent's files in the data folder."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ _NAME_SIZE_BYTES_MAX = 256
 
 
 def guests_folder(data: Path) -> Path:
-    """Return where guests are, one folder each, given the data folder."""
+    """Return the folder that contains one subfolder per guest."""
     return data / "compute" / "guests"
 
 
 def shutdown_socket(data: Path) -> Path:
-    """Return where the agent is asked to shut all guests down."""
+    """Return the socket on which the agent accepts requests to shut down all guests."""
     return data / "compute" / "shutdown"
 
 
 def watchdog_lock(data: Path) -> Path:
-    """Return what the watchdog holds for as long as it lives."""
+    """Return the lock file that the running watchdog holds."""
     return data / "compute" / "watchdog.lock"
 
 
 def driver_of_guests(disk: Disk, data: Path) -> str | None:
-    """Return the name of the driver that has this host's guests; None where there is no guest."""
+    """Return the name of the driver that started this host's guests, or None if it has none."""
     if not disk.entries(guests_folder(data)):
         return None
     try:
@@ -35,6 +35,6 @@ def driver_of_guests(disk: Disk, data: Path) -> str | None:
         return DEFAULT_DRIVER
 
 
-def note_driver(disk: Disk, data: Path, name: str) -> None:
-    """Keep the name of the driver that starts guests from now on."""
+def record_driver(disk: Disk, data: Path, name: str) -> None:
+    """Record the name of the driver that starts guests from now on."""
     disk.replace(data / "compute" / "driver", name.encode())

@@ -1,4 +1,4 @@
-"""From a guest as it should be and as it is to what is to be done next; knows nothing else."""
+"""Computes the next steps for a guest from its desired and observed state. No I/O."""
 
 from __future__ import annotations
 
@@ -12,65 +12,65 @@ from compute.protocol.desired_state import Disk, Guest, Power
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Have the guest ready to run."""
+    """Create the guest's process, with its vCPUs stopped."""
 
     guest: Guest
 
 
 @dataclass(frozen=True, slots=True)
 class Resume:
-    """Let it run."""
+    """Start the guest's vCPUs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """Stop its processors."""
+    """Stop the guest's vCPUs."""
 
 
 @dataclass(frozen=True, slots=True)
 class PressPower:
-    """Ask it to switch itself off."""
+    """Press the power button, to request a clean shutdown."""
 
 
 @dataclass(frozen=True, slots=True)
 class CutPower:
-    """End it at once."""
+    """Destroy the guest's process immediately."""
 
 
 @dataclass(frozen=True, slots=True)
 class Forget:
-    """End it, and remove all that is left of it."""
+    """Destroy the guest and delete its folder."""
 
 
 @dataclass(frozen=True, slots=True)
 class PlugDisk:
-    """Give it a disk."""
+    """Hot-plug a disk."""
 
     disk: Disk
 
 
 @dataclass(frozen=True, slots=True)
 class PlugPort:
-    """Give it an interface."""
+    """Hot-plug a network interface."""
 
     port_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class Unplug:
-    """Ask for a disk or port back."""
+    """Ask the guest to release a disk or port."""
 
     device_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class Suspend:
-    """Keep its memory on disk, and end its process."""
+    """Save the guest's memory to disk, and stop its process."""
 
 
 @dataclass(frozen=True, slots=True)
 class Grow:
-    """Give it more processors or memory."""
+    """Hot-plug vCPUs or memory, up to these totals."""
 
     vcpus: int
     memory_mib: int
@@ -78,83 +78,83 @@ class Grow:
 
 @dataclass(frozen=True, slots=True)
 class GrowDisk:
-    """Tell it that a disk grew."""
+    """Notify the guest that a disk was extended."""
 
     disk: Disk
 
 
-_OfPower: TypeAlias = Start | Resume | Pause | Suspend | PressPower | CutPower | Forget
-Step: TypeAlias = _OfPower | PlugDisk | PlugPort | Unplug | Grow | GrowDisk
+_PowerStep: TypeAlias = Start | Resume | Pause | Suspend | PressPower | CutPower | Forget
+Step: TypeAlias = _PowerStep | PlugDisk | PlugPort | Unplug | Grow | GrowDisk
 
 STOPPED = frozenset((Phase.READY, Phase.PAUSED, Phase.STALLED, Phase.ARRIVED))
-"""Where a guest is whole, and waits for `Resume`."""
+"""The phases in which a guest is intact and only needs `Resume`."""
 
 
-def plan(wanted: Guest | None, found: Found | None, wanted_for_s: float) -> list[Step]:
-    """Return what is to be done now; what follows from it shows when one looks again.
+def plan(desired: Guest | None, observed: Found | None, desired_for_s: float) -> list[Step]:
+    """Return the steps to run now. Later steps follow from the next observation.
 
     Args:
-        wanted: how the guest should be; None where it is to be gone for good.
-        found: how it is; None where there is no trace of it.
-        wanted_for_s: how long it has been wanted so.
+        desired: None if the guest is to be deleted.
+        observed: None if the guest does not exist on this host.
+        desired_for_s: how long ago the desired state arrived.
     """
-    if wanted is None:
-        return [] if found is None else [Forget()]
-    if wanted.migration is not None:
-        return []  # it may be the other host's at any moment
-    if found is None or found.phase is Phase.DEAD:
-        return _begin(wanted, found)
-    if found.phase in (Phase.STARTING, Phase.ARRIVING):
+    if desired is None:
+        return [] if observed is None else [Forget()]
+    if desired.migration is not None:
+        return []  # the other host may take over at any moment
+    if observed is None or observed.phase is Phase.DEAD:
+        return _start(desired, observed)
+    if observed.phase in (Phase.STARTING, Phase.ARRIVING):
         return []
-    if wanted.power is Power.OFF or found.starts < wanted.starts:
-        return [_end(wanted, found, wanted_for_s)]
-    if found.phase is Phase.BROKEN and wanted.restarts:
+    if desired.power is Power.OFF or observed.starts < desired.starts:
+        return [_power_off(desired, observed, desired_for_s)]
+    if observed.phase is Phase.BROKEN and desired.restarts:
         return [CutPower()]
-    if found.phase in (Phase.HALTED, Phase.BROKEN, Phase.SILENT):
-        return []  # control hears of it
-    if found.phase is Phase.SAVED:
-        return [] if wanted.power is Power.SUSPENDED else [Start(wanted)]
-    if found.phase is Phase.SENT:  # in vain; QEMU takes its disks back only by running
-        return [Resume()] if wanted.power is Power.ON else [Resume(), Pause()]
-    if wanted.power is Power.SUSPENDED:
+    if observed.phase in (Phase.HALTED, Phase.BROKEN, Phase.SILENT):
+        return []  # the report informs control
+    if observed.phase is Phase.SAVED:
+        return [] if desired.power is Power.SUSPENDED else [Start(desired)]
+    if observed.phase is Phase.SENT:  # the migration failed; QEMU reactivates disks only on resume
+        return [Resume()] if desired.power is Power.ON else [Resume(), Pause()]
+    if desired.power is Power.SUSPENDED:
         return [Suspend()]
-    return list(_adjust(wanted, found))
+    return list(_adjust(desired, observed))
 
 
-def _begin(wanted: Guest, found: Found | None) -> list[Step]:
-    """Start a guest that is not there, if it is asked for afresh or ended against its will."""
-    is_fresh = found is None or found.starts < wanted.starts
-    if wanted.power is not Power.OFF and (is_fresh or wanted.restarts):
-        return [Start(wanted)]
+def _start(desired: Guest, observed: Found | None) -> list[Step]:
+    """Start a guest that has no process, if a new start was requested or it crashed."""
+    is_fresh = observed is None or observed.starts < desired.starts
+    if desired.power is not Power.OFF and (is_fresh or desired.restarts):
+        return [Start(desired)]
     return []
 
 
-def _end(wanted: Guest, found: Found, wanted_for_s: float) -> Step:
-    """Switch a guest off: by itself, as long as it may take."""
-    if found.phase is Phase.RUNNING and wanted_for_s < wanted.grace_s:
+def _power_off(desired: Guest, observed: Found, desired_for_s: float) -> Step:
+    """Power off a guest: cleanly during the grace period, and by force afterwards."""
+    if observed.phase is Phase.RUNNING and desired_for_s < desired.grace_s:
         return PressPower()
     return CutPower()
 
 
-def _adjust(wanted: Guest, found: Found) -> Iterator[Step]:
-    """Change a guest that is there."""
-    disks = {disk.id: disk for disk in wanted.disks}
-    for device_id in sorted(found.devices | found.halves):
-        if device_id not in disks and device_id not in wanted.ports:
+def _adjust(desired: Guest, observed: Found) -> Iterator[Step]:
+    """Yield the device, pause and size changes that a live guest needs."""
+    disks = {disk.id: disk for disk in desired.disks}
+    for device_id in sorted(observed.devices | observed.halves):
+        if device_id not in disks and device_id not in desired.ports:
             yield Unplug(device_id)
-    for disk in wanted.disks:
-        if disk.id not in found.devices:
+    for disk in desired.disks:
+        if disk.id not in observed.devices:
             yield PlugDisk(disk)
-    for port_id in wanted.ports:
-        if port_id not in found.devices:
+    for port_id in desired.ports:
+        if port_id not in observed.devices:
             yield PlugPort(port_id)
-    if wanted.power is Power.ON and found.phase in STOPPED:
+    if desired.power is Power.ON and observed.phase in STOPPED:
         yield Resume()
-    if wanted.power is Power.PAUSED and found.phase is Phase.RUNNING:
+    if desired.power is Power.PAUSED and observed.phase is Phase.RUNNING:
         yield Pause()
-    size = wanted.vcpus, wanted.memory_mib
-    if size != (found.vcpus, found.memory_mib) and found.can_grow_to(*size):
+    size = desired.vcpus, desired.memory_mib
+    if size != (observed.vcpus, observed.memory_mib) and observed.can_grow_to(*size):
         yield Grow(*size)
-    for disk in wanted.disks:
-        if found.sizes_bytes.get(disk.id, disk.size_bytes) < disk.size_bytes:
+    for disk in desired.disks:
+        if observed.sizes_bytes.get(disk.id, disk.size_bytes) < disk.size_bytes:
             yield GrowDisk(disk)

@@ -1,4 +1,4 @@
-"""The process of the `compute` role: one a host, and not root. Guests outlive it."""
+"""The process of the `compute` role. Each host has one; it needs no root, and guests outlive it."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from atoll.roles import RoleContext
 from compute.agent import shutdown
 from compute.agent.agent import Agent
 from compute.agent.lease import Lease
-from compute.agent.listener import Door
-from compute.agent.paths import driver_of_guests, guests_folder, note_driver, shutdown_socket
-from compute.agent.sync import Following
+from compute.agent.listener import HostListener
+from compute.agent.paths import driver_of_guests, guests_folder, record_driver, shutdown_socket
+from compute.agent.sync import DesiredState
 from compute.driver.interface import Driver
 from compute.driver.loader import find_driver
 from compute.driver.streams import serve_streams
@@ -29,10 +29,10 @@ TAP_DEADLINE_S = 30.0
 
 
 async def main(context: RoleContext) -> None:
-    """Keep this host's guests as control wants them; they go on when this ends.
+    """Run the compute agent until the role stops. Guests keep running afterwards.
 
     Raises:
-        RefusedError: there is no cloud here, or nothing to run guests with.
+        RefusedError: the data folder has no cloud, or the hypervisor driver cannot be opened.
     """
     config, data, world = context.config, context.data, context.world
     cluster = read_cluster(world.disk, data)
@@ -48,38 +48,38 @@ async def main(context: RoleContext) -> None:
         lease = Lease(data, world)
         if settings.evacuates and has_other_hosts(config):
             nursery.start_soon(lease.enforce)
-        following = Following(cloud, bus, world.disk, guests.with_name("epoch"), lease.renew)
+        desired = DesiredState(cloud, bus, world.disk, guests.with_name("epoch"), lease.renew)
         tap = partial(take_tap, taps_socket(cloud), deadline_s=TAP_DEADLINE_S)
-        agent = Agent(cloud, host_name(config), driver, tap, following, bus, _door(context))
+        agent = Agent(cloud, host_name(config), driver, tap, desired, bus, _listener(context))
         context.status = agent.status
         nursery.start_soon(agent.run)
-        shut_down = partial(shutdown.answer, agent.resting, driver, settings.shutdown_s)
+        shut_down = partial(shutdown.handle, agent.paused, driver, settings.shutdown_s)
         await nursery.start(serve_streams, world, str(shutdown_socket(data)), shut_down)
         context.ready()
         await context.stopping.wait()
         nursery.cancel_scope.cancel()
 
 
-def _door(context: RoleContext) -> Door:
-    """Return this host's door; a cloud of one machine opens no port for it."""
+def _listener(context: RoleContext) -> HostListener:
+    """Return the host's listener. A single-machine cloud uses a Unix socket instead of a port."""
     config = context.config
     address = str(guests_folder(context.data).with_name("door"))
     if has_other_hosts(config):
         ip = host_address(config)
         address = f"{f'[{ip}]' if ':' in ip else ip}:{config[ComputeSettings].port}"
-    return Door(context.world, address, config[NodesSettings])
+    return HostListener(context.world, address, config[NodesSettings])
 
 
 @asynccontextmanager
 async def _open_driver(context: RoleContext) -> AsyncIterator[Driver]:
-    """Have the driver that the operator names. Another would start running guests once more."""
+    """Open the configured driver. Refuse a change of driver, which would start guests twice."""
     guests, settings = guests_folder(context.data), context.config[ComputeSettings]
     before = driver_of_guests(context.world.disk, context.data)
     if before not in (None, settings.driver):
         raise RefusedError(f"compute.driver: {before} has guests here; move them away first")
     try:
         async with find_driver(settings.driver)(guests, settings, context.world) as driver:
-            note_driver(context.world.disk, context.data, settings.driver)
+            record_driver(context.world.disk, context.data, settings.driver)
             yield driver
     except OperatorError as error:
         raise RefusedError(str(error)) from error

@@ -1,7 +1,8 @@
-"""Shuts a host's guests down while their disks are still served.
+"""Shuts down a host's guests while their disks are still available.
 
-`atoll down` asks the agent for that by connecting to a socket. The agent answers when they are off,
-and starts none until the connection ends. Control still wants them, and gives the host no others.
+`atoll down` requests this by connecting to a socket. The agent replies once the guests are off, and
+starts none until the connection closes. Their desired state does not change, and control schedules
+no new guests on the host.
 """
 
 from __future__ import annotations
@@ -16,19 +17,19 @@ from atoll.world import Stream
 from compute.driver.interface import Driver, DriverError, Phase
 
 ARE_OFF = b"atoll-shutdown-1\n"
-_LOOK_S = 0.5
+_POLL_S = 0.5
 
 log = get_logger()
 
 
-async def answer(
-    resting: Callable[[], AbstractAsyncContextManager[None]],
+async def handle(
+    paused: Callable[[], AbstractAsyncContextManager[None]],
     driver: Driver,
     grace_s: float,
     stream: Stream,
 ) -> None:
-    """Keep all guests off for as long as a connection lasts. On cancel: they start again."""
-    async with resting():
+    """Keep all guests off while the connection lasts. On cancel: the agent restarts them."""
+    async with paused():
         await shut_down(driver, grace_s)
         with suppress(OSError):
             await stream.send(ARE_OFF)
@@ -36,27 +37,27 @@ async def answer(
 
 
 async def shut_down(driver: Driver, grace_s: float) -> None:
-    """Have all guests switch themselves off, or lose power. On cancel: some may be left.
+    """Shut down all guests, by force after `grace_s`. On cancel: some may still run.
 
     Raises:
-        DriverError: one does not end.
+        DriverError: a guest cannot be destroyed.
     """
     with trio.move_on_after(grace_s):
         while await _press_power(driver):
-            await trio.sleep(_LOOK_S)
-    for id_, found in (await driver.find()).items():
-        if found.phase not in (Phase.SAVED, Phase.DEAD):
-            log.warning("a guest loses its power", guest=id_, phase=found.phase.value)
+            await trio.sleep(_POLL_S)
+    for id_, observed in (await driver.find()).items():
+        if observed.phase not in (Phase.SAVED, Phase.DEAD):
+            log.warning("forcing a guest off", guest=id_, phase=observed.phase.value)
             await driver.cut_power(id_)
 
 
 async def _press_power(driver: Driver) -> bool:
-    """Ask the guests that run to switch themselves off; return whether any may still do so."""
-    phases = {id_: found.phase for id_, found in (await driver.find()).items()}
+    """Press each running guest's power button; return whether any may still shut down."""
+    phases = {id_: observed.phase for id_, observed in (await driver.find()).items()}
     for id_, phase in phases.items():
-        with suppress(DriverError):  # it has just ended, or loses its power later
+        with suppress(DriverError):  # it has just exited, or will be destroyed later
             if phase is Phase.RUNNING:
                 await driver.press_power(id_)
-            elif phase is Phase.HALTED:  # or the next agent would report that as its own will
+            elif phase is Phase.HALTED:  # else the next agent reports a shutdown by the user
                 await driver.cut_power(id_)
     return not {Phase.RUNNING, Phase.SILENT}.isdisjoint(phases.values())

@@ -1,4 +1,4 @@
-"""Carries the steps of a plan out: by the driver, with taps and config drives from elsewhere."""
+"""Executes a plan's steps through the driver, fetching taps and config drives as needed."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ STARTS_AT_ONCE = 4
 log = get_logger()
 
 TakeTap = Callable[[str], Awaitable[Tap]]
-"""Returns the tap of a port, once its rules stand; raises `Failure`."""
+"""Returns a port's tap once its firewall rules are in place; raises `Failure`."""
 
 
 class Steps:
-    """Changes the guests of one host. Its methods raise `DriverError` and `Failure`."""
+    """Executes steps on one host's guests. Methods raise `DriverError` and `Failure`."""
 
     def __init__(self, cloud: str, driver: Driver, take_tap: TakeTap, bus: Bus) -> None:
         self._cloud = cloud
@@ -36,7 +36,7 @@ class Steps:
         self._starts = trio.CapacityLimiter(STARTS_AT_ONCE)
 
     async def do(self, guest_id: str, step: plan.Step) -> None:
-        """Do one step. On cancel: the next look tells how far it got."""
+        """Execute one step. On cancel: it may be partly done, which the next pass detects."""
         driver = self._driver
         match step:
             case plan.Start(guest):
@@ -74,7 +74,7 @@ class Steps:
                 log.warning("a guest's disks cannot be granted", guest=guest.id, reason=str(error))
 
     async def receive(self, guest: Guest, stream: Buffered) -> None:
-        """Take a guest from another host, in place of what is left of an earlier stay."""
+        """Receive a migrating guest, after deleting what an earlier stay on this host left."""
         await self._driver.forget(guest.id)
         async with self._taps(guest.ports) as taps:
             await self._driver.receive(self._cloud, guest, taps, stream)
@@ -82,8 +82,10 @@ class Steps:
     async def _start(self, guest: Guest) -> None:
         drive = b""
         if guest.has_config_drive:
-            answer = await self._bus.call(DRIVES, {"server": guest.id}, deadline_s=CALL_DEADLINE_S)
-            drive = b64decode(answer["image"])
+            response = await self._bus.call(
+                DRIVES, {"server": guest.id}, deadline_s=CALL_DEADLINE_S
+            )
+            drive = b64decode(response["image"])
         async with self._taps(guest.ports) as taps, self._starts:
             await self._driver.start(self._cloud, guest, taps, drive)
 

@@ -1,4 +1,4 @@
-"""Follows control: takes the documents that say what is wanted, and none that is out of date."""
+"""The agent's copy of the desired state, updated by each report to the control process."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ log = get_logger()
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
-    """What is wanted of one guest.
+class DesiredGuest:
+    """The desired state of one guest.
 
     Attributes:
-        guest: how it should be; None where it is to be gone.
-        revision: of the document that said so.
-        since: when that arrived, on trio's clock.
+        guest: None if the guest is to be deleted.
+        revision: the revision of the document that contained it.
+        since: when that document arrived, on trio's clock.
     """
 
     guest: Guest | None
@@ -35,13 +35,13 @@ class Wish:
     since: float
 
 
-class Following:
-    """What control wants of one host, as far as we know.
+class DesiredState:
+    """The desired state of one host, as last received.
 
     Attributes:
-        epoch: the highest that control has sent; an older one is refused.
-        revision: of the last document that we know.
-        wishes: by the guest's id. Where control says nothing of a guest, there is none.
+        epoch: the highest epoch that control has sent; an older one is refused.
+        revision: the revision up to which the state is complete.
+        guests: by guest id. A guest without an entry is left alone.
     """
 
     def __init__(
@@ -49,56 +49,54 @@ class Following:
         cloud: str,
         bus: Bus,
         files: Files,
-        memory: Path,
-        heard: Callable[[], None] = lambda: None,
+        epoch_file: Path,
+        on_sync: Callable[[], None] = lambda: None,
     ) -> None:
-        """Remember the epoch that was followed last.
+        """Load the last accepted epoch.
 
         Args:
-            cloud: whose documents we take.
-            bus: leads to control.
-            files: where the epoch is kept.
-            memory: the file that keeps it.
-            heard: is called whenever we know all that control wants.
+            cloud: documents with another cloud id are refused.
+            epoch_file: stores the epoch across restarts.
+            on_sync: called after each complete sync.
         """
-        self.epoch = Epoch(files, memory)
+        self.epoch = Epoch(files, epoch_file)
         self.revision = 0
-        self.wishes: dict[str, Wish] = {}
+        self.guests: dict[str, DesiredGuest] = {}
         self._cloud = cloud
         self._bus = bus
-        self._heard = heard
-        self._is_heard = True
+        self._on_sync = on_sync
+        self._is_connected = True
 
-    async def ask(self, report: Report) -> bool:
-        """Tell how the host is, and take what changed of what is wanted.
+    async def sync(self, report: Report) -> bool:
+        """Send a report and apply the changes in the response.
 
         Returns:
-            Whether we know all that control wants at this moment.
+            Whether the desired state is now up to date.
         """
         try:
             while True:
-                told = dump(replace(report, epoch=self.epoch.number, revision=self.revision))
-                answer = await self._bus.call(CONTROL, told, deadline_s=CALL_DEADLINE_S)
-                self._take(answer)
-                if not answer["more"]:
-                    self._is_heard = True
-                    self._heard()
+                body = dump(replace(report, epoch=self.epoch.number, revision=self.revision))
+                response = await self._bus.call(CONTROL, body, deadline_s=CALL_DEADLINE_S)
+                self._apply(response)
+                if not response["more"]:
+                    self._is_connected = True
+                    self._on_sync()
                     return True
         except (Failure, KeyError, TypeError, ValueError) as error:
-            if self._is_heard:
-                log.warning("cannot ask what is wanted", reason=str(error))
-            self._is_heard = False
+            if self._is_connected:
+                log.warning("cannot fetch the desired state", reason=str(error))
+            self._is_connected = False
             return False
 
-    def _take(self, answer: Body) -> None:
+    def _apply(self, response: Body) -> None:
         """Apply a response; raises `ValueError` if it is stale or from another cloud."""
-        epoch, until = int(answer["epoch"]), int(answer["until"])
-        documents = [parse(body) for body in answer["documents"]]
+        epoch, until = int(response["epoch"]), int(response["until"])
+        documents = [parse(body) for body in response["documents"]]
         if any(one.cloud != self._cloud or one.epoch != epoch for one in documents):
-            raise ValueError("a document of another cloud or time")
+            raise ValueError("a document belongs to another cloud or epoch")
         if self.epoch.accept(epoch):  # control was restored, and may have forgotten some guests
-            self.wishes = {}
+            self.guests = {}
         now = trio.current_time()
         for document in documents:
-            self.wishes[document.id] = Wish(document.guest, document.revision, now)
+            self.guests[document.id] = DesiredGuest(document.guest, document.revision, now)
         self.revision = until

@@ -1,11 +1,11 @@
-"""Freezes guests that may be started on another host, so that none answers twice.
+"""Fences guests: freezes those that may be started on another host, so that none runs twice.
 
-A guest runs while its host has a *lease*, which each answer of control renews. Without one it runs
-for as long as the store confirms that its root disk is attached here; evacuation ends that
-attachment first. So neither a dead control process nor a dead agent stops a guest.
+A guest runs while its host has a *lease*, which each response from control renews. Without a lease
+it runs as long as the store confirms that its root disk is attached to this host; evacuation ends
+that attachment first. So neither a dead control process nor a dead agent stops a guest.
 
-The watchdog is a process of its own that outlives the cloud's, as guests do. It uses signals,
-because a monitor hangs with its disk. It never ends a guest.
+The watchdog is a separate process that, like the guests, outlives the cloud's processes. It uses
+signals, because QEMU's monitor hangs when a disk does. It never destroys a guest.
 """
 
 from __future__ import annotations
@@ -29,13 +29,16 @@ from compute.protocol.desired_state import FENCE_S
 from storage.volume.nbd.client import ExportError, open_export
 
 ROUND_S = FENCE_S / 2
-"""An attachment may end just after one round has seen it, and the next one waits in vain."""
+"""Half the fencing time: an attachment may end just after a check, and the next may time out."""
 
 log = get_logger()
 
 
 async def watch(data: Path, world: World) -> None:
-    """Guard a host until it has neither guests nor a lease. On cancel: frozen guests stay so."""
+    """Check the guests until there are none and the lease has expired.
+
+    On cancel: frozen guests stay frozen.
+    """
     lease, guests = Lease(data, world), guests_folder(data)
     while (ids := world.disk.entries(guests)) or lease.is_valid():
         async with trio.open_nursery() as nursery:
@@ -45,25 +48,25 @@ async def watch(data: Path, world: World) -> None:
 
 
 async def _guard(folder: GuestFolder, lease: Lease, world: World) -> None:
-    """Freeze or thaw a guest. A new lease thaws none: it may have come with a tombstone."""
+    """Freeze or thaw a guest. A renewed lease alone never thaws: it may come with a tombstone."""
     was_frozen = folder.is_frozen()
     if (lease.is_valid() and not was_frozen) or not folder.processes():
         return
     if (spec := folder.read()) and spec.guest.disks:
-        doubt = await _doubt(spec.guest.disks[0].uri, world)
+        reason = await _check_disk(spec.guest.disks[0].uri, world)
     else:
-        doubt = "" if lease.is_valid() else "nobody knows its root disk"
+        reason = "" if lease.is_valid() else "its root disk is unknown"
     for pid in folder.processes():
         with suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGSTOP if doubt else signal.SIGCONT)
-    if doubt and not was_frozen:
-        log.warning("a guest is frozen", guest=folder.path.name, reason=doubt)
-    elif was_frozen and not doubt:
-        log.info("a guest goes on", guest=folder.path.name)
+            os.kill(pid, signal.SIGSTOP if reason else signal.SIGCONT)
+    if reason and not was_frozen:
+        log.warning("a guest is frozen", guest=folder.path.name, reason=reason)
+    elif was_frozen and not reason:
+        log.info("a guest is thawed", guest=folder.path.name)
 
 
-async def _doubt(uri: str, world: World) -> str:
-    """Return why a disk may be another host's, or nothing. Opening it asks a majority."""
+async def _check_disk(uri: str, world: World) -> str:
+    """Return why a disk may belong to another host, or "". Opening it consults a quorum."""
     with trio.move_on_after(ROUND_S):
         try:
             async with open_export(world.network, uri):
@@ -74,7 +77,7 @@ async def _doubt(uri: str, world: World) -> str:
 
 
 def main(data: Path) -> None:
-    """Be the watchdog of the host in a data folder, unless it has one."""
+    """Run the watchdog for a data folder, unless one is already running."""
     world = real_world()
     configure(LogSettings(), "watchdog", world.clock)
     with suppress(HeldError):

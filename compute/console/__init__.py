@@ -1,1 +1,1 @@
-"""The consoles of servers for browsers and VNC viewers, behind tokens that are stored nowhere."""
+"""Server consoles for browsers and VNC viewers, protected by stateless tokens."""

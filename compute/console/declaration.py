@@ -1,4 +1,4 @@
-"""Consoles as a service of the cloud: each URL is a page for browsers, and a WebSocket."""
+"""The console service. Each console URL serves both a web page and a WebSocket."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ from compute.settings import ComputeSettings
 
 OWN = Path(__file__).with_name("static")
 LIBRARIES = Path(__file__).parents[2] / "build" / "console"
-"""noVNC and xterm.js, which tools/servers.sh takes from Debian's packages."""
+"""noVNC and xterm.js, which tools/servers.sh extracts from Debian's packages."""
 _DEPTH_MAX = 6
 _FILE_SIZE_BYTES_MAX = 4 * 2**20
-_KINDS = {".html": "text/html", ".js": "text/javascript", ".css": "text/css"}
+_MEDIA_TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css"}
 _HEADERS = {
     "content-security-policy": (
         "default-src 'self'; img-src 'self' data:; style-src 'self' 'unsafe-inline'"
@@ -43,12 +43,10 @@ _HEADERS = {
 
 @dataclass(frozen=True, slots=True)
 class Consoles:
-    """What consoles are served with.
+    """The state of the console service.
 
     Attributes:
-        proxy: leads to them.
-        disk: has the files.
-        files: all that browsers may fetch, by their paths below /static.
+        files: the static files that browsers may fetch, by their paths below /static.
     """
 
     proxy: Proxy
@@ -56,25 +54,25 @@ class Consoles:
     files: Mapping[str, Path]
 
     def send(self, name: str) -> Response:
-        """Return a file; raises `NotFoundError`."""
+        """Return a static file as a response; raises `NotFoundError`."""
         if (path := self.files.get(name)) is None:
             raise NotFoundError("file", name)
         content = read_file(self.disk, path, _FILE_SIZE_BYTES_MAX)
-        return Response(content, media_type=_KINDS[path.suffix], headers=_HEADERS)
+        return Response(content, media_type=_MEDIA_TYPES[path.suffix], headers=_HEADERS)
 
 
 async def get_screen(consoles: Consoles, call: Call[None]) -> Response:
-    """Show the screen that `token` opens; as a WebSocket, speak RFB."""
+    """Show the VNC console page for `token`; as a WebSocket, carry the RFB protocol."""
     return _open(consoles, call, Console.VNC)
 
 
 async def get_serial(consoles: Consoles, call: Call[None]) -> Response:
-    """Show the serial console that `token` opens; as a WebSocket, carry its bytes."""
+    """Show the serial console page for `token`; as a WebSocket, carry the serial line."""
     return _open(consoles, call, Console.SERIAL)
 
 
 async def get_file(consoles: Consoles, call: Call[None]) -> Response:
-    """Send a script or a style sheet of these pages."""
+    """Return a script or style sheet of the console pages."""
     return consoles.send("/".join(call.path.values()))
 
 
@@ -83,17 +81,17 @@ def _open(consoles: Consoles, call: Call[None], console: Console) -> Response:
         if "xterm.js" not in consoles.files:
             raise UnavailableError("noVNC and xterm.js are missing: tools/servers.sh --console")
         return consoles.send(f"{console}.html")
-    from compute.console.websocket import Upgrade  # which few processes ever need
+    from compute.console.websocket import Upgrade  # imported late: few processes need it
 
     access = consoles.proxy.check(call.request.query_params.get("token", ""), console)
-    if access is None:  # Nova's clients would take a body for the console's first words
+    if access is None:  # no body: Nova's clients would read it as console output
         return Response(status_code=403, headers={"connection": "close"})
     return Upgrade(call.request, partial(consoles.proxy.connect, access))
 
 
 @asynccontextmanager
 async def open_consoles(context: ServiceContext) -> AsyncIterator[Consoles]:
-    """Serve consoles, to desktop viewers too if the operator wants that."""
+    """Start the console service, and the VNC listener if `compute.vnc_listen` is set."""
     config, world = context.config, context.world
     to_hosts = config[NodesSettings].client(world.clock)
     proxy = Proxy(context.service(Compute), world, to_hosts, context.stopping)
@@ -101,7 +99,7 @@ async def open_consoles(context: ServiceContext) -> AsyncIterator[Consoles]:
         str(path.relative_to(folder)): path
         for folder in (LIBRARIES, OWN)
         for path in folder.rglob("*")
-        if path.suffix in _KINDS
+        if path.suffix in _MEDIA_TYPES
     }
     async with trio.open_nursery() as nursery:
         if address := config[ComputeSettings].vnc_listen:

@@ -1,6 +1,6 @@
-"""Prints static/layouts.js: what each key types, as libxkbcommon reads it from xkeyboard-config.
+"""Generates static/layouts.js: the characters on each key, read from xkeyboard-config.
 
-Only layouts that have all of ASCII's letters are kept: the others are used beside one that has.
+Layouts that lack some ASCII letters are left out: their users also have a Latin layout.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Final
 RULES: Final = Path("/usr/share/X11/xkb/rules/evdev.lst")
 VARIANTS: Final = ("bepo", "colemak", "dvorak", "fr", "intl", "latin", "nodeadkeys", "qwerty")
 KEYS: Final = (*range(2, 14), *range(16, 28), *range(30, 42), *range(43, 54), 86, 89, 124)
-"""Linux's numbers of the keys that typing.js names, in its order."""
+"""The Linux key codes of the keys that typing.js lists, in the same order."""
 _SHIFT, _ALT_GR, _OFFSET = 42, 100, 8
 _LEVEL_3: Final = 0xFE03
 _DEAD: Final = dict(
@@ -38,23 +38,23 @@ def _layouts() -> Iterator[tuple[str, str]]:
             yield second.rstrip(":"), first
 
 
-def _level(xkb: CDLL, keymap: c_void_p, *held: int) -> str:
-    """Return what each key types while others are held; a space for nothing."""
+def _level(xkb: CDLL, keymap: c_void_p, *modifiers: int) -> str:
+    """Return the character of each key while the modifiers are held; a space if it has none."""
     state = c_void_p(xkb.xkb_state_new(keymap))
-    for key in held:
+    for key in modifiers:
         if key == _ALT_GR and xkb.xkb_state_key_get_one_sym(state, key + _OFFSET) != _LEVEL_3:
             return ""
         xkb.xkb_state_update_key(state, key + _OFFSET, 1)
-    found = ""
+    characters = ""
     for key in KEYS:
         keysym = xkb.xkb_state_key_get_one_sym(state, key + _OFFSET)
         typed = chr(xkb.xkb_keysym_to_utf32(keysym))
-        found += _DEAD.get(keysym, typed if unicodedata.category(typed)[0] in "LNPS" else " ")
-    return found.rstrip()
+        characters += _DEAD.get(keysym, typed if unicodedata.category(typed)[0] in "LNPS" else " ")
+    return characters.rstrip()
 
 
 def main() -> None:
-    """Print the module."""
+    """Print layouts.js to standard output."""
     xkb = CDLL("libxkbcommon.so.0")
     for function in (xkb.xkb_context_new, xkb.xkb_keymap_new_from_names, xkb.xkb_state_new):
         function.restype = c_void_p

@@ -1,4 +1,4 @@
-"""From a token to the console that it opens, on whichever host its server is."""
+"""Connects the holder of a console token to the host that runs the server."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from atoll.failures import ConflictError, UnavailableError
 from atoll.sql.transaction import SYSTEM
 from atoll.world import Stream, World
 from atoll.world.tls import TlsContext
-from compute.agent.listener import knock
+from compute.agent.listener import connect_to_host
 from compute.console.tokens import Access, read_token
 from compute.driver.interface import Console
 from compute.driver.streams import Buffered, splice
@@ -21,18 +21,16 @@ from compute.service.agent_rpc import GuestRpc
 
 
 class Proxy:
-    """Connects users with consoles. It keeps nothing, so each control process has one."""
+    """Connects users to consoles. It is stateless, so every control process runs one."""
 
     def __init__(
         self, compute: Compute, world: World, tls: TlsContext | None, stopping: trio.Event
     ) -> None:
-        """Have no connection.
+        """Create a proxy.
 
         Args:
-            compute: knows where servers are.
-            world: the network.
-            tls: for the doors of hosts.
-            stopping: ends all sessions.
+            tls: the context for connections to hosts.
+            stopping: closes all sessions when set.
         """
         self._compute = compute
         self._world = world
@@ -40,31 +38,33 @@ class Proxy:
         self._stopping = stopping
 
     def check(self, token: str, console: Console) -> Access | None:
-        """Return what a token opens, if that is such a console."""
+        """Return the access that a token grants; None unless it is valid for this console type."""
         access = read_token(self._compute.metadata_key, token, self._compute.now_s())
         return access if access and access.console is console else None
 
     @asynccontextmanager
     async def open(self, access: Access) -> AsyncIterator[Buffered]:
-        """Have a connection to a console.
+        """Connect to a console and yield the stream.
 
         Raises:
-            Failure: the server is gone or off, or its host cannot be reached.
+            Failure: the server is deleted or powered off, or its host is unreachable.
         """
         server = await self._compute.read(SYSTEM, servers.find, access.server_id)
         if not server["host"]:
-            raise ConflictError(f"Instance {access.server_id} is on no host.")
-        questions = GuestRpc(self._compute.call_host, server["host"], access.server_id)
-        door = knock(self._world, self._tls, *await questions.console_ticket(access.console))
+            raise ConflictError(f"Instance {access.server_id} is not running on any host.")
+        rpc = GuestRpc(self._compute.call_host, server["host"], access.server_id)
+        connection = connect_to_host(
+            self._world, self._tls, *await rpc.console_ticket(access.console)
+        )
         async with AsyncExitStack() as stack:
             try:
-                console = await stack.enter_async_context(door)
+                console = await stack.enter_async_context(connection)
             except OSError as error:
                 raise UnavailableError(f"The server's host cannot be reached: {error}.") from error
             yield console
 
     async def connect(self, access: Access, user: Stream) -> None:
-        """Have a user at a console until either ends, or the cloud stops; raises as `open` does."""
+        """Relay a session until either side closes or the cloud stops; raises as `open` does."""
         async with self.open(access) as console, trio.open_nursery() as nursery:
 
             async def stop() -> None:

@@ -1,6 +1,6 @@
-"""Tokens that open one console of one server for ten minutes; whoever has the key can check them.
+"""Signed tokens that open one console of one server for ten minutes. They are not stored.
 
-A token is, in URL-safe base64: version (1 byte), console (1), server (16), end (6), MAC (24).
+A token is, in URL-safe base64: version (1 byte), console (1), server (16), expiry (6), MAC (24).
 """
 
 from __future__ import annotations
@@ -26,46 +26,45 @@ _MAC_SIZE_BYTES = 24
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What a token opens."""
+    """The server and console that a token grants access to."""
 
     server_id: str
     console: Console
 
 
 def new_token(key: bytes, access: Access, now_s: int) -> str:
-    """Return a token that is good from now on."""
-    said = bytes((_VERSION, _CONSOLES.index(access.console))) + UUID(access.server_id).bytes
-    said += (now_s + LIFE_S).to_bytes(6)
-    return urlsafe_b64encode(said + _mac(key, said)).decode()
+    """Return a token that expires `LIFE_S` seconds after `now_s`."""
+    payload = bytes((_VERSION, _CONSOLES.index(access.console))) + UUID(access.server_id).bytes
+    payload += (now_s + LIFE_S).to_bytes(6)
+    return urlsafe_b64encode(payload + _mac(key, payload)).decode()
 
 
 def read_token(key: bytes, token: str, now_s: int) -> Access | None:
-    """Return what a token opens; None if it is none of ours, or over."""
+    """Return the access that a token grants; None if it is invalid or has expired."""
     if not _FORM.fullmatch(token):
         return None
-    whole = urlsafe_b64decode(token)
-    said, mac = whole[:-_MAC_SIZE_BYTES], whole[-_MAC_SIZE_BYTES:]
-    if not hmac.compare_digest(mac, _mac(key, said)):
+    decoded = urlsafe_b64decode(token)
+    payload, mac = decoded[:-_MAC_SIZE_BYTES], decoded[-_MAC_SIZE_BYTES:]
+    if not hmac.compare_digest(mac, _mac(key, payload)):
         return None
-    if said[0] != _VERSION or int.from_bytes(said[18:]) <= now_s:
+    if payload[0] != _VERSION or int.from_bytes(payload[18:]) <= now_s:
         return None
-    return Access(str(UUID(bytes=said[2:18])), _CONSOLES[said[1]])
+    return Access(str(UUID(bytes=payload[2:18])), _CONSOLES[payload[1]])
 
 
 def console_url(key: bytes, origin: str, console: Console, server_id: str, now_s: int) -> str:
-    """Return a console's URL as Nova has it: a page for VNC, a WebSocket for the serial line.
+    """Return a console's URL in Nova's form: a page for VNC, a WebSocket for the serial console.
 
     Args:
-        origin: where the user reaches its services, such as "https://cloud.example.org".
-        console: which one.
-        now_s: the time, in seconds since 1970.
+        origin: the cloud's public base URL, such as "https://cloud.example.org".
+        now_s: the Unix time.
     """
     path = f"{SERVICE}/{console}?token={new_token(key, Access(server_id, console), now_s)}"
     if console is Console.SERIAL:
         return f"ws{origin.removeprefix('http')}/{path}"
-    return f"{origin}/{path}&path={path}"  # where noVNC's users look for the WebSocket
+    return f"{origin}/{path}&path={path}"  # noVNC clients read the WebSocket's path from here
 
 
-def _mac(key: bytes, said: bytes) -> bytes:
-    own = blake3(key, derive_key_context=_CONTEXT).digest()
-    return blake3(said, key=own).digest(_MAC_SIZE_BYTES)
+def _mac(key: bytes, payload: bytes) -> bytes:
+    mac_key = blake3(key, derive_key_context=_CONTEXT).digest()
+    return blake3(payload, key=mac_key).digest(_MAC_SIZE_BYTES)

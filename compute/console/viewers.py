@@ -1,7 +1,8 @@
-"""Lets desktop VNC viewers in. Their password is a console's token, and their user name is any.
+"""Serves desktop VNC viewers. The password is a console token, and the user name is ignored.
 
-RFB's own passwords have eight characters, so this is VeNCrypt: X509Plain where the cloud has a
-certificate, else Plain. https://github.com/rfbproto/rfbproto/blob/master/rfbproto.rst#vencrypt
+RFB's own passwords have only eight characters, so this uses VeNCrypt: X509Plain if the cloud has a
+certificate, otherwise Plain.
+https://github.com/rfbproto/rfbproto/blob/master/rfbproto.rst#vencrypt
 """
 
 from __future__ import annotations
@@ -27,18 +28,18 @@ _CREDENTIALS_SIZE_BYTES_MAX = 1024
 
 
 async def serve_viewer(proxy: Proxy, tls: TlsContext | None, stream: Stream) -> None:
-    """Have a viewer at the screen that its token opens, until either ends."""
+    """Authenticate a viewer, and relay its session until either side closes."""
     with suppress(OSError), trio.move_on_after(LOGIN_DEADLINE_S) as login:
         viewer = await _negotiate(Buffered(stream), tls)
         try:
             access = proxy.check(await _read_password(viewer), Console.VNC)
             if access is None:
-                raise ForbiddenError("The token is not good, or no longer.")
+                raise ForbiddenError("The console token is invalid or has expired.")
             async with proxy.open(access) as screen:
                 await _expect(screen, _RFB)
                 await screen.send(_RFB)
                 await _expect(screen, b"\x01" + _NONE)
-                await screen.send(_NONE)  # its "OK" to that is the one that the viewer waits for
+                await screen.send(_NONE)  # QEMU's "OK" is relayed, and completes the viewer's login
                 login.deadline = float("inf")
                 await splice(viewer, screen)
         except Failure as failure:
@@ -47,9 +48,9 @@ async def serve_viewer(proxy: Proxy, tls: TlsContext | None, stream: Stream) -> 
 
 
 async def _negotiate(viewer: Buffered, tls: TlsContext | None) -> Buffered:
-    """Return the stream on which a viewer is about to send its credentials."""
+    """Negotiate VeNCrypt; return the stream on which the viewer will send its credentials."""
     subtype = (_X509_PLAIN if tls else _PLAIN).to_bytes(4)
-    # Each is offered, behind an "OK" or a count of one, and the viewer repeats it.
+    # Each offer may follow an "OK" or a count of one, and the viewer must echo it.
     offers = ((b"", _RFB), (b"\x01", _VENCRYPT), (b"", _VENCRYPT_VERSION), (b"\x00\x01", subtype))
     for head, offer in offers:
         await viewer.send(head + offer)
@@ -68,6 +69,6 @@ async def _read_password(viewer: Buffered) -> str:
     return both[user_bytes:].decode(errors="replace").strip()
 
 
-async def _expect(stream: Buffered, said: bytes) -> None:
-    if await stream.exactly(len(said)) != said:
-        raise ConnectionAbortedError("the other side speaks another dialect of RFB")
+async def _expect(stream: Buffered, expected: bytes) -> None:
+    if await stream.exactly(len(expected)) != expected:
+        raise ConnectionAbortedError("the peer uses an unsupported RFB version or security type")

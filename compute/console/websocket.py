@@ -1,4 +1,4 @@
-"""A WebSocket (RFC 6455) as a stream of bytes, on a connection that the HTTP server hands over."""
+"""A WebSocket (RFC 6455) as a byte stream, on a connection taken over from the HTTP server."""
 
 from __future__ import annotations
 
@@ -19,24 +19,23 @@ from atoll.http.transport import Transport
 from atoll.world import Stream
 
 PING_INTERVAL_S = 30.0
-"""Proxies end connections that are silent for a minute."""
+"""Reverse proxies close connections that are idle for a minute."""
 _CLOSE_DEADLINE_S = 1.0
 _RECEIVE_SIZE_BYTES = 64 * 1024
 _SUBPROTOCOL = "binary"  # as websockify names it
 
 
 class Upgrade(Response):
-    """The response that makes a WebSocket of its connection."""
+    """A response that upgrades its connection to a WebSocket."""
 
     def __init__(self, request: Request, use: Callable[[Stream], Awaitable[None]]) -> None:
-        """Agree to a request.
+        """Accept a WebSocket handshake.
 
         Args:
-            request: for a WebSocket.
-            use: gets it. A `Failure` that it raises is the reason with which it is closed.
+            use: runs the session. If it raises a `Failure`, that becomes the close reason.
 
         Raises:
-            InvalidError: the request is no handshake.
+            InvalidError: the request is not a valid handshake.
         """
         super().__init__(status_code=101)
         self._use = use
@@ -44,25 +43,25 @@ class Upgrade(Response):
         try:
             self._protocol.initiate_upgrade_connection(list(request.headers.raw), "/")
         except (ProtocolError, UnicodeError) as error:
-            raise InvalidError(f"This is no handshake of a WebSocket: {error}.") from error
-        asked = next(one for one in self._protocol.events() if isinstance(one, events.Request))
-        chosen = _SUBPROTOCOL if _SUBPROTOCOL in asked.subprotocols else None
+            raise InvalidError(f"Invalid WebSocket handshake: {error}.") from error
+        handshake = next(one for one in self._protocol.events() if isinstance(one, events.Request))
+        chosen = _SUBPROTOCOL if _SUBPROTOCOL in handshake.subprotocols else None
         self._accept = events.AcceptConnection(subprotocol=chosen)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Speak until either side has done."""
+        """Take over the connection until either side closes it."""
         await send({"type": "atoll.upgrade", "speak": self._speak})
 
     async def _speak(self, transport: Transport) -> None:
         socket = _WebSocket(self._protocol, transport)
-        with suppress(OSError):  # the client has gone
-            await socket.say(self._accept)
+        with suppress(OSError):  # the client disconnected
+            await socket.send_event(self._accept)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(socket.keep_alive)
                 try:
                     await self._use(socket)
                 except Failure as failure:
-                    socket.farewell = events.CloseConnection(
+                    socket.close_event = events.CloseConnection(
                         CloseReason.INTERNAL_ERROR, str(failure)
                     )
                 nursery.cancel_scope.cancel()
@@ -70,16 +69,16 @@ class Upgrade(Response):
 
 
 class _WebSocket:
-    """See `Stream`. Text arrives as UTF-8, and all leaves in binary frames."""
+    """A WebSocket as a `Stream`. Received text is encoded as UTF-8; only binary frames are sent."""
 
     def __init__(self, protocol: WSConnection, transport: Transport) -> None:
-        self.farewell = events.CloseConnection(CloseReason.NORMAL_CLOSURE)
+        self.close_event = events.CloseConnection(CloseReason.NORMAL_CLOSURE)
         self._protocol = protocol
         self._transport = transport
         self._sending = trio.Lock()
 
     async def send(self, data: Buffer, /) -> None:
-        await self.say(events.BytesMessage(bytearray(data)))
+        await self.send_event(events.BytesMessage(bytearray(data)))
 
     async def receive(self) -> bytes:
         while True:
@@ -87,7 +86,7 @@ class _WebSocket:
                 case events.Message(data=data) if data:
                     return data.encode() if isinstance(data, str) else bytes(data)
                 case events.Ping() as ping:
-                    await self.say(ping.response())
+                    await self.send_event(ping.response())
                 case events.CloseConnection():
                     return b""
                 case None:
@@ -97,15 +96,15 @@ class _WebSocket:
 
     async def aclose(self) -> None:
         with trio.move_on_after(_CLOSE_DEADLINE_S):
-            await self.say(self.farewell)
+            await self.send_event(self.close_event)
 
     async def keep_alive(self) -> None:
         with suppress(OSError):
             while True:
                 await trio.sleep(PING_INTERVAL_S)
-                await self.say(events.Ping())
+                await self.send_event(events.Ping())
 
-    async def say(self, event: events.Event) -> None:
+    async def send_event(self, event: events.Event) -> None:
         async with self._sending:
             try:
                 await self._transport.send([self._protocol.send(event)])

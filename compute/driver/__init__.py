@@ -1,1 +1,1 @@
-"""What runs guests: QEMU, libvirt, and a simulation that keeps the same promises in memory."""
+"""Hypervisor drivers: QEMU, libvirt, and the experimental Xen and vSphere."""

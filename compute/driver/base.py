@@ -1,4 +1,4 @@
-"""What the drivers share that have no `Feature`."""
+"""The base class of drivers that support no optional `Feature`."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from compute.driver.streams import Buffered
 from compute.protocol.desired_state import Guest
 
 
-class Stationary(ABC):
-    """The base of drivers whose guests stay where and how they were started."""
+class BasicDriver(ABC):
+    """A driver without suspend, live resize or live migration."""
 
     def __init__(self) -> None:
         self._starting: set[str] = set()
 
     @abstractmethod
     async def cut_power(self, guest_id: str) -> None:
-        """End a guest at once."""
+        """Destroy a guest immediately."""
 
     @asynccontextmanager
     async def _start_of(self, guest_id: str) -> AsyncIterator[None]:
-        """Count a guest as starting during a block; if that fails, end what there is of it."""
+        """Mark a guest as starting during the block; destroy it if the block fails."""
         self._starting.add(guest_id)
         try:
             yield
@@ -34,19 +34,19 @@ class Stationary(ABC):
             self._starting.discard(guest_id)
 
     async def suspend(self, guest_id: str) -> None:
-        """Refuse."""
+        """Raise `DriverError`: suspend is not supported."""
         raise DriverError(guest_id, "its host does not suspend guests")
 
     async def grow(self, guest_id: str, vcpus: int, memory_mib: int) -> None:
-        """Refuse."""
+        """Raise `DriverError`: live resize is not supported."""
         raise DriverError(guest_id, "its host does not resize guests live")
 
     async def send(self, guest_id: str, stream: Buffered) -> None:
-        """Refuse."""
+        """Raise `DriverError`: live migration is not supported."""
         raise DriverError(guest_id, "its host does not migrate guests live")
 
     async def receive(
         self, cloud: str, guest: Guest, taps: Mapping[str, Tap], stream: Buffered
     ) -> None:
-        """Refuse."""
+        """Raise `DriverError`: live migration is not supported."""
         raise DriverError(guest.id, "the other host does not migrate guests live")

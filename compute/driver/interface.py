@@ -1,8 +1,8 @@
-"""What an agent can do with guests, whatever runs them; one suite of tests holds all drivers to it.
+"""The interface between the compute agent and a hypervisor. One test suite checks all drivers.
 
-Each verb may be repeated, and none waits for what only the guest can do. Where a guest
-takes its time, to switch itself off or to let go of a disk, it is asked again and again until
-`find` tells that it has.
+Every method is idempotent, and none waits for the guest's operating system. A request that needs
+the guest's cooperation, such as a shutdown or releasing a disk, is repeated until `find` shows the
+result.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from compute.protocol.desired_state import MEMORY_STEP_MIB, Disk, Guest
 
 NO_AGENT = "it has no guest agent; its image needs hw_qemu_guest_agent=yes"
 GROWTH_MAX = 8
-"""A guest that grows has room for so many times what it was started with."""
+"""A guest that supports live resize can grow to this multiple of its initial size."""
 _VCPUS_MAX, _MEMORY_MIB_MAX = 255, 512 * 1024  # without x2APIC, and within 40 bits of address
 
 
 def room_to_grow(guest: Guest) -> tuple[int, int]:
-    """Return how many processors and MiB of memory a guest can come to have without a new start."""
+    """Return the most vCPUs and MiB of memory that a guest can have without a restart."""
     factor = GROWTH_MAX if guest.grows else 1
     memory_mib = max(guest.memory_mib, min(factor * guest.memory_mib, _MEMORY_MIB_MAX))
     return min(factor * guest.vcpus, _VCPUS_MAX), memory_mib
 
 
 class DriverError(Exception):
-    """A guest could not be dealt with; the host, its QEMU or a disk is at fault."""
+    """An operation on a guest failed because of the host, its hypervisor or a disk."""
 
     def __init__(self, guest_id: str, reason: str) -> None:
         self.guest_id = guest_id
@@ -38,25 +38,25 @@ class DriverError(Exception):
 
 
 class Phase(StrEnum):
-    """Where a guest stands."""
+    """The observed run state of a guest."""
 
-    STARTING = "starting"  # the driver is at it
-    READY = "ready"  # has its devices, and has not run yet: `resume` lets it
+    STARTING = "starting"  # the driver is creating it
+    READY = "ready"  # has its devices and has not run yet; `resume` starts it
     RUNNING = "running"
     PAUSED = "paused"
-    STALLED = "stalled"  # a disk failed it; `resume` has it try again
-    HALTED = "halted"  # switched itself off
-    BROKEN = "broken"  # can never go on
-    SILENT = "silent"  # is there, and does not answer
-    SAVED = "saved"  # has no process; `start` has it paused where it was
-    ARRIVING = "arriving"  # its memory is on the way here
-    ARRIVED = "arrived"  # as agents tell of one that is here whole, until its migration ends
-    SENT = "sent"  # its memory went to another host; `resume` has it go on here instead
-    DEAD = "dead"  # nothing but its folder is left
+    STALLED = "stalled"  # stopped by a disk error; `resume` retries the I/O
+    HALTED = "halted"  # shut itself down
+    BROKEN = "broken"  # cannot continue
+    SILENT = "silent"  # exists, but does not respond
+    SAVED = "saved"  # suspended, without a process; `start` restores it, paused
+    ARRIVING = "arriving"  # its memory is being received
+    ARRIVED = "arrived"  # reported for a fully received guest until its migration ends
+    SENT = "sent"  # its memory was sent to another host; `resume` continues it here instead
+    DEAD = "dead"  # only its folder remains
 
 
 class Feature(StrEnum):
-    """What not every driver can do."""
+    """An optional capability of a driver."""
 
     LIVE_MIGRATION = "live-migration"
     LIVE_RESIZE = "live-resize"
@@ -65,12 +65,11 @@ class Feature(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Progress:
-    """How much of a guest's memory went to another host.
+    """The progress of a live migration's memory transfer.
 
     Attributes:
-        total_bytes: that it has.
-        sent_bytes: so far; what it changes meanwhile is sent again.
-        remaining_bytes: at this moment.
+        total_bytes: the guest's memory size.
+        sent_bytes: includes pages that were sent again because the guest changed them.
     """
 
     total_bytes: int = 0
@@ -80,22 +79,20 @@ class Progress:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Found:
-    """A guest as it is.
+    """The observed state of a guest.
 
     Attributes:
-        phase: where it stands.
-        cloud: that started it; empty where nobody can tell.
-        starts: `Guest.starts` when it was started.
-        devices: ids of its disks and ports.
-        halves: ids of those that are being plugged in or out, or were when somebody died.
-        reason: why it is dead, broken or silent, as far as is known.
-        sizes_bytes: of its disks as it knows them, by their ids.
-        vcpus: that it has.
-        vcpus_max: that it can have without a new start.
-        memory_mib: that it has.
-        memory_mib_max: that it can have without a new start.
-        progress: while it is being sent to another host.
-        migration_id: of the live migration by which it came here, if any.
+        cloud: the id of the cloud that started it; empty if unknown.
+        starts: the value of `Guest.starts` when it was started.
+        devices: the ids of its attached disks and ports.
+        halves: the ids of half-attached devices, whose plug or unplug is running or was
+            interrupted.
+        reason: why it is dead, broken or silent, if known.
+        sizes_bytes: each disk's size as the guest sees it, by disk id.
+        vcpus_max: the most vCPUs that it can have without a restart.
+        memory_mib_max: the most memory that it can have without a restart.
+        progress: set while it is being sent to another host.
+        migration_id: the live migration that brought it to this host, if any.
     """
 
     phase: Phase
@@ -113,7 +110,7 @@ class Found:
     migration_id: str = ""
 
     def can_grow_to(self, vcpus: int, memory_mib: int) -> bool:
-        """Return whether the guest can have this size without a new start."""
+        """Return whether the guest can be resized to this size without a restart."""
         return (
             self.phase is Phase.RUNNING
             and self.vcpus <= vcpus <= self.vcpus_max
@@ -124,17 +121,17 @@ class Found:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Host:
-    """What a host has for guests.
+    """A host's hypervisor, capacity and features.
 
     Attributes:
-        kind: of the driver, as Nova names hypervisors: "QEMU".
-        version: of the hypervisor, as 1000000 * major + 1000 * minor + micro.
+        kind: Nova's hypervisor type, such as "QEMU".
+        version: the hypervisor's version, as 1000000 * major + 1000 * minor + micro.
         accelerator: "kvm", or "tcg" for emulation.
-        cpu: the model that guests see.
-        vcpus: processors of the host.
-        booted_s: when it booted, in seconds since 1970.
-        address: "host:port" where its agent takes migrations and serves consoles.
-        is_stopping: whether its agent shuts all guests down.
+        cpu: the CPU model that guests see.
+        vcpus: the number of logical processors.
+        booted_s: the Unix time at which the host booted.
+        address: the "host:port" of the agent's listener for migrations and consoles.
+        is_stopping: whether the agent is shutting down all guests.
     """
 
     kind: str
@@ -151,7 +148,7 @@ class Host:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DiskCounters:
-    """What a guest did with a disk; the names are Nova's."""
+    """The I/O counters of one disk, under Nova's names."""
 
     read_bytes: int = 0
     read_requests: int = 0
@@ -162,13 +159,12 @@ class DiskCounters:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Diagnostics:
-    """What a guest has used since its process began.
+    """A guest's resource usage since its process started.
 
     Attributes:
-        cpu_times_ns: of each processor.
-        memory_mib: that it has.
-        memory_used_mib: of the host's.
-        disks: by their ids.
+        cpu_times_ns: the CPU time of each vCPU.
+        memory_used_mib: the resident memory of its process on the host.
+        disks: counters by disk id.
     """
 
     uptime_s: int
@@ -180,179 +176,178 @@ class Diagnostics:
 
 
 class Console(StrEnum):
-    """The consoles of a guest."""
+    """The types of console that a guest has."""
 
     VNC = "vnc"
     SERIAL = "serial"
 
 
 class Tap(Protocol):
-    """The host's end of a port, as the network's agent hands it out."""
+    """The host's end of a port, as provided by the network agent."""
 
     @property
     def fd(self) -> int:
-        """Carries frames behind virtio's header; whoever asked for the tap closes it."""
+        """The descriptor, whose frames have a virtio header. The requester must close it."""
 
     @property
     def mac(self) -> str:
-        """The address that the guest's frames come from."""
+        """The MAC address of the guest's interface."""
 
     @property
     def mtu(self) -> int:
-        """Of the port's network, in bytes."""
+        """The MTU of the port's network, in bytes."""
 
 
 class Driver(Protocol):
     """Runs the guests of one host."""
 
     async def describe(self) -> Host:
-        """Return what the host has."""
+        """Return the host's capacity and features."""
 
     async def find(self) -> Mapping[str, Found]:
-        """Return all guests that there is a trace of, by id."""
+        """Return the observed state of every guest on the host, including dead ones, by id."""
 
     async def changed(self) -> None:
-        """Return when a guest may have changed by itself since `find` was last called."""
+        """Wait until a guest may have changed state by itself since the last `find`."""
 
     async def start(
         self, cloud: str, guest: Guest, taps: Mapping[str, Tap], drive: bytes = b""
     ) -> None:
-        """Have a guest ready to run, unless it is there. On cancel: it is there or it is not.
+        """Create a guest with its vCPUs stopped, unless it exists. On cancel: it may exist.
 
-        One that was suspended in the same start gets its memory back.
+        A guest that was suspended with the same `Guest.starts` gets its memory back.
 
         Args:
-            cloud: whose it is.
-            guest: with the disks that it begins with.
-            taps: of its ports, by their ids.
+            cloud: the id of the cloud that owns the guest.
+            taps: one for each of the guest's ports, by port id.
             drive: the image of its config drive, if it has one.
 
         Raises:
-            DriverError: it cannot be started, with the reason; nothing runs.
+            DriverError: the guest cannot be started; no process is left.
         """
 
     async def resume(self, guest_id: str) -> None:
-        """Let a guest that is ready, paused or stalled run.
+        """Run a guest that is ready, paused or stalled.
 
         Raises:
-            DriverError: it is not there, or does not answer.
+            DriverError: the guest is powered off, or does not respond.
         """
 
     async def pause(self, guest_id: str) -> None:
-        """Stop a guest's processors.
+        """Stop a guest's vCPUs.
 
         Raises:
-            DriverError: it is not there, or does not answer.
+            DriverError: the guest is powered off, or does not respond.
         """
 
     async def press_power(self, guest_id: str) -> None:
-        """Ask a guest to switch itself off; one that boots may not hear it.
+        """Ask a guest to shut down. A guest that is still booting may miss the request.
 
         Raises:
-            DriverError: it is not there, or does not answer.
+            DriverError: the guest is powered off, or does not respond.
         """
 
     async def cut_power(self, guest_id: str) -> None:
-        """End a guest at once, also a saved one; its disks stay. On cancel: it may be there yet.
+        """Destroy a guest and any saved memory, but not its disks. On cancel: it may still exist.
 
         Raises:
-            DriverError: the kernel does not let it end.
+            DriverError: its process cannot be killed.
         """
 
     async def forget(self, guest_id: str) -> None:
-        """End a guest and remove all that the host has of it. On cancel: some may be left.
+        """Destroy a guest and delete its files on the host. On cancel: some may remain.
 
         Raises:
-            DriverError: the kernel does not let it end.
+            DriverError: its process cannot be killed.
         """
 
     async def plug_disk(self, guest_id: str, disk: Disk) -> None:
-        """Give a guest a disk that it has not.
+        """Hot-plug a disk, unless it is attached.
 
         Raises:
-            DriverError: the disk cannot be opened, or has no place.
+            DriverError: the disk cannot be opened, or the guest has no free slot.
         """
 
     async def plug_port(self, guest_id: str, port_id: str, tap: Tap) -> None:
-        """Give a guest an interface that it has not.
+        """Hot-plug a network interface, unless it is attached.
 
         Raises:
-            DriverError: it has no place.
+            DriverError: the guest has no free slot.
         """
 
     async def unplug(self, guest_id: str, device_id: str) -> None:
-        """Ask a guest to let go of a disk or port; one that boots may not hear it.
+        """Ask a guest to release a disk or port. One that is still booting may miss the request.
 
         Raises:
-            DriverError: it is not there, or does not answer.
+            DriverError: the guest is powered off, or does not respond.
         """
 
     async def read_console(self, guest_id: str, size_bytes_max: int) -> bytes:
-        """Return the end of what a guest wrote to its serial console; none of an unknown one."""
+        """Return the tail of a guest's serial console log; empty for an unknown guest."""
 
     async def open_console(self, guest_id: str, console: Console) -> Stream:
         """Return a connection to a console: RFB without authentication, or the serial line.
 
         Raises:
-            DriverError: the guest is not there.
+            DriverError: the guest is powered off.
         """
 
     async def suspend(self, guest_id: str) -> None:
-        """Keep a guest's memory on disk, and end its process. On cancel: it may be there yet.
+        """Save a guest's memory to disk and stop its process. On cancel: it may still exist.
 
         Raises:
-            DriverError: its memory cannot be kept; `resume` has it go on.
+            DriverError: the memory cannot be saved; `resume` continues the guest.
         """
 
     async def grow(self, guest_id: str, vcpus: int, memory_mib: int) -> None:
-        """Give a guest a size that it `can_grow_to`. On cancel: it may have a part of it.
+        """Resize a guest live, within `Found.can_grow_to`. On cancel: it may be partly resized.
 
         Raises:
-            DriverError: the host has not that much.
+            DriverError: the host lacks the capacity.
         """
 
     async def grow_disk(self, guest_id: str, disk: Disk) -> None:
-        """Tell a guest the new size of one of its disks.
+        """Notify a guest of the new size of one of its disks.
 
         Raises:
-            DriverError: what is served is smaller.
+            DriverError: the export is smaller than the new size.
         """
 
     async def send(self, guest_id: str, stream: Buffered) -> None:
-        """Send a guest to another host's `receive`. On cancel: it goes on, or is `SENT`.
+        """Send a guest to another host's `receive`. On cancel: it keeps running, or is `SENT`.
 
         Raises:
-            DriverError: it could not be sent whole; `resume` has it go on.
+            DriverError: the transfer is incomplete; `resume` continues the guest here.
         """
 
     async def receive(
         self, cloud: str, guest: Guest, taps: Mapping[str, Tap], stream: Buffered
     ) -> None:
-        """Have a guest, stopped, as a stream has it up to its end. On cancel: it may be there.
+        """Create a stopped guest from the stream that `send` writes. On cancel: it may exist.
 
         Raises:
-            DriverError: it cannot be here, with the reason; nothing runs.
+            DriverError: the guest cannot run on this host; no process is left.
         """
 
     async def diagnose(self, guest_id: str) -> Diagnostics:
-        """Return what a guest has used.
+        """Return a guest's resource usage.
 
         Raises:
-            DriverError: it is not there, or does not answer.
+            DriverError: the guest is powered off, or does not respond.
         """
 
     async def set_password(self, guest_id: str, user: str, password: str) -> None:
-        """Have the agent in a guest set a user's password. On cancel: it may be set.
+        """Set a user's password through the guest agent. On cancel: it may be set.
 
         Raises:
-            DriverError: it has no agent, or that does not do so.
+            DriverError: the guest has no guest agent, or the guest agent refuses.
         """
 
     async def interrupt(self, guest_id: str) -> None:
         """Send a guest a non-maskable interrupt.
 
         Raises:
-            DriverError: it is not there, or does not answer.
+            DriverError: the guest is powered off, or does not respond.
         """
 
 

@@ -1,4 +1,4 @@
-"""Finds the driver that the operator names: one of ours, or an entry point of another package."""
+"""Loads the configured hypervisor driver: a built-in one, or another package's entry point."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from compute.driver.interface import Driver
 from compute.settings import ComputeSettings
 
 ENTRY_POINTS = "atoll.hypervisors"
-_OURS = {
+_BUILT_IN = {
     "qemu": "compute.driver.qemu:open_qemu",
     "libvirt": "compute.driver.libvirt.driver:open_libvirt",
     "vsphere": "compute.driver.adapted.vsphere.host:open_vsphere",
@@ -24,26 +24,31 @@ _OURS = {
 OpenDriver: TypeAlias = Callable[
     [Path, ComputeSettings, World], AbstractAsyncContextManager[Driver]
 ]
-"""Takes the folder in which it keeps one entry a guest; raises `OperatorError`."""
+"""Opens a driver, given the folder in which it keeps one entry per guest.
+
+Raises `OperatorError`.
+"""
 
 
 def find_driver(name: str) -> OpenDriver:
-    """Return what opens a driver.
+    """Return the function that opens the named driver.
 
     Raises:
-        OperatorError: there is none of that name, or it lacks a module.
+        OperatorError: no driver has that name, or a module that it needs is not installed.
     """
     try:
-        found: OpenDriver = load(_OURS.get(name) or _of_others(name))
+        open_driver: OpenDriver = load(_BUILT_IN.get(name) or _entry_point(name))
     except ImportError as error:
         raise OperatorError(f"compute.driver: {name} needs the module {error.name}") from error
-    return found
+    return open_driver
 
 
-def _of_others(name: str) -> str:
-    from importlib.metadata import entry_points  # which few have to pay for
+def _entry_point(name: str) -> str:
+    from importlib.metadata import entry_points  # imported late: it is slow, and rarely needed
 
     others = {one.name: f"{one.module}:{one.attr}" for one in entry_points(group=ENTRY_POINTS)}
     if name not in others:
-        raise OperatorError(f"compute.driver: no {name!r}; there are {', '.join(_OURS | others)}")
+        raise OperatorError(
+            f"compute.driver: no {name!r}; there are {', '.join(_BUILT_IN | others)}"
+        )
     return others[name]

@@ -1,4 +1,4 @@
-"""Streams of bytes to and from guests: read by length, in frames, or joined to each other."""
+"""Byte stream helpers for migrations and consoles: exact reads, frames, relays and a server."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class SocketEnd:
             rest = rest[await self._socket.send(rest) :]
 
     async def receive(self) -> bytes:
-        """Return some bytes, none at the end."""
+        """Return some bytes; empty at the end of the stream."""
         return await self._socket.recv(PIECE_SIZE_BYTES)
 
     async def aclose(self) -> None:
@@ -45,20 +45,20 @@ class SocketEnd:
 
 
 class Buffered:
-    """A `Stream` that can be read by length, too. All of it may raise `OSError`."""
+    """A `Stream` that also supports exact reads and frames. Methods raise `OSError`."""
 
     def __init__(self, stream: Stream) -> None:
         self._stream = stream
-        self._early = bytearray()
+        self._buffer = bytearray()
 
     async def send(self, data: Buffer, /) -> None:
         """Send all of the data."""
         await self._stream.send(data)
 
     async def receive(self) -> bytes:
-        """Return some bytes, none at the end."""
-        if self._early:
-            return await self.exactly(len(self._early))
+        """Return some bytes; empty at the end of the stream."""
+        if self._buffer:
+            return await self.exactly(len(self._buffer))
         return await self._stream.receive()
 
     async def aclose(self) -> None:
@@ -66,19 +66,19 @@ class Buffered:
         await self._stream.aclose()
 
     async def exactly(self, size_bytes: int) -> bytes:
-        """Return so many bytes. On cancel: none are lost."""
+        """Return exactly `size_bytes` bytes. On cancel: no data is lost."""
         await trio.lowlevel.checkpoint()
-        while len(self._early) < size_bytes:
+        while len(self._buffer) < size_bytes:
             data = await self._stream.receive()
             if not data:
                 raise ConnectionResetError("the other side ended the connection")
-            self._early += data
-        taken = bytes(self._early[:size_bytes])
-        del self._early[:size_bytes]
+            self._buffer += data
+        taken = bytes(self._buffer[:size_bytes])
+        del self._buffer[:size_bytes]
         return taken
 
     async def send_frame(self, data: bytes) -> None:
-        """Send bytes behind their length."""
+        """Send data with a length prefix."""
         await self.send(len(data).to_bytes(_LENGTH_SIZE_BYTES) + data)
 
     async def receive_frame(self) -> bytes:
@@ -90,10 +90,10 @@ class Buffered:
 
 
 async def pour(source: Stream, target: Stream, silence_s_max: float = math.inf) -> None:
-    """Send all that one stream has to another.
+    """Copy one stream to another until the source ends.
 
     Raises:
-        OSError: one of them broke, or nothing moved for so long.
+        OSError: a stream broke, or no data moved for `silence_s_max` seconds.
     """
     while True:
         with trio.move_on_after(silence_s_max) as waited:
@@ -101,11 +101,11 @@ async def pour(source: Stream, target: Stream, silence_s_max: float = math.inf) 
                 return
             await target.send(data)
         if waited.cancelled_caught:
-            raise TimeoutError(f"nothing moved for {silence_s_max:g} s")
+            raise TimeoutError(f"no data was transferred for {silence_s_max:g} s")
 
 
 async def splice(one: Stream, other: Stream) -> None:
-    """Pass bytes in both directions, until either stream ends or breaks."""
+    """Relay bytes in both directions, until either stream ends or breaks."""
     async with trio.open_nursery() as nursery:
 
         async def carry(source: Stream, target: Stream) -> None:
@@ -123,10 +123,10 @@ async def serve_streams(
     handle: Callable[[Stream], Awaitable[None]],
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Have each connection to an address handled and closed, for ever. On cancel: all of them end.
+    """Run `handle` for each connection to an address. On cancel: all connections are closed.
 
     Raises:
-        RefusedError: the address cannot be used.
+        RefusedError: cannot listen on the address.
     """
 
     async def serve(stream: Stream) -> None:

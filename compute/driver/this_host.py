@@ -1,4 +1,4 @@
-"""What the machine that we run on has for guests, whichever driver runs them."""
+"""The capacity of the local machine, for drivers that run guests on it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def this_host(
     cpu: str,
     features: tuple[Feature, ...],
 ) -> Host:
-    """Return this machine with a hypervisor; see `Host`."""
+    """Return the local machine's `Host` description, with the given hypervisor details."""
     major, minor, micro = version
     return Host(
         kind=kind,

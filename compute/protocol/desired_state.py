@@ -1,10 +1,10 @@
-"""What control wants of the agent on a host: one document for each guest.
+"""The desired state that the control process sends to compute agents: one document per guest.
 
-Documents are JSON on the bus. They hold ids, numbers and the addresses of disks only, no text of a
-user's. What does not parse is refused whole.
+Documents are JSON on the bus. They contain only ids, numbers and disk addresses, never text from a
+user. An invalid document is refused as a whole.
 
-Revisions count all changes of a cloud's servers; an epoch begins when control was restored from a
-copy. An agent takes no document that is older than what it carried out.
+Revisions count all changes to a cloud's servers. A new epoch starts when the control database is
+restored from a backup. An agent refuses documents older than those it has applied.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from pydantic import ConfigDict, Field, TypeAdapter
 from atoll.agent import liveness
 
 CONTROL, CHANGED = "compute", "compute.changed"
-"""Where agents tell how their hosts are and hear what is wanted, and the topic that wakes them."""
+"""The bus address to which agents report, and the topic that wakes them."""
 DRIVES = "compute.drives"
-"""Where agents fetch config drives."""
+"""The bus address from which agents fetch config drives."""
 DEVICES_MAX = 24
-"""Disks and interfaces of one guest: as many as have a place on its bus."""
+"""The most disks and interfaces of one guest, limited by its free PCI slots."""
 MEMORY_STEP_MIB = 128
 """The memory of a running guest grows by multiples of this: Linux takes no smaller blocks."""
 FENCE_S = liveness.FENCE_S
@@ -36,11 +36,11 @@ Count = Annotated[int, Field(ge=0, lt=2**63)]
 
 
 class Power(StrEnum):
-    """What a guest should be doing."""
+    """The desired power state of a guest."""
 
     ON = "on"
     PAUSED = "paused"
-    SUSPENDED = "suspended"  # its memory is in a file of its host, and it has no process
+    SUSPENDED = "suspended"  # its memory is in a file on its host, and it has no process
     OFF = "off"
 
 
@@ -49,11 +49,10 @@ class Disk:
     """A disk of a guest.
 
     Attributes:
-        id: of its attachment. The same volume, attached again, is another disk.
+        id: the attachment's id. A volume that is attached again is a different disk.
         uri: an NBD export on a Unix socket, `nbd+unix:///NAME?socket=PATH`.
-        serial: by which the guest knows it: the beginning of the volume's id.
-        size_bytes: of the volume; a guest that knows it as smaller is told that it grew.
-        is_read_only: whether the guest may only read it.
+        serial: the serial number that the guest sees: the start of the volume's id.
+        size_bytes: the volume's size. A guest that sees a smaller size is notified.
     """
 
     __pydantic_config__: ClassVar = _STRICT
@@ -67,16 +66,17 @@ class Disk:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Migration:
-    """A live migration, as one of its two hosts is told of it.
+    """A live migration, as sent to its source or destination host.
 
-    Neither host starts or resumes the guest while it is told so. Control ends a migration by a
-    document without it for one host, where the guest then goes on, and a tombstone for the other.
+    Neither host starts or resumes the guest while its document has a migration. To end the
+    migration, control sends one host a document without it, which resumes the guest, and the other
+    a tombstone.
 
     Attributes:
-        id: of the migration; one that failed is not tried again.
-        key: 32 random bytes in hex, by which the destination knows the source.
-        destination: for the source, `Host.address` of the other host; empty for the destination.
-        is_forced: whether the guest is paused, so that the rest of its memory gets there.
+        id: an agent never retries a failed migration under the same id.
+        key: the ticket that authenticates the source to the destination; 32 random bytes in hex.
+        destination: for the source, the other host's `Host.address`; empty for the destination.
+        is_forced: whether to pause the guest, so that the transfer can complete.
     """
 
     __pydantic_config__: ClassVar = _STRICT
@@ -89,22 +89,19 @@ class Migration:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Guest:
-    """A guest as it should be.
+    """The desired state of a guest.
 
     Attributes:
-        power: what it should be doing.
-        starts: how often it was started afresh, by whoever may say so. A guest that runs since an
-            earlier start is switched off first: so a reboot is done once, whatever is repeated.
-        grace_s: how long it may take to switch itself off, before its power is cut.
-        restarts: whether it is started again when it ended though nobody asked for that.
-        vcpus: its processors.
-        memory_mib: its memory.
-        grows: whether it is started with room for more of both, and gets them while it runs.
-        disks: it boots from the first.
-        ports: of the networks that it is in.
-        has_config_drive: whether it is started with its metadata on a CD.
-        has_agent: whether it is started with a channel for QEMU's guest agent.
-        migration: that it is in.
+        starts: a counter that each requested start or reboot increments. A guest started with a
+            lower value is powered off first, so a reboot happens exactly once.
+        grace_s: the time allowed for a clean shutdown before the guest is destroyed.
+        restarts: whether to restart the guest after a crash.
+        grows: whether the guest supports live resize of vCPUs and memory.
+        disks: the guest boots from the first.
+        ports: the ids of its network ports.
+        has_config_drive: whether it gets its metadata on a CD.
+        has_agent: whether it gets a channel for the QEMU guest agent.
+        migration: the live migration in progress, if any.
     """
 
     __pydantic_config__: ClassVar = _STRICT
@@ -126,12 +123,12 @@ class Guest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Document:
-    """What should be of one guest on one host.
+    """The desired state of one guest on one host, with its version.
 
     Attributes:
-        cloud: that it belongs to.
-        epoch: of control's tables.
-        guest: what should be; none is a tombstone, and only that ends a guest for good.
+        cloud: the id of the cloud that owns the guest.
+        epoch: the control database's epoch.
+        guest: None is a tombstone. Only a tombstone deletes a guest from a host.
     """
 
     __pydantic_config__: ClassVar = _STRICT
@@ -148,15 +145,15 @@ _DOCUMENT = TypeAdapter(Document)
 
 
 def parse(body: object) -> Document:
-    """Return the document that JSON told.
+    """Validate a JSON body as a document.
 
     Raises:
-        ValueError: it is none, or of a version that this program does not know.
+        ValueError: the body is invalid, or has an unknown version.
     """
     return _DOCUMENT.validate_python(body)
 
 
 def dump(document: Document) -> dict[str, Any]:
-    """Return a document as JSON has it."""
-    told: dict[str, Any] = _DOCUMENT.dump_python(document, mode="json")
-    return told
+    """Return a document as a JSON body."""
+    body: dict[str, Any] = _DOCUMENT.dump_python(document, mode="json")
+    return body

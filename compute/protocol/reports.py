@@ -1,4 +1,4 @@
-"""What the agent of a host tells control: how everything is, each time anew."""
+"""The report that a compute agent sends to the control process. Each has the host's full state."""
 
 from __future__ import annotations
 
@@ -13,16 +13,15 @@ from compute.protocol.desired_state import CloudId, Count, Id
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """How a host is.
+    """The observed state of a host and its guests.
 
     Attributes:
-        cloud: that it belongs to.
-        epoch: of the documents that the agent follows.
-        revision: of the last document that it knows; it is answered with the newer ones.
-        host: what there is for guests.
-        guests: all that there is a trace of, wanted or not.
-        problems: why a guest is not as it should be, as far as the agent could not mend that.
-        failed_migrations: why each failed, by its id, for as long as it is wanted.
+        cloud: the id of the host's cloud.
+        epoch: the epoch of the agent's desired state.
+        revision: the last revision that the agent has; the response contains the newer documents.
+        guests: every guest on the host, including those that control does not know.
+        problems: by guest id, the error that keeps a guest from reaching its desired state.
+        failed_migrations: by migration id, the error of a failed migration that is still desired.
     """
 
     __pydantic_config__: ClassVar = ConfigDict(extra="forbid")
@@ -42,15 +41,15 @@ _REPORT = TypeAdapter(Report)
 
 
 def parse(body: object) -> Report:
-    """Return the report that JSON told.
+    """Validate a JSON body as a report.
 
     Raises:
-        ValueError: it is none, or of a version that this program does not know.
+        ValueError: the body is invalid, or has an unknown version.
     """
     return _REPORT.validate_python(body)
 
 
 def dump(report: Report) -> dict[str, Any]:
-    """Return a report as JSON has it."""
-    told: dict[str, Any] = _REPORT.dump_python(report, mode="json")
-    return told
+    """Return a report as a JSON body."""
+    body: dict[str, Any] = _REPORT.dump_python(report, mode="json")
+    return body

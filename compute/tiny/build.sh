@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds a small guest image of Debian's packages: cloud kernel, busybox and dropbear.
+# Builds a small guest image from Debian's packages: cloud kernel, busybox and dropbear.
 #
 #   compute/tiny/build.sh build/tiny.qcow2
 #
@@ -15,25 +15,25 @@ work=$(mktemp -d "${TMPDIR:-/tmp}/tiny.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 root=$work/root
 
-# Where things lie on the disk, in sectors of 512 bytes.
+# The disk layout, in sectors of 512 bytes.
 boot_start=2048
 boot_size=36864
 root_start=$((boot_start + boot_size))
 root_size=73728
 
-# What the boot disk needs is loaded first; the rest as the guest finds use for it.
+# Modules for the boot disk are loaded first, the others on demand.
 boot_modules="virtio_pci virtio_blk"
 modules="$boot_modules button virtio_net virtio_rng evdev ata_piix sr_mod isofs vfat nls_cp437
     nls_ascii nls_utf8 nls_iso8859-1 8021q dummy"
 
-# A single user's machine under emulation: without these it takes over a second more to start.
+# These kernel options save over a second of boot time under emulation.
 options="loglevel=5 mitigations=off cryptomgr.notests edd=off no_timer_check nokaslr"
 options="$options apparmor=0 audit=0 rcupdate.rcu_expedited=1 tsc=reliable nowatchdog"
 options="$options lsm=capability norandmaps noreplace-smp init_on_alloc=0 rodata=off debugfs=off"
-# Nobody traces this kernel.
+# Tracing is not needed.
 options="$options initcall_blacklist=trace_eval_init,tracer_init_tracefs,init_kprobe_trace"
 options="$options,init_blk_tracer,ftrace_check_for_weak_functions,slab_sysfs_init,init_ima,init_evm"
-# It takes memory that is added, and sets none aside for devices that could not reach that.
+# Bring hot-plugged memory online, and reserve no bounce buffers for it.
 options="$options memhp_default_state=online swiotlb=noforce"
 
 unpack() { # PACKAGE...
@@ -44,7 +44,7 @@ unpack() { # PACKAGE...
     done
 }
 
-# Print the files of modules and of all that they need, each once, in the order of loading.
+# Print the files of modules and their dependencies, each once, in load order.
 module_files() {
     for name in "$@"; do
         modprobe --dirname "$kernel" --set-version "$release" --show-depends "$name"
@@ -119,7 +119,7 @@ END
     cp "$kernel/boot/vmlinuz-$release" "$work/vmlinuz"
     mcopy -i "$work/boot.fat" "$work/vmlinuz" "$work/initrd.zst" "$work/syslinux.cfg" ::
     dd if=/usr/lib/syslinux/mbr/mbr.bin of="$work/disk" status=none
-    # The root claims all that a disk can have; Linux gives it what there is.
+    # The root partition has the largest possible size; Linux truncates it to the disk.
     truncate -s $(((1 << 41) - 512)) "$work/disk"
     printf '%s,%s,c,*\n%s,,83\n' $boot_start $boot_size $root_start | sfdisk -q "$work/disk"
     truncate -s $(((root_start + root_size) * 512)) "$work/disk"

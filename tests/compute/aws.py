@@ -22,7 +22,7 @@ from atoll.object_store import Account
 from atoll.sql.transaction import SYSTEM
 from atoll.world import real_world
 from compute.agent.agent import Agent
-from compute.agent.sync import Following
+from compute.agent.sync import DesiredState
 from compute.declaration import SERVICE as COMPUTE
 from compute.ec2.declaration import SERVICE as EC2
 from image.api import SERVICE as IMAGE
@@ -201,7 +201,7 @@ async def aws_cloud(
         world, disks = real_world(), SimulatedDisks()
         cluster = read_cluster(world.disk, data)
         assert cluster is not None
-        following = Following(cluster.cluster_id, net.bus, world.disk, data / "followed")
+        following = DesiredState(cluster.cluster_id, net.bus, world.disk, data / "followed")
         guests = SimulatedDriver(boot_s=0.05, answer_s=0.02)
         agent = Agent(cluster.cluster_id, HOST, guests, no_tap, following, net.bus)
         nursery.start_soon(agent.run)

@@ -13,9 +13,9 @@ from atoll.bus.memory import MemoryBus
 from atoll.failures import UnavailableError
 from atoll.world import World
 from compute.agent.agent import Agent
-from compute.agent.listener import Door
+from compute.agent.listener import HostListener
 from compute.agent.steps import TakeTap
-from compute.agent.sync import Following
+from compute.agent.sync import DesiredState
 from compute.driver.interface import Driver, Phase
 from compute.protocol.desired_state import CHANGED, CONTROL, Document, Guest, dump
 from compute.protocol.reports import Report
@@ -112,11 +112,11 @@ async def agent(
     world: World,
     memory: Path,
     take_tap: TakeTap = no_tap,
-    door: Door | None = None,
+    listener: HostListener | None = None,
 ) -> AsyncIterator[Agent]:
     """Have an agent look after a host until the end of the block."""
-    following = Following(CLOUD, control.bus, world.disk, memory)
-    running = Agent(CLOUD, HOST, driver, take_tap, following, control.bus, door)
+    following = DesiredState(CLOUD, control.bus, world.disk, memory)
+    running = Agent(CLOUD, HOST, driver, take_tap, following, control.bus, listener)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(running.run)
         yield running

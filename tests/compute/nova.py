@@ -21,8 +21,8 @@ from atoll.policy import Caller
 from atoll.roles import RoleContext
 from atoll.world import World, real_world
 from compute.agent.agent import Agent
-from compute.agent.listener import Door
-from compute.agent.sync import Following
+from compute.agent.listener import HostListener
+from compute.agent.sync import DesiredState
 from compute.api.service import service
 from compute.driver.interface import Driver
 from compute.facade import Clients, Compute
@@ -133,8 +133,8 @@ class Nova:
 
     async def join(self, name: str, driver: Driver, take_tap: Callable[..., Any]) -> Agent:
         """Have one more host."""
-        following = Following(self.cloud, self.bus, self.world.disk, self.data / f"epoch-{name}")
-        door = Door(self.world, str(self.data / f"door-{name}"))
+        following = DesiredState(self.cloud, self.bus, self.world.disk, self.data / f"epoch-{name}")
+        door = HostListener(self.world, str(self.data / f"door-{name}"))
         agent = Agent(self.cloud, name, driver, take_tap, following, self.bus, door)
         scope = self.running[name] = trio.CancelScope()
 

@@ -48,8 +48,8 @@ async def main(context: Any) -> None:
 @asynccontextmanager
 async def with_hosts(open_compute: Any, context: Any) -> AsyncIterator[Any]:
     from compute.agent.agent import Agent
-    from compute.agent.listener import Door
-    from compute.agent.sync import Following
+    from compute.agent.listener import HostListener
+    from compute.agent.sync import DesiredState
     from tests.compute.nova import no_tap
     from tests.compute.simulated_driver import SimulatedDriver
     from tests.volume.simulated_driver import SimulatedDriver as SimulatedDisks
@@ -62,8 +62,8 @@ async def with_hosts(open_compute: Any, context: Any) -> AsyncIterator[Any]:
     async with open_compute(context) as compute, trio.open_nursery() as nursery:
         for name in HOSTS:
             guests = SimulatedDriver(vcpus=64, memory_mib=262_144, boot_s=0, answer_s=0.02)
-            following = Following(compute.cloud, bus, world.disk, data / f"guests-{name}")
-            door = Door(world, str(data / f"door-{name}"))
+            following = DesiredState(compute.cloud, bus, world.disk, data / f"guests-{name}")
+            door = HostListener(world, str(data / f"door-{name}"))
             nursery.start_soon(Agent(compute.cloud, name, guests, no_tap, following, bus, door).run)
             keeps = disks.on_another_host(), bus, world.disk, data / f"disks-{name}"
             nursery.start_soon(VolumeAgent(compute.cloud, name, *keeps, store=context.store).run)

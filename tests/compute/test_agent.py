@@ -246,7 +246,7 @@ async def test_guests_that_shut_down_with_their_host_are_still_wanted(
     async with agent(lone_control, driver, world, tmp_path / "epoch") as running:
         await lone_control.want(one)
         await lone_control.phase(one, Phase.RUNNING)
-        async with running.resting():
+        async with running.paused():
             began = trio.current_time()
             await shut_down(driver, 30)
             assert 4 < trio.current_time() - began < 10, "it boots for 5 s, and then obeys"
@@ -255,7 +255,7 @@ async def test_guests_that_shut_down_with_their_host_are_still_wanted(
             assert (await driver.find())[one.id].phase is Phase.DEAD
         await lone_control.phase(one, Phase.RUNNING)
         await trio.sleep(10)
-        async with running.resting():
+        async with running.paused():
             await driver.press_power(one.id)
             await lone_control.phase(one, Phase.DEAD)
     told = {found.phase for report in lone_control.reports for found in report.guests.values()}

@@ -11,7 +11,7 @@ import trio
 
 from atoll.world import real_world
 from compute.agent.agent import Agent
-from compute.agent.listener import Door
+from compute.agent.listener import HostListener
 from compute.driver.interface import Phase
 from compute.protocol.desired_state import Disk, Guest, Migration
 from tests.compute.controls import Control, agent
@@ -31,8 +31,10 @@ class Host(Control):
         self.driver, self.path = SimulatedDriver(), path
 
     def agent(self) -> AbstractAsyncContextManager[Agent]:
-        door = Door(real_world(), str(self.path))
-        return agent(self, self.driver, door.world, self.path.with_suffix(".epoch"), door=door)
+        listener = HostListener(real_world(), str(self.path))
+        return agent(
+            self, self.driver, listener.world, self.path.with_suffix(".epoch"), listener=listener
+        )
 
     async def failure(self) -> str:
         report = await self.told(lambda report: bool(report.failed_migrations))

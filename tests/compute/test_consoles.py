@@ -54,7 +54,9 @@ class OfStoppedServer:
         yield
 
 
-@pytest.mark.parametrize(("token", "reason"), [(TOKEN, b"switched off"), ("x", b"not good")])
+@pytest.mark.parametrize(
+    ("token", "reason"), [(TOKEN, b"switched off"), ("x", b"invalid or has expired")]
+)
 async def test_a_viewer_is_told_why_it_is_refused(token: str, reason: bytes) -> None:
     ours, theirs = map(SocketEnd, trio.socket.socketpair())
     async with aclosing(ours), aclosing(theirs):

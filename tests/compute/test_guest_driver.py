@@ -172,7 +172,7 @@ async def test_a_guest_answers_questions_and_learns_that_its_disk_grew(rig: Rig)
         await driver.start(CLOUD, one, {}, bytes(4096))
         await driver.resume(one.id)
         if rig.driver in ADAPTED:
-            with pytest.raises(DriverError, match="only the log"):
+            with pytest.raises(DriverError, match="only a console log"):
                 await driver.open_console(one.id, Console.VNC)
             await driver.forget(one.id)
             pytest.skip("this driver refuses all of these")

@@ -217,7 +217,7 @@ async def test_a_host_that_shuts_down_keeps_its_servers_and_gets_no_more(tmp_pat
         agent = await cloud.join("a", driver, no_tap)
         first = await cloud.alice.create(imageRef=image_id)
         await cloud.alice.becomes(first, "ACTIVE")
-        async with agent.resting():
+        async with agent.paused():
             await shut_down(driver, 30)
             await eventually(is_known)
             second = await cloud.alice.becomes(await cloud.alice.create(imageRef=image_id), "ERROR")

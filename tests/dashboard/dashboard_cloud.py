@@ -18,8 +18,8 @@ from atoll.registry import SERVICES, load
 from atoll.web import ServiceContext
 from atoll.world import World, real_world
 from compute.agent.agent import Agent as ComputeAgent
-from compute.agent.listener import Door
-from compute.agent.sync import Following
+from compute.agent.listener import HostListener
+from compute.agent.sync import DesiredState
 from dashboard.admin.api import SERVICE as ADMIN
 from dashboard.declaration import SERVICE as DASHBOARD
 from storage.processes.front import Front
@@ -185,7 +185,7 @@ def _have_host(context: ServiceContext, world: World, data: Path, nursery: trio.
         cloud, HOST, SimulatedDisks(), bus, disk, data / "volume-epoch", store=context.store
     )
     guests = SimulatedDriver(vcpus=512, memory_mib=2**20, boot_s=0.05, answer_s=0.02)
-    following = Following(cloud, bus, disk, data / "compute-epoch")
+    following = DesiredState(cloud, bus, disk, data / "compute-epoch")
     nursery.start_soon(disks.run)
-    door = Door(world, str(data / "door"))
+    door = HostListener(world, str(data / "door"))
     nursery.start_soon(ComputeAgent(cloud, HOST, guests, no_tap, following, bus, door).run)

@@ -12,7 +12,7 @@ import trio
 from atoll.cluster import read_cluster
 from atoll.world import real_world
 from compute.agent.agent import Agent as GuestAgent
-from compute.agent.sync import Following
+from compute.agent.sync import DesiredState
 from compute.declaration import SERVICE as COMPUTE
 from image.api import SERVICE as IMAGE
 from net.declaration import SERVICE as NETWORK
@@ -159,7 +159,7 @@ def _begin_host(cloud: IdentityCloud, data: Path, guests: Guests, nursery: trio.
     id_ = cluster.cluster_id
     keeps = Disks(), bus, world.disk, data / "disks"
     nursery.start_soon(DiskAgent(id_, HOST, *keeps, store=accounts_of(cloud.engine)).run)
-    following = Following(id_, bus, world.disk, data / "guests")
+    following = DesiredState(id_, bus, world.disk, data / "guests")
     nursery.start_soon(GuestAgent(id_, HOST, guests, _no_tap, following, bus).run)
 
 

@@ -1,1 +1,4 @@
-"""Hypervisors that take neither NBD exports nor taps: adapters make files and bridges of them."""
+"""Drivers for hypervisors that cannot use NBD exports or tap descriptors directly.
+
+Adapter processes present each disk as a file and each port as a bridge.
+"""

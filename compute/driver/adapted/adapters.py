@@ -1,10 +1,10 @@
-"""A process for each device of a guest. Like the guest, it outlives the agent.
+"""One adapter process per device of a guest. Like the guest, it outlives the agent.
 
-    ID-flat.vmdk   a disk as a raw file, by FUSE; ESXi wants this name
-    ID.port        says that the port may have a bridge
-    ID.pid         the process behind either
+    ID-flat.vmdk   a disk as a raw file, through FUSE; ESXi requires this name
+    ID.port        marks that the port may have a bridge
+    ID.pid         the adapter's process id
 
-All of this blocks, and raises `OSError`.
+All functions here block, and raise `OSError`.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from compute.protocol.desired_state import Disk
 
 DISK, PORT = "-flat.vmdk", ".port"
 RECONNECT_S = 86_400
-"""Nobody pauses these guests when a disk goes away, so their reads and writes wait."""
+"""These guests are not paused when a disk goes offline, so their I/O has to wait for it."""
 _NOBODY = "65534:65534"
 
 
 def link_of(port_id: str) -> str:
-    """Return how the names of a port's interfaces begin; Xen adds four characters."""
+    """Return the prefix of a port's interface names; Xen appends four characters."""
     return f"at{device_name(port_id)[1:10]}"
 
 
@@ -43,8 +43,8 @@ def bridge_of(port_id: str) -> str:
 
 
 def _remove_link(name: str) -> None:
-    """Have no interface of a name."""
-    with suppress(OSError):  # there is none
+    """Delete a network interface, if it exists."""
+    with suppress(OSError):  # it does not exist
         run("ip", "link", "delete", name)
 
 
@@ -56,31 +56,36 @@ class Adapters:
         self._folder = folder
 
     def ids(self) -> frozenset[str]:
-        """Return the devices that there is a trace of."""
+        """Return the ids of the devices that have a file in the folder."""
         names = (one for one in self._files.entries(self._folder) if one.endswith((DISK, PORT)))
         return frozenset(name.removesuffix(DISK).removesuffix(PORT) for name in names)
 
     def process(self, device_id: str) -> int | None:
-        """Return the process behind a device, if it lives."""
+        """Return the pid of a device's adapter, or None if it is not running."""
         return holder(self._folder / f"{device_id}.pid")
 
     def serve(self, disk: Disk) -> Path:
-        """Return a disk as a file."""
+        """Start a disk's adapter, and return the raw file that it provides."""
         file = self._folder / f"{disk.id}{DISK}"
         self._files.replace(file, b"")
         export = {"type": "fuse", "id": "file", "node-name": device_name(disk.id)}
-        how = {"mountpoint": str(file), "writable": not disk.is_read_only, "allow-other": "off"}
+        options = {"mountpoint": str(file), "writable": not disk.is_read_only, "allow-other": "off"}
         with open_folders([socket_of(disk).parent]) as folders:
             node = disk_node(disk, folders) | {"reconnect-delay": RECONNECT_S}
-            words = ("--blockdev", json.dumps(node), "--export", json.dumps(export | how))
+            arguments = ("--blockdev", json.dumps(node), "--export", json.dumps(export | options))
             try:
-                run("qemu-storage-daemon", *self._detached(disk.id), *words, fds=folders.values())
+                run(
+                    "qemu-storage-daemon",
+                    *self._detached(disk.id),
+                    *arguments,
+                    fds=folders.values(),
+                )
             except OSError as error:
                 raise OSError(explain(str(error), folders)) from error
         return file
 
     def bridge(self, port_id: str, tap: Tap) -> Bridged:
-        """Return a port as a bridge, from which no frame reaches this host."""
+        """Start a port's adapter, and return its bridge. No frame on it reaches the host itself."""
         link = link_of(port_id)
         bridge, relay = bridge_of(port_id), f"{link}-tap"
         self._files.replace(self._folder / f"{port_id}{PORT}", b"")
@@ -102,12 +107,12 @@ class Adapters:
         return Bridged(id=port_id, mac=tap.mac, bridge=bridge, link=link)
 
     def remove(self, device_id: str) -> None:
-        """Leave no trace of a device."""
+        """Stop a device's adapter, and delete its files, mount and interfaces."""
         if pid := self.process(device_id):
             _kill(pid)
         names = [one for one in self._files.entries(self._folder) if one.startswith(device_id)]
         if f"{device_id}{DISK}" in names:
-            with suppress(OSError):  # it never was mounted
+            with suppress(OSError):  # it was never mounted
                 run("umount", "--lazy", "--no-canonicalize", f"{self._folder}/{device_id}{DISK}")
         if f"{device_id}{PORT}" in names:
             link = link_of(device_id)
@@ -122,7 +127,7 @@ class Adapters:
 
 
 def bring_up(name: str) -> None:
-    """Have an interface carry frames, and none of this host's own."""
+    """Bring an interface up with ARP and IPv6 disabled, so that the host sends nothing on it."""
     with suppress(FileNotFoundError):  # a kernel without IPv6
         Path(f"/proc/sys/net/ipv6/conf/{name}/disable_ipv6").write_text("1")
     run("ip", "link", "set", name, "arp", "off", "up")

@@ -1,4 +1,4 @@
-"""The little that a hypervisor must do to become a driver; `AdaptedDriver` does the rest."""
+"""The minimal interface that a hypervisor must implement; `AdaptedDriver` does the rest."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from compute.protocol.desired_state import Disk, Guest
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Bridged:
-    """A port as a Linux bridge of its own, whose frames pass the port's rules.
+    """A port presented as its own Linux bridge. Its frames pass through the port's firewall rules.
 
     Attributes:
-        bridge: its name.
-        link: what the guest's interface in it must be called, or begin with.
+        bridge: the bridge's name.
+        link: the required name, or name prefix, of the guest's interface on the bridge.
     """
 
     id: str
@@ -26,40 +26,43 @@ class Bridged:
 
 
 class Hypervisor(Protocol):
-    """Has virtual machines by the ids of guests. All methods block, in several threads.
+    """Manages virtual machines by guest id. All methods block, and run in several threads.
 
     Attributes:
-        errors: what they raise beside `OSError`.
+        errors: the exceptions that the methods raise besides `OSError`.
     """
 
     errors: tuple[type[Exception], ...]
 
     def describe(self) -> Host:
-        """Return what there is for guests."""
+        """Return the host's capacity."""
 
     def look(self, guest_id: str) -> tuple[Phase, frozenset[str]] | None:
-        """Return a machine's phase and the ids of its devices; off is halted or dead."""
+        """Return a machine's phase and device ids, or None if it does not exist.
+
+        A machine that is powered off is `HALTED` or `DEAD`.
+        """
 
     def define(self, guest: Guest, console: Path, drive: Path | None) -> None:
-        """Have a machine that is off and has no devices yet; its serial line goes to a file."""
+        """Create a powered-off machine without devices, logging its serial port to a file."""
 
     def resume(self, guest_id: str) -> None:
-        """Let a machine run that is off or paused."""
+        """Power on or unpause a machine."""
 
     def pause(self, guest_id: str) -> None:
-        """Stop a running machine's processors."""
+        """Stop a running machine's vCPUs."""
 
     def press_power(self, guest_id: str) -> None:
-        """Ask a machine to switch itself off."""
+        """Ask a machine to shut down."""
 
     def undefine(self, guest_id: str) -> None:
-        """End a machine, if there is one, and never its disks."""
+        """Destroy a machine, if it exists. Never delete its disks."""
 
     def plug_disk(self, guest_id: str, disk: Disk, file: Path) -> None:
-        """Give a machine a raw disk; it boots from the first."""
+        """Attach a raw file as a disk. The machine boots from the first one."""
 
     def plug_port(self, guest_id: str, port: Bridged) -> None:
-        """Give a machine an interface."""
+        """Attach a network interface."""
 
     def unplug(self, guest_id: str, device_id: str) -> None:
-        """Ask a machine to let go of a device; it may have been asked, or have done so."""
+        """Ask a machine to release a device; idempotent."""

@@ -1,4 +1,7 @@
-"""Xen by libvirt, from dom0 (https://libvirt.org/drvxen.html). No real host has run this."""
+"""Experimental: Xen through libvirt, from dom0. It has never run on a real Xen host.
+
+https://libvirt.org/drvxen.html
+"""
 
 from __future__ import annotations
 
@@ -29,13 +32,13 @@ _PHASES = {libvirt.VIR_DOMAIN_PAUSED: Phase.PAUSED, libvirt.VIR_DOMAIN_CRASHED: 
 async def open_xen(
     folder: Path, settings: ComputeSettings, world: World
 ) -> AsyncIterator[AdaptedDriver]:
-    """Have a driver; raises as `adapt` does."""
-    libvirt.registerErrorHandler(lambda _context, _error: None, None)  # else it prints them, too
+    """Open the Xen driver; raises as `adapt` does."""
+    libvirt.registerErrorHandler(lambda _context, _error: None, None)  # else libvirt prints errors
     yield await adapt(Xen(folder, world), folder, world)
 
 
 class Xen:
-    """See `Hypervisor`. Only the words below are Xen's; all else is libvirt's common API."""
+    """A `Hypervisor`. Only the class attributes are specific to Xen; the rest is plain libvirt."""
 
     uri, kind, bus, disk_prefix, nic = "xen:///system", "xen", "xen", "xvd", "netfront"
     errors: tuple[type[Exception], ...] = (libvirt.libvirtError,)
@@ -46,7 +49,7 @@ class Xen:
         self._connection: Any = None
 
     def describe(self) -> Host:
-        """Return what the whole machine has, which is more than dom0 sees."""
+        """Return the capacity of the whole machine, which is more than dom0 sees."""
         connection = self._connect()
         cpu, memory_mib, vcpus, *_ = connection.getInfo()
         return Host(
@@ -69,7 +72,7 @@ class Xen:
         return phase, frozenset(self._devices(guest_id))
 
     def define(self, guest: Guest, console: Path, drive: Path | None) -> None:
-        """Have a fully virtualized domain."""
+        """Define a fully virtualized (HVM) domain."""
         cd = f"""<disk type="file" device="cdrom"><driver name="qemu" type="raw"/>
             <source file={quoteattr(str(drive))}/><target dev="hdd" bus="ide"/></disk>"""
         self._connect().defineXML(f"""<domain type="{self.kind}">
@@ -84,7 +87,7 @@ class Xen:
         </domain>""")
 
     def resume(self, guest_id: str) -> None:
-        """Let a domain run."""
+        """Start or unpause a domain."""
         domain = self._domain(guest_id)
         if domain.isActive():
             domain.resume()
@@ -92,22 +95,22 @@ class Xen:
             domain.create()
 
     def pause(self, guest_id: str) -> None:
-        """Stop a domain's processors."""
+        """Stop a domain's vCPUs."""
         self._domain(guest_id).suspend()
 
     def press_power(self, guest_id: str) -> None:
-        """Ask a domain to switch itself off."""
+        """Ask a domain to shut down."""
         self._domain(guest_id).shutdown()
 
     def undefine(self, guest_id: str) -> None:
-        """End a domain."""
+        """Destroy and undefine a domain."""
         if (domain := find(self._connect(), guest_id)) is not None:
             if domain.isActive():
                 domain.destroy()
             domain.undefine()
 
     def plug_disk(self, guest_id: str, disk: Disk, file: Path) -> None:
-        """Give a domain a disk, under the first free name."""
+        """Attach a disk under the first free target name."""
         devices = self._devices(guest_id).values()
         taken = {target.get("dev") for one in devices for target in one.iter("target")}
         name = min({self.disk_prefix + letter for letter in _LETTERS} - taken)
@@ -117,20 +120,20 @@ class Xen:
         self._attach(guest_id, xml)
 
     def plug_port(self, guest_id: str, port: Bridged) -> None:
-        """Give a domain an interface."""
+        """Attach a network interface."""
         xml = f"""<interface type="bridge"><source bridge="{port.bridge}"/>
           <mac address="{port.mac}"/><target dev="{port.link}"/><model type="{self.nic}"/>
         </interface>"""
         self._attach(guest_id, xml)
 
     def unplug(self, guest_id: str, device_id: str) -> None:
-        """Take a device from what a domain reboots with, and then from the running one."""
-        for shown, changed in (
+        """Detach a device from the persistent definition, and then from the running domain."""
+        for xml_flags, detach_flags in (
             (libvirt.VIR_DOMAIN_XML_INACTIVE, libvirt.VIR_DOMAIN_AFFECT_CONFIG),
             (0, libvirt.VIR_DOMAIN_AFFECT_LIVE),
         ):
-            if (device := self._devices(guest_id, shown).get(device_id)) is not None:
-                self._domain(guest_id).detachDeviceFlags(tostring(device, "unicode"), changed)
+            if (device := self._devices(guest_id, xml_flags).get(device_id)) is not None:
+                self._domain(guest_id).detachDeviceFlags(tostring(device, "unicode"), detach_flags)
 
     def _attach(self, guest_id: str, xml: str) -> None:
         domain = self._domain(guest_id)
@@ -138,19 +141,19 @@ class Xen:
         domain.attachDeviceFlags(xml, libvirt.VIR_DOMAIN_AFFECT_CONFIG | live)
 
     def _devices(self, guest_id: str, flags: int = 0) -> dict[str, Element]:
-        """Return a domain's disks and interfaces, known by what stands behind them."""
+        """Return a domain's disks and interfaces by id, identified by their file or bridge."""
         ports = {
             bridge_of(one): one for one in Adapters(self._files, self._folder / guest_id).ids()
         }
         described = fromstring(self._domain(guest_id).XMLDesc(flags))  # noqa: S314 - libvirt's own
-        found = {}
+        devices = {}
         for device in described.findall("devices/*"):
             for source in device.findall("source"):
                 if (name := Path(source.get("file", "")).name).endswith(DISK):
-                    found[name.removesuffix(DISK)] = device
+                    devices[name.removesuffix(DISK)] = device
                 elif port_id := ports.get(source.get("bridge", "")):
-                    found[port_id] = device
-        return found
+                    devices[port_id] = device
+        return devices
 
     def _domain(self, guest_id: str) -> Any:
         return self._connect().lookupByUUIDString(guest_id)

@@ -1,1 +1,1 @@
-"""QEMU as libvirt runs it, for hosts whose tools and confinement are libvirt's."""
+"""QEMU through libvirt, for hosts that rely on libvirt's tools and confinement."""

@@ -13,12 +13,12 @@ from compute.protocol.desired_state import Disk
 
 TARGETS = tuple(f"vd{letter}" for letter in ascii_lowercase)
 ALIAS = "ua-"
-"""Before the id of a disk: libvirt leaves such names to its users."""
+"""The prefix of a disk's alias; libvirt reserves it for aliases that users choose."""
 _AGENT = '<channel type="unix"><target type="virtio" name="org.qemu.guest_agent.0"/></channel>'
 
 
 def domain_xml(spec: Spec, folder: Path, *, has_drive: bool) -> str:
-    """Return a guest without its interfaces."""
+    """Return the domain XML of a guest, without its network interfaces."""
     guest = spec.guest
     drive = f"""<disk type="file" device="cdrom"><driver type="raw"/>
         <source file={quoteattr(str(folder / DRIVE))}/><target dev="hda" bus="ide"/></disk>"""
@@ -47,12 +47,12 @@ def domain_xml(spec: Spec, folder: Path, *, has_drive: bool) -> str:
 
 
 def serial_socket(guest_id: str) -> str:
-    """Return where a guest's serial console is; the path of its folder may be too long for that."""
+    """Return the path of a guest's serial socket. Its folder's path may be too long for one."""
     return f"/run/libvirt/qemu/atoll-{guest_id}.serial"
 
 
 def disk_xml(disk: Disk, target: str) -> str:
-    """Return a disk that stops its guest instead of failing it."""
+    """Return the XML of a disk. An I/O error pauses the guest instead of reaching it."""
     return f"""<disk type="network" device="disk">
       <driver type="raw" error_policy="stop" rerror_policy="stop" discard="unmap"/>
       <source protocol="nbd" name={quoteattr(export_of(disk))}>
@@ -64,7 +64,7 @@ def disk_xml(disk: Disk, target: str) -> str:
 
 
 def targets_of(domain: str) -> dict[str, str]:
-    """Return what libvirt calls the disks in a domain's XML, by their ids."""
+    """Return the target name, such as "vda", of each disk in a domain's XML, by disk id."""
     disks = fromstring(domain).findall("devices/disk[@device='disk']")  # noqa: S314 - libvirt's own
     return {
         alias.attrib["name"].removeprefix(ALIAS): target.attrib["dev"]

@@ -1,7 +1,8 @@
-"""One guest of libvirt's. All of this blocks, and raises `libvirtError`.
+"""Operations on one libvirt domain. All functions block, and raise `libvirtError`.
 
-libvirt takes taps by name only, and ours are descriptors from another namespace. So interfaces are
-plugged in through its passage to QEMU's monitor, from the last slot down; it fills slots upwards.
+libvirt accepts taps only by name, but ours are descriptors from another network namespace. So
+interfaces are hot-plugged through libvirt's QMP passthrough. They take PCI slots from the top down,
+while libvirt fills them from the bottom up.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from compute.protocol.desired_state import Disk
 
 _SLOTS = frozenset(range(32))
 _READS_TO_RECONNECT = 4
-"""No read waits for a connection here: one fails, one has it made, and a later one finds it."""
+"""Reads do not wait for a reconnect: one fails, one starts to reconnect, and a later one works."""
 
 
 def find(connection: Any, guest_id: str) -> Any:
@@ -38,24 +39,24 @@ def find(connection: Any, guest_id: str) -> Any:
         return None
 
 
-def ask(domain: Any, command: str, fds: Sequence[int] = (), **arguments: object) -> Any:
-    """Return what a command of QMP returns; raises `RefusedError`, too."""
-    asked = json.dumps({"execute": command, "arguments": arguments})
-    said = json.loads(libvirt_qemu.qemuMonitorCommandWithFiles(domain, asked, list(fds))[0])
-    if "error" in said:
-        raise RefusedError(said["error"]["desc"])
-    return said["return"]
+def execute(domain: Any, command: str, fds: Sequence[int] = (), **arguments: object) -> Any:
+    """Run a QMP command and return its result; also raises `RefusedError`."""
+    request = json.dumps({"execute": command, "arguments": arguments})
+    response = json.loads(libvirt_qemu.qemuMonitorCommandWithFiles(domain, request, list(fds))[0])
+    if "error" in response:
+        raise RefusedError(response["error"]["desc"])
+    return response["return"]
 
 
 def look(domain: Any, spec: Spec) -> Found:
-    """Return how a guest is."""
+    """Return the observed state of a domain."""
     state, reason = domain.state()
     if state == libvirt.VIR_DOMAIN_SHUTOFF:
-        is_own_will = reason == libvirt.VIR_DOMAIN_SHUTOFF_SHUTDOWN
-        return spec.found(Phase.HALTED if is_own_will else Phase.DEAD)
+        was_shut_down = reason == libvirt.VIR_DOMAIN_SHUTOFF_SHUTDOWN
+        return spec.found(Phase.HALTED if was_shut_down else Phase.DEAD)
     targets, guest = targets_of(domain.XMLDesc()), spec.guest
     return replace(
-        spec.found(PHASES.get(ask(domain, "query-status")["status"], Phase.RUNNING)),
+        spec.found(PHASES.get(execute(domain, "query-status")["status"], Phase.RUNNING)),
         devices=frozenset((*targets, *filter(None, _slots(domain).values()))),
         sizes_bytes={id_: domain.blockInfo(target)[0] for id_, target in targets.items()},
         vcpus=guest.vcpus,
@@ -66,41 +67,41 @@ def look(domain: Any, spec: Spec) -> Found:
 
 
 def resume(domain: Any) -> None:
-    """Let a guest run, unless it does."""
+    """Unpause a domain, unless it is running."""
     if domain.state()[0] != libvirt.VIR_DOMAIN_RUNNING:
         domain.resume()
 
 
 def plug_disk(domain: Any, disk: Disk) -> None:
-    """Give a guest a disk, unless it has it."""
+    """Hot-plug a disk, unless it is attached."""
     targets = targets_of(domain.XMLDesc())
     if disk.id not in targets:
         domain.attachDevice(disk_xml(disk, min(set(TARGETS) - set(targets.values()))))
 
 
 def grow_disk(domain: Any, disk: Disk) -> None:
-    """Tell a guest that a disk grew; see `compute.driver.qemu.hotplug.grow_disk`."""
+    """Notify a guest that a disk grew; see `compute.driver.qemu.hotplug.grow_disk`."""
     read = f'qemu-io -d {ALIAS}{disk.id}/virtio-backend "read -q 0 512"'
     for _ in range(_READS_TO_RECONNECT):
-        ask(domain, "human-monitor-command", (), **{"command-line": read})
+        execute(domain, "human-monitor-command", (), **{"command-line": read})
     target = targets_of(domain.XMLDesc()).get(disk.id, disk.id)
     domain.blockResize(target, disk.size_bytes, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
 
 
 def plug_port(domain: Any, port_id: str, tap: Tap) -> None:
-    """Give a guest an interface, unless it has it."""
+    """Hot-plug a network interface, unless it is attached."""
     name, slots = device_name(port_id), _slots(domain)
     if port_id not in slots.values():
-        with suppress(RefusedError):  # none is left of an earlier attempt
-            ask(domain, "netdev_del", id=name)
-        ask(domain, "getfd", [tap.fd], fdname=name)
-        ask(domain, "netdev_add", type="tap", id=name, fd=name)
+        with suppress(RefusedError):  # no earlier attempt left one behind
+            execute(domain, "netdev_del", id=name)
+        execute(domain, "getfd", [tap.fd], fdname=name)
+        execute(domain, "netdev_add", type="tap", id=name, fd=name)
         slot = max(_SLOTS - slots.keys(), default=0)
-        ask(domain, "device_add", addr=f"{slot:x}", **port_device(port_id, tap))
+        execute(domain, "device_add", addr=f"{slot:x}", **port_device(port_id, tap))
 
 
 def unplug(domain: Any, id_: str) -> None:
-    """Ask a guest to let go of a disk or port."""
+    """Ask a guest to release a disk or port."""
     if id_ in targets_of(domain.XMLDesc()):
         try:
             domain.detachDeviceAlias(f"{ALIAS}{id_}", libvirt.VIR_DOMAIN_AFFECT_LIVE)
@@ -110,11 +111,11 @@ def unplug(domain: Any, id_: str) -> None:
                 raise
         return
     for command in ("netdev_del", "device_del"):
-        with suppress(RefusedError):  # it was asked already
-            ask(domain, command, id=device_name(id_))
+        with suppress(RefusedError):  # already requested
+            execute(domain, command, id=device_name(id_))
 
 
 def _slots(domain: Any) -> dict[int, str | None]:
-    """Return the slots that are taken, each with the port that is in it, if one is."""
-    devices = ask(domain, "query-pci")[0]["devices"]
+    """Map each occupied PCI slot to its port id, or to None for other devices."""
+    devices = execute(domain, "query-pci")[0]["devices"]
     return {one["slot"]: device_id(one["qdev_id"]) for one in devices}

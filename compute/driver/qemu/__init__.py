@@ -1,4 +1,4 @@
-"""QEMU, one process a guest, spoken to by QMP."""
+"""The QEMU driver: one process per guest, controlled through QMP."""
 
 from compute.driver.qemu.driver import open_qemu
 

@@ -1,4 +1,4 @@
-"""The command that a guest's process is started with. No text of a user's is in it."""
+"""Builds QEMU's command line. It contains no text that a user supplied."""
 
 from __future__ import annotations
 
@@ -22,25 +22,24 @@ from compute.driver.qemu.users import GuestUsers
 from compute.preflight import PROGRAM
 
 LAUNCH = 'echo $$ >pid; echo 500 >/proc/self/oom_score_adj; cd /; exec "$@"'
-"""Run in the guest's folder. If memory runs out, a guest ends before what looks after it."""
+"""Runs in the guest's folder. The OOM killer is to choose a guest before Atoll's processes."""
 
 _SANDBOX = "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny"
 _DMI = "manufacturer=OpenStack Foundation,product=OpenStack Nova,family=Virtual Machine"
-"""By this cloud-init knows where it is."""
+"""cloud-init detects OpenStack by these SMBIOS fields."""
 _OPEN_FILES_MAX = 1024
 _CODE_CACHE_MIB_MIN, _CODE_CACHE_MIB_MAX = 128, 256
-"""For translated code. Even a small Linux overflows 32 MiB as it boots, and is translated anew."""
+"""The size of TCG's cache. Even a small Linux overflows 32 MiB while booting, which slows it."""
 
 
 def command_line(
     spec: Spec, users: GuestUsers, fds: Mapping[str, int], taps: Mapping[str, Tap]
 ) -> list[str]:
-    """Return the command; its first process ends at once, and the guest's is nobody's child.
+    """Return the command that starts a guest as a detached process, and exits at once.
 
     Args:
-        spec: what is started.
-        users: of whom the guest runs as one.
-        fds: descriptors that it inherits, by their names in its folder; "state" brings its memory.
+        fds: inherited descriptors, by file name in the guest's folder. "state" carries the memory
+            of an incoming guest.
     """
     return [
         *("setsid", "--fork", "sh", "-c", LAUNCH, "sh"),
@@ -59,7 +58,7 @@ def command_line(
 def _machine(spec: Spec) -> list[str]:
     guest = spec.guest
     cache_mib = min(max(guest.memory_mib // 4, _CODE_CACHE_MIB_MIN), _CODE_CACHE_MIB_MAX)
-    # The thread of an added processor would need a free part of that cache, or QEMU aborts.
+    # With multi-threaded TCG, a hot-plugged vCPU needs a free part of the cache, or QEMU aborts.
     threads = "single" if guest.grows else "multi"
     emulation = f"tcg,thread={threads},tb-size={cache_mib}"
     return [
@@ -68,7 +67,7 @@ def _machine(spec: Spec) -> list[str]:
         *("-accel", emulation if spec.accelerator == "tcg" else spec.accelerator),
         *("-smbios", f"type=1,{_DMI},serial={guest.id},uuid={guest.id}"),
         *("-boot", "strict=on", "-vga", "std", "-display", "none", "-vnc", "none"),
-        *("-usb", "-device", "usb-tablet"),  # so that the guest's pointer is where the viewer's is
+        *("-usb", "-device", "usb-tablet"),  # keeps the guest's pointer aligned with the viewer's
     ]
 
 
@@ -78,38 +77,38 @@ def _size(spec: Spec) -> list[str]:
         processors += f",maxcpus={spec.vcpus_max},sockets={spec.vcpus_max}"
     if spec.memory_mib_max > spec.guest.memory_mib:
         memory += f",slots={DIMMS_MAX},maxmem={spec.memory_mib_max}M"
-    words = ["-smp", processors, "-m", memory]
+    arguments = ["-smp", processors, "-m", memory]
     for number, size_mib in enumerate(spec.dimms_mib):
         backend, device = dimm(number, size_mib)
-        words += ("-object", _json(backend), "-device", _json(device))
-    return words
+        arguments += ("-object", _json(backend), "-device", _json(device))
+    return arguments
 
 
 def _extras(spec: Spec, fds: Mapping[str, int]) -> list[str]:
-    """Return what not every guest has. A config drive is a CD, so that it takes no disk's name."""
-    words: list[str] = []
+    """Return optional arguments. The config drive is a CD, so that it shifts no disk's name."""
+    arguments: list[str] = []
     if DRIVE in fds:
         file = "driver=file,node-name=config,filename=/dev/fdset/2,read-only=on,locking=off"
-        words += ("-add-fd", f"fd={fds[DRIVE]},set=2", "-blockdev", file)
-        words += ("-device", "ide-cd,drive=config")
+        arguments += ("-add-fd", f"fd={fds[DRIVE]},set=2", "-blockdev", file)
+        arguments += ("-device", "ide-cd,drive=config")
     if spec.guest.has_agent:
-        words += ("-chardev", f"socket,id=agent,fd={fds['agent']},server=on,wait=off")
-        words += ("-device", "virtio-serial-pci")
-        words += ("-device", "virtserialport,chardev=agent,name=org.qemu.guest_agent.0")
+        arguments += ("-chardev", f"socket,id=agent,fd={fds['agent']},server=on,wait=off")
+        arguments += ("-device", "virtio-serial-pci")
+        arguments += ("-device", "virtserialport,chardev=agent,name=org.qemu.guest_agent.0")
     if "state" in fds:
-        words += ("-incoming", f"fd:{fds['state']}")
-    return words
+        arguments += ("-incoming", f"fd:{fds['state']}")
+    return arguments
 
 
 def _channels(fds: Mapping[str, int]) -> list[str]:
-    """Return the monitors and the serial console, whose files are open already."""
-    words: list[str] = []
+    """Return the arguments for the monitors and the serial console, on inherited descriptors."""
+    arguments: list[str] = []
     for name in ("qmp", "qmp2"):
-        words += ("-chardev", f"socket,id={name},fd={fds[name]},server=on,wait=off")
-        words += ("-mon", f"chardev={name},mode=control")
+        arguments += ("-chardev", f"socket,id={name},fd={fds[name]},server=on,wait=off")
+        arguments += ("-mon", f"chardev={name},mode=control")
     console = f"socket,id=serial,fd={fds['serial']},server=on,wait=off"
     return [
-        *words,
+        *arguments,
         *("-add-fd", f"fd={fds['console.log']},set=1"),
         *("-chardev", f"{console},logfile=/dev/fdset/1,logappend=on", "-serial", "chardev:serial"),
     ]
@@ -119,16 +118,19 @@ def _devices(spec: Spec, taps: Mapping[str, Tap]) -> list[str]:
     def slot(key: str) -> dict[str, str]:
         return {"addr": f"{spec.slots[key]:x}"} if key in spec.slots else {}
 
-    words = ["-device", "virtio-rng-pci"]
+    arguments = ["-device", "virtio-rng-pci"]
     for number, disk in enumerate(spec.guest.disks):
-        words += ("-blockdev", _json(disk_node(disk, spec.folders)))
-        words += ("-device", _json(disk_device(disk, is_first=number == 0) | slot(slot_key(disk))))
+        arguments += ("-blockdev", _json(disk_node(disk, spec.folders)))
+        arguments += (
+            "-device",
+            _json(disk_device(disk, is_first=number == 0) | slot(slot_key(disk))),
+        )
     for port_id in spec.guest.ports:
         tap = taps[port_id]
-        words += ("-netdev", f"tap,id={device_name(port_id)},fd={tap.fd}")
-        words += ("-device", _json(port_device(port_id, tap) | slot(port_id)))
-    return words
+        arguments += ("-netdev", f"tap,id={device_name(port_id)},fd={tap.fd}")
+        arguments += ("-device", _json(port_device(port_id, tap) | slot(port_id)))
+    return arguments
 
 
-def _json(told: Mapping[str, Any]) -> str:
-    return json.dumps(told)
+def _json(value: Mapping[str, Any]) -> str:
+    return json.dumps(value)

@@ -1,4 +1,4 @@
-"""How QEMU is told of disks and interfaces: in the same words at its start and while it runs."""
+"""QEMU's descriptions of disks and interfaces, shared by the command line and hot-plugging."""
 
 from __future__ import annotations
 
@@ -15,24 +15,25 @@ from compute.protocol.desired_state import Disk
 from storage.volume.nbd.grants import public_name
 
 RECONNECT_S = 5
-"""So long a guest's reads and writes wait for a disk that went away. Then the guest is stopped
-before it hears of a failure, and goes on from there. QEMU's monitor may have to wait as long."""
+"""How long I/O waits for a disconnected disk. QEMU then pauses the guest before it sees an error,
+and retries on resume. The monitor may block for as long.
+"""
 
 MIB = 2**20
 DIMMS_MAX = 16
-"""So often the memory of a guest can grow before it needs a new start."""
+"""How many times a guest's memory can be extended without a restart."""
 
 _NAME_LENGTH = 27
 _ARGUMENT = re.compile(r"qemu-[\w-]+: (?:--?\w+ (?:{.*}|\S+): )?")
 
 
 def device_name(device_id: str) -> str:
-    """Return what QEMU calls a disk or port; its names have at most 31 characters."""
+    """Return QEMU's name for a disk or port. QEMU allows at most 31 characters."""
     return "d" + b32encode(UUID(device_id).bytes).decode().rstrip("=").lower()
 
 
 def device_id(name: str) -> str | None:
-    """Return the id of a disk or port by what QEMU calls it; None for what is neither."""
+    """Return the disk or port id for a QEMU device name; None for other devices."""
     if len(name) != _NAME_LENGTH or not name.startswith("d"):
         return None
     try:
@@ -52,12 +53,11 @@ def export_of(disk: Disk) -> str:
 
 
 def disk_node(disk: Disk, folders: Mapping[str, int]) -> dict[str, Any]:
-    """Return where a disk's bytes are, for `blockdev-add`.
+    """Return the `blockdev-add` arguments for a disk's NBD export.
 
     Args:
-        disk: that is served.
-        folders: descriptors that the guest's process inherited, by path. Through them it reaches
-            sockets below folders that its user may not enter, and those with long paths.
+        folders: directory descriptors that QEMU inherited, by path. Through them it reaches sockets
+            whose path is too long, or passes through folders that its user may not enter.
     """
     socket = socket_of(disk)
     fd = folders.get(str(socket.parent))
@@ -75,28 +75,23 @@ def disk_node(disk: Disk, folders: Mapping[str, int]) -> dict[str, Any]:
     }
 
 
-def explain(said: str, folders: Mapping[str, int]) -> str:
-    """Return what QEMU said was wrong, without its arguments, and with paths as we know them."""
-    said = _ARGUMENT.sub("", said)
+def explain(message: str, folders: Mapping[str, int]) -> str:
+    """Return a QEMU error without its echoed arguments, and with descriptors shown as paths."""
+    message = _ARGUMENT.sub("", message)
     for path, fd in folders.items():
-        said = said.replace(f"/proc/self/fd/{fd}/", f"{path}/")
-    return said
+        message = message.replace(f"/proc/self/fd/{fd}/", f"{path}/")
+    return message
 
 
 def disk_device(disk: Disk, *, is_first: bool = False) -> dict[str, Any]:
-    """Return a disk as the guest has it, for `device_add`.
-
-    Args:
-        disk: whose node is there.
-        is_first: whether the guest boots from it.
-    """
+    """Return the `device_add` arguments for a disk. The guest boots from it if `is_first`."""
     name = device_name(disk.id)
     return {
         "driver": "virtio-blk-pci",
         "id": name,
         "drive": name,
         "serial": disk.serial,
-        "num-queues": 1,  # by default one a processor, which differs once a guest has grown
+        "num-queues": 1,  # the default is one per vCPU, which changes after a live resize
         "werror": "stop",
         "rerror": "stop",
         **({"bootindex": 1} if is_first else {}),
@@ -104,7 +99,7 @@ def disk_device(disk: Disk, *, is_first: bool = False) -> dict[str, Any]:
 
 
 def port_device(port_id: str, tap: Tap) -> dict[str, Any]:
-    """Return an interface as the guest has it, for `device_add`."""
+    """Return the `device_add` arguments for a network interface."""
     name = device_name(port_id)
     return {
         "driver": "virtio-net-pci",
@@ -117,11 +112,11 @@ def port_device(port_id: str, tap: Tap) -> dict[str, Any]:
 
 
 def slot_key(disk: Disk) -> str:
-    """Return what a disk is known by on any host, whatever its attachment there."""
+    """Return a key for a disk that is the same on every host, unlike its attachment id."""
     return disk.serial or disk.id
 
 
 def dimm(number: int, size_mib: int) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return added memory as the host has it, for `object-add`, and as the guest does."""
+    """Return the `object-add` and `device_add` arguments for hot-plugged memory."""
     backend = {"qom-type": "memory-backend-ram", "id": f"memory{number}", "size": size_mib * MIB}
     return backend, {"driver": "pc-dimm", "id": f"dimm{number}", "memdev": backend["id"]}

@@ -1,4 +1,4 @@
-"""What a guest has used, as its monitor and the kernel tell (proc_pid_stat(5))."""
+"""A guest's resource usage, read from QEMU's monitor and from proc_pid_stat(5)."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ _USER_TICKS, _SYSTEM_TICKS, _START_TICKS, _RESIDENT_PAGES = 14, 15, 22, 24
 
 
 async def diagnose(
-    ask: Callable[[str], Awaitable[Any]], disk_id: Callable[[str], str | None] = device_id
+    execute: Callable[[str], Awaitable[Any]], disk_id: Callable[[str], str | None] = device_id
 ) -> Diagnostics:
-    """Return what a guest has used; raises `OSError` if its process has ended.
+    """Return a guest's resource usage; raises `OSError` if its process has exited.
 
     Args:
-        ask: its monitor.
-        disk_id: knows disks by the names of their devices.
+        execute: runs a QMP command on the guest's monitor.
+        disk_id: maps a QEMU device name to a disk id.
     """
     disks = {}
-    for entry in await ask("query-blockstats"):
+    for entry in await execute("query-blockstats"):
         if id_ := disk_id(Path(entry.get("qdev", "")).parent.name):
             counts = entry["stats"]
             disks[id_] = DiskCounters(
@@ -33,7 +33,7 @@ async def diagnose(
                 write_requests=counts["wr_operations"],
                 errors_count=counts["failed_rd_operations"] + counts["failed_wr_operations"],
             )
-    cpus = await ask("query-cpus-fast")
+    cpus = await execute("query-cpus-fast")
     threads = [_stat(cpu["thread-id"]) for cpu in cpus]
     process, ticks_a_s = threads[0], os.sysconf("SC_CLK_TCK")
     now_s = float(Path("/proc/uptime").read_bytes().split()[0])
@@ -42,15 +42,15 @@ async def diagnose(
         cpu_times_ns=tuple(
             (one[_USER_TICKS] + one[_SYSTEM_TICKS]) * 10**9 // ticks_a_s for one in threads
         ),
-        memory_mib=sum((await ask("query-memory-size-summary")).values()) // MIB,
+        memory_mib=sum((await execute("query-memory-size-summary")).values()) // MIB,
         memory_used_mib=resident_mib(cpus[0]["thread-id"]),
         disks=disks,
-        macs=tuple(one["main-mac"] for one in await ask("query-rx-filter")),
+        macs=tuple(one["main-mac"] for one in await execute("query-rx-filter")),
     )
 
 
 def resident_mib(pid: int) -> int:
-    """Return how much of the host's memory a process has; none once it has ended."""
+    """Return a process's resident memory; 0 if it has exited."""
     try:
         return _stat(pid)[_RESIDENT_PAGES] * os.sysconf("SC_PAGE_SIZE") // MIB
     except (FileNotFoundError, ProcessLookupError):
@@ -58,6 +58,6 @@ def resident_mib(pid: int) -> int:
 
 
 def _stat(thread: int) -> dict[int, int]:
-    """Return the numbers that follow a thread's name and state, by their places in the manual."""
+    """Return the numeric fields of a thread's `stat` file, numbered as in the manual page."""
     fields = Path(f"/proc/{thread}/task/{thread}/stat").read_bytes().rpartition(b")")[2].split()
     return dict(enumerate(map(int, fields[1:]), start=4))

@@ -1,4 +1,4 @@
-"""Runs guests by QEMU. What it knows of them it reads from their folders and their monitors."""
+"""The QEMU driver. All its state comes from the guests' folders and their monitors."""
 
 from __future__ import annotations
 
@@ -36,15 +36,15 @@ from compute.driver.qemu.folder import (
     CONSOLE_SIZE_BYTES_MAX,
     SAVED,
     SPEC,
+    AlreadyRunningError,
     GuestFolder,
-    HeldError,
     Spec,
     open_folders,
 )
 from compute.driver.qemu.guest_agent import set_password
-from compute.driver.qemu.machine import LOOK_DEADLINE_S, QUIT_DEADLINE_S, Machine
-from compute.driver.qemu.process import LOOK_S, UnkillableError, ended, kill, launch
-from compute.driver.qemu.program import Program, examine
+from compute.driver.qemu.machine import OBSERVE_DEADLINE_S, QUIT_DEADLINE_S, Machine
+from compute.driver.qemu.process import POLL_S, UnkillableError, ended, kill, launch
+from compute.driver.qemu.program import Program, probe_qemu
 from compute.driver.qemu.saved import SavedState
 from compute.driver.qemu.users import GuestUsers
 from compute.driver.streams import Buffered, SocketEnd, pour
@@ -54,7 +54,7 @@ from compute.settings import ComputeSettings
 
 START_DEADLINE_S = 30.0
 DISK_RESERVED_MIB = 1024
-"""What suspended guests leave free of the host's disk."""
+"""Suspending a guest must leave this much of the host's disk free."""
 FROZEN = "it is frozen until the store confirms that its root disk is attached to this host"
 _ID = re.compile(r"[0-9a-f-]{36}")
 
@@ -63,18 +63,16 @@ _ID = re.compile(r"[0-9a-f-]{36}")
 async def open_qemu(
     folder: Path, settings: ComputeSettings, world: World
 ) -> AsyncIterator[QemuDriver]:
-    """Have a driver; guests that run already are found, and go on when it is closed.
+    """Open the QEMU driver. It adopts running guests, and they outlive it.
 
     Args:
-        folder: of guests, one folder each.
-        settings: how new guests are made.
-        world: files.
+        folder: contains one subfolder per guest.
 
     Raises:
-        OperatorError: QEMU is not installed, or guests can have no users or cgroups.
+        OperatorError: QEMU is not installed, or there are no uids or cgroups for guests.
     """
     users, cgroups = GuestUsers.own(), delegated(settings.cgroup)
-    program = await examine(settings, users)
+    program = await probe_qemu(settings, users)
     async with trio.open_nursery() as nursery:
         driver = QemuDriver(folder, program, users, cgroups, world, nursery)
         driver.grant_first_disks()
@@ -94,7 +92,7 @@ class QemuDriver:
         world: World,
         nursery: trio.Nursery,
     ) -> None:
-        """Know no guest yet; see `open_qemu`."""
+        """Create a driver; use `open_qemu` instead."""
         self._folder = folder
         self._program = program
         self._users = users
@@ -103,41 +101,41 @@ class QemuDriver:
         self._files = world.disk
         self._nursery = nursery
         self._machines: dict[str, Machine] = {}
-        self._reaching: defaultdict[str, trio.Lock] = defaultdict(trio.Lock)
+        self._connecting: defaultdict[str, trio.Lock] = defaultdict(trio.Lock)
         self._starting: set[str] = set()
         self._change = trio.Event()
 
     async def describe(self) -> Host:
-        """Return what the host has."""
+        """Return the host's capacity and features."""
         program = self._program
         return this_host("QEMU", program.version, program.accelerator, program.cpu, tuple(Feature))
 
     async def find(self) -> Mapping[str, Found]:
-        """Return all guests that there is a trace of."""
+        """Return the observed state of every guest, by id."""
         self._change = trio.Event()
-        found: dict[str, Found] = {}
+        guests: dict[str, Found] = {}
         async with trio.open_nursery() as nursery:
             for id_ in self._ids():
-                nursery.start_soon(self._look, id_, found)
-        return found
+                nursery.start_soon(self._observe, id_, guests)
+        return guests
 
     async def changed(self) -> None:
-        """Return when a guest may have changed by itself."""
+        """Wait until a guest may have changed state by itself."""
         await self._change.wait()
 
     async def start(
         self, cloud: str, guest: Guest, taps: Mapping[str, Tap], drive: bytes = b""
     ) -> None:
-        """Have a guest ready to run, unless it is there."""
-        folder = self._of(guest.id)
-        if guest.id in self._starting or folder.is_held():
+        """Start or restore a guest's process, with its vCPUs stopped, unless it is running."""
+        folder = self._guest_folder(guest.id)
+        if guest.id in self._starting or folder.is_running():
             return
         before = folder.read()
-        with _blaming(guest.id):
+        with _driver_errors(guest.id):
             if folder.is_saved() and before and before.guest.starts == guest.starts:
                 file = self._files.open(folder.path / SAVED)
                 async with aclosing(SavedState(self._world, file)) as saved:
-                    if not await saved.is_sound():
+                    if not await saved.is_intact():
                         raise RefusedError("its saved memory is damaged; a hard reboot drops it")
                     await self.receive(cloud, guest, taps, Buffered(saved))
             else:
@@ -145,92 +143,94 @@ class QemuDriver:
                 await self._launch(cloud, guest, taps, drive)
 
     async def resume(self, guest_id: str) -> None:
-        """Let a guest run."""
-        with _blaming(guest_id):
-            machine = await self._reach(guest_id)
-            self._of(guest_id).drop_saved()
-            if self._cgroups and (found := await machine.look()).vcpus:  # `start` may have died
-                self._confine(guest_id, found.vcpus, found.memory_mib)
+        """Start a guest's vCPUs."""
+        with _driver_errors(guest_id):
+            machine = await self._connect(guest_id)
+            self._guest_folder(guest_id).drop_saved()
+            if self._cgroups and (observed := await machine.look()).vcpus:  # if `start` crashed
+                self._confine(guest_id, observed.vcpus, observed.memory_mib)
             await machine.resume()
 
     async def pause(self, guest_id: str) -> None:
-        """Stop a guest's processors."""
-        with _blaming(guest_id):
-            await (await self._reach(guest_id)).pause()
+        """Stop a guest's vCPUs."""
+        with _driver_errors(guest_id):
+            await (await self._connect(guest_id)).pause()
 
     async def press_power(self, guest_id: str) -> None:
-        """Ask a guest to switch itself off."""
-        with _blaming(guest_id):
-            await (await self._reach(guest_id)).press_power()
+        """Press a guest's ACPI power button."""
+        with _driver_errors(guest_id):
+            await (await self._connect(guest_id)).press_power()
 
     async def cut_power(self, guest_id: str) -> None:
-        """End a guest at once; its disks stay."""
-        with _blaming(guest_id):
-            self._of(guest_id).drop_saved()
+        """Destroy a guest immediately, and revoke its disk grants."""
+        with _driver_errors(guest_id):
+            self._guest_folder(guest_id).drop_saved()
             await self._end(guest_id)
-            self._of(guest_id).grants.revoke()
+            self._guest_folder(guest_id).grants.revoke()
 
     async def forget(self, guest_id: str) -> None:
-        """End a guest and remove its folder."""
+        """Destroy a guest, and delete its folder and cgroup."""
         await self.cut_power(guest_id)
-        self._of(guest_id).remove()
+        self._guest_folder(guest_id).remove()
         self._cgroup(guest_id).remove()
-        self._reaching.pop(guest_id, None)
+        self._connecting.pop(guest_id, None)
 
     async def plug_disk(self, guest_id: str, disk: Disk) -> None:
-        """Give a guest a disk."""
-        with _blaming(guest_id):
-            machine = await self._reach(guest_id)
-            self._of(guest_id).grants.allow(self._users.uid(machine.spec.user), [disk])
+        """Hot-plug a disk."""
+        with _driver_errors(guest_id):
+            machine = await self._connect(guest_id)
+            self._guest_folder(guest_id).grants.allow(self._users.uid(machine.spec.user), [disk])
             await machine.plug_disk(disk)
 
     def grant_disks(self, guest: Guest) -> None:
         """See `compute.driver.interface.Granting`."""
-        folder = self._of(guest.id)
-        with _blaming(guest.id):
-            if folder.is_held() and (spec := folder.read()):
+        folder = self._guest_folder(guest.id)
+        with _driver_errors(guest.id):
+            if folder.is_running() and (spec := folder.read()):
                 folder.grants.allow(self._users.uid(spec.user), guest.disks)
 
     def grant_first_disks(self) -> None:
         """Let guests of an earlier release reconnect to their disks before control answers."""
-        for folder in map(self._of, self._ids()):
+        for folder in map(self._guest_folder, self._ids()):
             if (spec := folder.read()) and not folder.grants.exists():
                 with suppress(DriverError):  # the agent tries again, and logs the reason
                     self.grant_disks(spec.guest)
 
     async def plug_port(self, guest_id: str, port_id: str, tap: Tap) -> None:
-        """Give a guest an interface."""
-        with _blaming(guest_id):
-            await (await self._reach(guest_id)).plug_port(port_id, tap)
+        """Hot-plug a network interface."""
+        with _driver_errors(guest_id):
+            await (await self._connect(guest_id)).plug_port(port_id, tap)
 
     async def unplug(self, guest_id: str, device_id: str) -> None:
-        """Ask a guest to let go of a disk or port."""
-        with _blaming(guest_id):
-            if await (await self._reach(guest_id)).unplug(device_id):
-                self._of(guest_id).grants.revoke(device_id)
+        """Ask a guest to release a disk or port."""
+        with _driver_errors(guest_id):
+            if await (await self._connect(guest_id)).unplug(device_id):
+                self._guest_folder(guest_id).grants.revoke(device_id)
 
     async def read_console(self, guest_id: str, size_bytes_max: int) -> bytes:
-        """Return the end of what a guest wrote to its serial console."""
+        """Return the tail of a guest's serial console log."""
         await trio.lowlevel.checkpoint()
-        return self._of(guest_id).read_console(size_bytes_max)
+        return self._guest_folder(guest_id).read_console(size_bytes_max)
 
     async def open_console(self, guest_id: str, console: Console) -> Stream:
         """Return a connection to a console of a guest."""
-        with _blaming(guest_id):
-            machine = await self._reach(guest_id)
+        with _driver_errors(guest_id):
+            machine = await self._connect(guest_id)
             if console is Console.VNC:
                 return SocketEnd(await machine.open_screen())
-            return SocketEnd(await self._of(guest_id).connect("serial"))
+            return SocketEnd(await self._guest_folder(guest_id).connect("serial"))
 
     async def suspend(self, guest_id: str) -> None:
-        """Keep a guest's memory on disk, and end its process."""
-        folder = self._of(guest_id)
-        with _blaming(guest_id):
-            if not folder.is_saved():  # else it has not run since
-                machine = await self._reach(guest_id)
+        """Save a guest's memory to disk, and stop its process."""
+        folder = self._guest_folder(guest_id)
+        with _driver_errors(guest_id):
+            if not folder.is_saved():  # if it is, the guest has not run since
+                machine = await self._connect(guest_id)
                 size_mib = (await machine.look()).memory_mib
                 if self._files.free_bytes(folder.path) < (size_mib + DISK_RESERVED_MIB) * MIB:
-                    raise RefusedError(f"its host has no room on disk for {size_mib} MiB of memory")
+                    raise RefusedError(
+                        f"its host lacks the disk space to save {size_mib} MiB of memory"
+                    )
                 await machine.pause()
                 file = self._files.create(folder.path)
                 async with aclosing(SavedState(self._world, file)) as saved:
@@ -239,22 +239,22 @@ class QemuDriver:
             await self._end(guest_id)
 
     async def grow(self, guest_id: str, vcpus: int, memory_mib: int) -> None:
-        """Give a guest more processors or memory."""
-        with _blaming(guest_id):
-            machine = await self._reach(guest_id)
+        """Hot-plug vCPUs or memory."""
+        with _driver_errors(guest_id):
+            machine = await self._connect(guest_id)
             self._confine(guest_id, vcpus, memory_mib)
             await hotplug.grow(machine.monitor, machine.spec, vcpus, memory_mib)
 
     async def grow_disk(self, guest_id: str, disk: Disk) -> None:
-        """Tell a guest the new size of a disk."""
-        with _blaming(guest_id):
-            await hotplug.grow_disk((await self._reach(guest_id)).monitor, disk)
+        """Notify a guest of a disk's new size."""
+        with _driver_errors(guest_id):
+            await hotplug.grow_disk((await self._connect(guest_id)).monitor, disk)
 
     async def send(self, guest_id: str, stream: Buffered) -> None:
-        """Send a guest to another process."""
-        folder = self._of(guest_id)
-        with _blaming(guest_id):
-            machine = await self._reach(guest_id)
+        """Write a guest's spec, config drive, console log and memory to a stream."""
+        folder = self._guest_folder(guest_id)
+        with _driver_errors(guest_id):
+            machine = await self._connect(guest_id)
             spec = await transfer.present_spec(machine.monitor, machine.spec)
             await stream.send_frame(SPEC.dump_json(spec))
             await stream.send_frame(folder.read_drive())
@@ -264,10 +264,10 @@ class QemuDriver:
     async def receive(
         self, cloud: str, guest: Guest, taps: Mapping[str, Tap], stream: Buffered
     ) -> None:
-        """Have a guest as another process sends it."""
-        folder = self._of(guest.id)
+        """Create a guest from the stream that `send` writes."""
+        folder = self._guest_folder(guest.id)
         ours, theirs = trio.socket.socketpair()
-        with ours, theirs, _blaming(guest.id):
+        with ours, theirs, _driver_errors(guest.id):
             sent = SPEC.validate_json(await stream.receive_frame())
             drive, console = await stream.receive_frame(), await stream.receive_frame()
             await self._launch(cloud, guest, taps, drive, (sent, theirs.fileno()))
@@ -276,28 +276,28 @@ class QemuDriver:
                 folder.inherit_console(console)
                 await pour(stream, SocketEnd(ours), transfer.SILENCE_S_MAX)
                 ours.close()
-                await transfer.loaded((await self._reach(guest.id)).monitor)
+                await transfer.loaded((await self._connect(guest.id)).monitor)
             except (OSError, DiskError, LostError) as error:
                 await kill(folder)
-                raise RefusedError(folder.last_words() or str(error)) from error
+                raise RefusedError(folder.last_output_line() or str(error)) from error
 
     async def diagnose(self, guest_id: str) -> Diagnostics:
-        """Return what a guest has used."""
-        with _blaming(guest_id):
-            machine = await self._reach(guest_id)
+        """Return a guest's resource usage."""
+        with _driver_errors(guest_id):
+            machine = await self._connect(guest_id)
             return await diagnose(machine.monitor.execute)
 
     async def set_password(self, guest_id: str, user: str, password: str) -> None:
-        """Have the agent in a guest set a user's password."""
-        with _blaming(guest_id):
-            if not (await self._reach(guest_id)).spec.guest.has_agent:
+        """Set a user's password through the guest agent."""
+        with _driver_errors(guest_id):
+            if not (await self._connect(guest_id)).spec.guest.has_agent:
                 raise RefusedError(NO_AGENT)
-            await set_password(await self._of(guest_id).connect("agent"), user, password)
+            await set_password(await self._guest_folder(guest_id).connect("agent"), user, password)
 
     async def interrupt(self, guest_id: str) -> None:
         """Send a guest a non-maskable interrupt."""
-        with _blaming(guest_id):
-            await (await self._reach(guest_id)).monitor.execute("inject-nmi")
+        with _driver_errors(guest_id):
+            await (await self._connect(guest_id)).monitor.execute("inject-nmi")
 
     async def _launch(
         self,
@@ -307,83 +307,83 @@ class QemuDriver:
         drive: bytes,
         incoming: tuple[Spec, int] | None = None,
     ) -> None:
-        """Start a guest's process: a new one, or as it was sent, with its memory on a socket."""
-        folder = self._of(guest.id)
+        """Start QEMU. For an incoming guest, pass the sender's spec and the memory's socket."""
+        folder = self._guest_folder(guest.id)
         self._starting.add(guest.id)
         try:
             folder.make()
-            self._cgroup(guest.id).remove()  # with what it has counted
+            self._cgroup(guest.id).remove()  # resets its counters
             async with folder.open_for_start(drive) as fds:
                 with open_folders(socket_of(disk).parent for disk in guest.disks) as folders:
                     spec = self._specify(cloud, guest, folder, folders)
                     if incoming:
                         spec, fds["state"] = transfer.adopt(incoming[0], spec), incoming[1]
-                    folder.grants.revoke()  # of a process that died
+                    folder.grants.revoke()  # left by a process that crashed
                     folder.write(spec)
                     folder.grants.allow(self._users.uid(spec.user), guest.disks)
                     command = command_line(spec, self._users, fds, taps)
                     ports = (taps[port].fd for port in guest.ports)
                     inherited = (*fds.values(), *folders.values(), *ports)
                     await launch(folder.path, command, inherited, fds["log"])
-            await (await self._reach(guest.id)).begin()
+            await (await self._connect(guest.id)).begin()
             self._confine(guest.id, spec.guest.vcpus, spec.guest.memory_mib + sum(spec.dimms_mib))
-        except HeldError:
+        except AlreadyRunningError:
             return
         except (OSError, OperatorError, LostError) as error:
             await self._end(guest.id)
-            raise DriverError(guest.id, folder.last_words() or str(error)) from error
+            raise DriverError(guest.id, folder.last_output_line() or str(error)) from error
         finally:
             self._starting.discard(guest.id)
 
     async def _end(self, guest_id: str) -> None:
-        """End a guest's process; in good order if it lets us."""
-        folder, machine = self._of(guest_id), self._machines.pop(guest_id, None)
-        async with self._reaching[guest_id]:
-            if machine is not None and not machine.is_over and not folder.is_frozen():
+        """Stop a guest's process: through its monitor if possible, otherwise by SIGKILL."""
+        folder, machine = self._guest_folder(guest_id), self._machines.pop(guest_id, None)
+        async with self._connecting[guest_id]:
+            if machine is not None and not machine.is_closed and not folder.is_frozen():
                 await machine.quit()
                 if await ended(folder, QUIT_DEADLINE_S):
                     return
             await kill(folder)
 
-    async def _look(self, guest_id: str, found: dict[str, Found]) -> None:
-        """Note how a guest is."""
-        folder = self._of(guest_id)
+    async def _observe(self, guest_id: str, guests: dict[str, Found]) -> None:
+        """Observe a guest, and store the result in `guests`."""
+        folder = self._guest_folder(guest_id)
         if guest_id in self._starting:
-            found[guest_id] = Found(phase=Phase.STARTING)
+            guests[guest_id] = Found(phase=Phase.STARTING)
             return
         folder.trim_console()
         try:
             if folder.is_frozen():
                 raise LostError(FROZEN)
-            machine = await self._reach(guest_id, LOOK_DEADLINE_S)
-            found[guest_id] = _within_limits(await machine.look(), folder)
+            machine = await self._connect(guest_id, OBSERVE_DEADLINE_S)
+            guests[guest_id] = _within_limits(await machine.look(), folder)
         except LostError as error:
-            if folder.is_held():
+            if folder.is_running():
                 phase, reason = Phase.SILENT, str(error)
             elif folder.is_saved():
                 phase, reason = Phase.SAVED, ""
             else:
                 phase = Phase.DEAD
-                reason = self._cgroup(guest_id).cause_of_death() or folder.last_words()
-            found[guest_id] = folder.found(phase, reason)
+                reason = self._cgroup(guest_id).cause_of_death() or folder.last_output_line()
+            guests[guest_id] = folder.found(phase, reason)
 
-    async def _reach(self, guest_id: str, deadline_s: float = START_DEADLINE_S) -> Machine:
-        """Return a guest's running process, connecting to it if need be.
+    async def _connect(self, guest_id: str, deadline_s: float = START_DEADLINE_S) -> Machine:
+        """Return a guest's running process, connecting to its monitor if necessary.
 
         Raises:
-            LostError: there is none, or it does not let us.
+            LostError: the guest has no process, or its monitor accepts no connection.
         """
-        async with self._reaching[guest_id]:  # its monitor serves one at a time
+        async with self._connecting[guest_id]:  # a monitor serves one client at a time
             machine = self._machines.get(guest_id)
-            if machine is not None and not machine.is_over:
+            if machine is not None and not machine.is_closed:
                 return machine
-            folder = self._of(guest_id)
+            folder = self._guest_folder(guest_id)
             with trio.move_on_after(deadline_s):
-                while folder.is_held():
+                while folder.is_running():
                     try:
                         connection = await folder.connect("qmp")
-                    except OSError:  # it is not that far yet, or ends
-                        await trio.sleep(LOOK_S)
+                    except OSError:  # QEMU is still starting, or is exiting
+                        await trio.sleep(POLL_S)
                         continue
                     machine = Machine(connection, folder.read(), self._change_seen)
                     self._machines[guest_id] = machine
@@ -395,8 +395,8 @@ class QemuDriver:
     def _specify(
         self, cloud: str, guest: Guest, folder: GuestFolder, folders: dict[str, int]
     ) -> Spec:
-        """Return what a guest is to be started with; it keeps the user that it had."""
-        others = (self._of(id_).read() for id_ in self._ids() if id_ != guest.id)
+        """Return the spec for a new process. The guest keeps its previous uid if that is free."""
+        others = (self._guest_folder(id_).read() for id_ in self._ids() if id_ != guest.id)
         taken = {spec.user for spec in others if spec is not None}
         before = folder.read()
         is_free = before is not None and before.user not in taken
@@ -420,31 +420,31 @@ class QemuDriver:
         return [name for name in self._files.entries(self._folder) if _ID.fullmatch(name)]
 
     def _confine(self, guest_id: str, vcpus: int, memory_mib: int) -> None:
-        self._cgroups = self._cgroups or delegated("")  # whose unit starts after ours
-        self._cgroup(guest_id).confine(self._of(guest_id).pid(), vcpus, memory_mib)
+        self._cgroups = self._cgroups or delegated("")  # that unit starts after ours
+        self._cgroup(guest_id).confine(self._guest_folder(guest_id).pid(), vcpus, memory_mib)
 
     def _cgroup(self, guest_id: str) -> Cgroup:
         return Cgroup(self._cgroups, guest_id)
 
-    def _of(self, guest_id: str) -> GuestFolder:
+    def _guest_folder(self, guest_id: str) -> GuestFolder:
         return GuestFolder(self._files, self._folder / guest_id)
 
 
-def _within_limits(found: Found, folder: GuestFolder) -> Found:
-    """Return how a guest is; one whose process takes more memory than is its due is broken."""
-    memory_mib = found.memory_mib
-    if not memory_mib and (spec := folder.read()):  # it does not say
+def _within_limits(observed: Found, folder: GuestFolder) -> Found:
+    """Mark a guest as broken if its process uses more memory than allowed."""
+    memory_mib = observed.memory_mib
+    if not memory_mib and (spec := folder.read()):  # its monitor did not respond
         memory_mib = spec.memory_mib_max or spec.guest.memory_mib
     taken_mib = resident_mib(folder.pid() or 0)
     if memory_mib and taken_mib > memory_mib + OVERHEAD_MIB_MAX:
-        reason = f"its process took {taken_mib} MiB for a guest of {memory_mib}"
-        return replace(found, phase=Phase.BROKEN, reason=reason)
-    return found
+        reason = f"its process took {taken_mib} MiB for a guest of {memory_mib} MiB"
+        return replace(observed, phase=Phase.BROKEN, reason=reason)
+    return observed
 
 
 @contextmanager
-def _blaming(guest_id: str) -> Iterator[None]:
-    """Say which guest it was that something went wrong with."""
+def _driver_errors(guest_id: str) -> Iterator[None]:
+    """Convert the block's expected errors to a `DriverError` for this guest."""
     try:
         yield
     except (LostError, RefusedError, UnkillableError, OSError, DiskError, ValidationError) as error:

@@ -1,17 +1,17 @@
-"""The folder of one guest: what it was started with, its sockets, its process and its console.
+"""The folder of one guest.
 
-    spec.json     what QEMU was started with, written before the start
-    grants.json   the exports that its user may open
-    pid           QEMU's process; locked for as long as it lives, whoever lives besides
-    qmp, qmp2     its monitor: for the agent, and for people
-    serial        its serial console
-    console.log   what the guest wrote there last; console.log.1 is what it wrote before
-    agent         the channel to the agent inside the guest
-    drive.iso     its config drive
-    saved         its memory, while it is suspended
-    log           what QEMU itself said
+    spec.json     the configuration that QEMU was started with, written before the start
+    grants.json   the exports that the guest's user may open
+    pid           QEMU's process id; QEMU itself holds a lock on this file
+    qmp, qmp2     QMP sockets: one for the agent, one for operators
+    serial        the serial console's socket
+    console.log   the latest console output; console.log.1 has the output before that
+    agent         the guest agent's socket
+    drive.iso     the config drive
+    saved         the guest's memory, while it is suspended
+    log           QEMU's own output
 
-QEMU inherits all of them opened and cannot reach the folder: it belongs to the agent.
+The folder belongs to the agent. QEMU cannot enter it, and inherits open descriptors instead.
 """
 
 from __future__ import annotations
@@ -39,8 +39,8 @@ from compute.protocol.desired_state import CloudId, Guest
 SOCKETS = ("qmp", "qmp2", "serial", "agent")
 DRIVE, SAVED = "drive.iso", "saved"
 CONSOLE_SIZE_BYTES_MAX = 512 * 1024
-"""Of each of the two files that a guest's console has."""
-WORDS_SIZE_BYTES_MAX = 4096
+"""The size limit of each of a guest's two console logs."""
+LOG_TAIL_SIZE_BYTES = 4096
 _SPEC_SIZE_BYTES_MAX = 256 * 1024
 Accelerator: TypeAlias = Literal["kvm", "tcg"]
 _OWN = os.O_CLOEXEC | os.O_NOFOLLOW
@@ -48,20 +48,19 @@ _OWN = os.O_CLOEXEC | os.O_NOFOLLOW
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Spec:
-    """What a guest was started with.
+    """The configuration that a guest's process was started with.
 
     Attributes:
-        cloud: that started it.
-        guest: as it was wanted then.
-        machine: the versioned type of QEMU's machine, which saved state depends on.
-        cpu: the model that the guest sees.
-        accelerator: "kvm" or "tcg".
-        user: number of the user that it runs as.
-        folders: where its disks are served, each with the descriptor by which it gets there.
-        vcpus_max: that a guest which grows has room for.
+        cloud: the id of the cloud that started it.
+        guest: the desired state at that time.
+        machine: QEMU's versioned machine type, which saved state depends on.
+        cpu: the CPU model that the guest sees.
+        user: the index of its user in `GuestUsers`.
+        folders: the inherited descriptor of each folder that contains its disks' sockets.
+        vcpus_max: the limit for live resize; 0 if the guest does not support that.
         memory_mib_max: likewise.
-        dimms_mib: memory that it was given in an earlier process.
-        slots: where it had its disks and ports there, on its PCI bus; see `devices.slot_key`.
+        dimms_mib: memory that was hot-plugged before a migration or suspend.
+        slots: the PCI slots that its disks and ports had then; see `devices.slot_key`.
     """
 
     cloud: CloudId
@@ -78,7 +77,7 @@ class Spec:
     version: Literal[1] = 1
 
     def found(self, phase: Phase, reason: str = "") -> Found:
-        """Return what is known of the guest without asking it."""
+        """Return an observed state with the fields that the spec alone determines."""
         migration = self.guest.migration
         return Found(
             phase=phase,
@@ -92,8 +91,8 @@ class Spec:
 SPEC = TypeAdapter(Spec)
 
 
-class HeldError(Exception):
-    """The guest's process lives."""
+class AlreadyRunningError(Exception):
+    """The guest's process is running."""
 
 
 class GuestFolder:
@@ -105,21 +104,21 @@ class GuestFolder:
     """
 
     def __init__(self, files: FileSystem, path: Path) -> None:
-        """Take a folder that may not be there."""
+        """Wrap a folder, which need not exist."""
         self.path = path
         self.grants = GuestGrants(files, path)
         self._files = files
 
     def make(self) -> None:
-        """Have the folder."""
+        """Create the folder, unless it exists."""
         self._files.make_folder(self.path)
 
     def write(self, spec: Spec) -> None:
-        """Keep what the guest is about to be started with, durably."""
+        """Store the spec durably."""
         self._files.replace(self.path / "spec.json", SPEC.dump_json(spec, indent=1))
 
     def read(self) -> Spec | None:
-        """Return what the guest was started with, or None where nobody can tell."""
+        """Return the stored spec, or None if it is missing or damaged."""
         try:
             data = read_file(self._files, self.path / "spec.json", _SPEC_SIZE_BYTES_MAX)
             return SPEC.validate_python(json.loads(data))
@@ -127,16 +126,16 @@ class GuestFolder:
             return None
 
     def found(self, phase: Phase, reason: str = "") -> Found:
-        """Return what is known of the guest by its folder alone."""
+        """Return an observed state with the fields that the folder alone determines."""
         spec = self.read()
         return spec.found(phase, reason) if spec else Found(phase=phase, reason=reason)
 
     def is_saved(self) -> bool:
-        """Return whether the guest's memory is kept here."""
+        """Return whether the folder contains the memory of a suspended guest."""
         return (self.path / SAVED).exists()
 
     def drop_saved(self) -> None:
-        """Forget the guest's memory, durably: once it runs, that no longer fits its disks."""
+        """Delete saved memory durably. Once the guest runs, it no longer matches the disks."""
         if self.is_saved():
             self._files.unlink(self.path / SAVED)
             self._files.sync_folder(self.path)
@@ -146,22 +145,22 @@ class GuestFolder:
         return self.tail(DRIVE, FRAME_SIZE_BYTES_MAX)
 
     def inherit_console(self, written: bytes) -> None:
-        """Begin the console with what the guest wrote elsewhere, unless it has one here."""
+        """Store the console log from another host, unless the guest already has one here."""
         if written and not self.read_console(1):
             self._files.replace(self.path / "console.log.1", written)
 
-    def is_held(self) -> bool:
-        """Return whether the guest's process lives."""
+    def is_running(self) -> bool:
+        """Return whether the guest's process is running."""
         try:
-            os.close(self._hold())
+            os.close(self._lock())
         except FileNotFoundError:
             return False
-        except HeldError:
+        except AlreadyRunningError:
             return True
         return False
 
     def pid(self, name: str = "pid") -> int | None:
-        """Return the guest's process, which may have ended; None where there never was one."""
+        """Return the pid in a pid file, or None if there is none. The process may have exited."""
         try:
             text = read_file(self._files, self.path / name, 20)
         except FileNotFoundError:
@@ -169,29 +168,29 @@ class GuestFolder:
         return int(text) if text.strip().isdigit() else None
 
     def processes(self) -> list[int]:
-        """Return all living processes that serve the guest; some drivers have several."""
+        """Return the pids of the guest's running processes; some drivers use several."""
         names = (name for name in self._files.entries(self.path) if name.endswith("pid"))
-        mark = self.path.name.encode()  # a number may have gone to another process
-        return [pid for pid in map(self.pid, names) if pid and mark in _shown(pid, "cmdline")]
+        mark = self.path.name.encode()  # another process may have reused the pid
+        return [pid for pid in map(self.pid, names) if pid and mark in _read_proc(pid, "cmdline")]
 
     def is_frozen(self) -> bool:
-        """Return whether a signal has stopped one of them."""
-        return any(b") T " in _shown(pid, "stat") for pid in self.processes())
+        """Return whether a signal has stopped any of the guest's processes."""
+        return any(b") T " in _read_proc(pid, "stat") for pid in self.processes())
 
     @asynccontextmanager
     async def open_for_start(self, drive: bytes) -> AsyncIterator[dict[str, int]]:
-        """Have descriptors for a new process, by name; the lock goes with "pid".
+        """Yield the descriptors for a new QEMU process, by file name. "pid" carries the lock.
 
-        Nobody can connect to the sockets before QEMU itself listens.
+        The sockets accept no connections until QEMU listens on them.
 
         Args:
             drive: the image of the guest's config drive, if it has one.
 
         Raises:
-            HeldError: the guest's process lives.
+            AlreadyRunningError: the guest's process is running.
         """
         with ExitStack() as stack:
-            fds = {"pid": self._hold(os.O_CREAT)}
+            fds = {"pid": self._lock(os.O_CREAT)}
             stack.callback(os.close, fds["pid"])
             for name, flags in (("console.log", os.O_APPEND), ("log", os.O_TRUNC)):
                 fds[name] = os.open(
@@ -203,7 +202,7 @@ class GuestFolder:
                 self._files.replace(self.path / DRIVE, drive)
                 fds[DRIVE] = os.open(self.path / DRIVE, os.O_RDONLY | _OWN)
                 stack.callback(os.close, fds[DRIVE])
-            folder = stack.enter_context(_way_to(self.path))
+            folder = stack.enter_context(_open_directory(self.path))
             for name in SOCKETS:
                 self._files.unlink(self.path / name)
                 socket = stack.enter_context(trio.socket.socket(trio.socket.AF_UNIX))
@@ -219,26 +218,26 @@ class GuestFolder:
         """
         socket = trio.socket.socket(trio.socket.AF_UNIX)
         try:
-            with _way_to(self.path) as folder:  # which is short enough for a socket's address
+            with _open_directory(self.path) as folder:  # gives a path that fits a socket address
                 await socket.connect(f"/proc/self/fd/{folder}/{name}")
         except BaseException:
             socket.close()
             raise
         return socket
 
-    def last_words(self) -> str:
-        """Return the last line that QEMU said; none if it ended without a word."""
-        lines = self.tail("log", WORDS_SIZE_BYTES_MAX).decode(errors="replace").splitlines()
+    def last_output_line(self) -> str:
+        """Return the last line of QEMU's output, or "" if there is none."""
+        lines = self.tail("log", LOG_TAIL_SIZE_BYTES).decode(errors="replace").splitlines()
         spec = self.read()
         return explain(lines[-1], spec.folders if spec else {}) if lines else ""
 
     def read_console(self, size_bytes_max: int) -> bytes:
-        """Return the end of what the guest wrote to its console."""
+        """Return the tail of the guest's console log."""
         last = self.tail("console.log", size_bytes_max)
         return self.tail("console.log.1", size_bytes_max - len(last)) + last
 
     def trim_console(self) -> None:
-        """Keep the console's files to their size; what is written at this very moment is lost."""
+        """Rotate the console log if it is too large. Output written during the rotation is lost."""
         path = self.path / "console.log"
         try:
             if path.stat().st_size <= CONSOLE_SIZE_BYTES_MAX:
@@ -248,27 +247,27 @@ class GuestFolder:
         self._files.replace(
             self.path / "console.log.1", self.tail("console.log", CONSOLE_SIZE_BYTES_MAX)
         )
-        os.truncate(path, 0)  # QEMU goes on at its end, wherever that is
+        os.truncate(path, 0)  # QEMU opened it for appending
 
     def remove(self) -> None:
-        """Remove the folder, whose process has ended."""
+        """Delete the folder. The guest's process must have exited."""
         for name in self._files.entries(self.path):
             self._files.unlink(self.path / name)
         if self.path.exists():
             self.path.rmdir()
 
-    def _hold(self, flags: int = 0) -> int:
-        """Return the locked file of the process; the lock is kept by whoever inherits it."""
+    def _lock(self, flags: int = 0) -> int:
+        """Lock the pid file and return its descriptor. A child that inherits it keeps the lock."""
         fd = os.open(self.path / "pid", os.O_RDONLY | flags | _OWN, 0o600)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             os.close(fd)
-            raise HeldError from error
+            raise AlreadyRunningError from error
         return fd
 
     def tail(self, name: str, size_bytes_max: int) -> bytes:
-        """Return the end of one of the files; none where it is missing."""
+        """Return the tail of a file in the folder; empty if the file is missing."""
         try:
             file = self._files.open(self.path / name)
         except FileNotFoundError:
@@ -281,8 +280,8 @@ class GuestFolder:
             file.close()
 
 
-def _shown(pid: int, name: str) -> bytes:
-    """Return what the kernel shows of a process; nothing of one that has ended."""
+def _read_proc(pid: int, name: str) -> bytes:
+    """Return the contents of /proc/PID/NAME; empty if the process has exited."""
     try:
         return Path(f"/proc/{pid}/{name}").read_bytes()
     except (FileNotFoundError, ProcessLookupError):
@@ -291,17 +290,17 @@ def _shown(pid: int, name: str) -> bytes:
 
 @contextmanager
 def open_folders(paths: Iterable[Path]) -> Iterator[dict[str, int]]:
-    """Have a descriptor for each of some folders, through which a guest gets there.
+    """Yield an `O_PATH` descriptor for each folder, by path, for a guest to inherit.
 
     Raises:
-        OSError: there is none.
+        OSError: a folder does not exist.
     """
     with ExitStack() as stack:
-        yield {str(path): stack.enter_context(_way_to(path)) for path in sorted(set(paths))}
+        yield {str(path): stack.enter_context(_open_directory(path)) for path in sorted(set(paths))}
 
 
 @contextmanager
-def _way_to(path: Path) -> Iterator[int]:
+def _open_directory(path: Path) -> Iterator[int]:
     fd = os.open(path, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield fd

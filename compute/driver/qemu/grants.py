@@ -1,7 +1,7 @@
-"""Lets the user of one guest open that guest's disks, and takes that back.
+"""Grants a guest's user access to that guest's disks, and revokes it.
 
-A uid goes to another guest later. So each grant is recorded in the guest's folder before it is
-made, and the record is removed only after the grant.
+Uids are reused by later guests. So each grant is recorded in the guest's folder before it is
+created, and the record is deleted only after the grant.
 """
 
 from __future__ import annotations
@@ -53,24 +53,25 @@ class GuestGrants:
     def allow(self, uid: int, disks: Iterable[Disk]) -> None:
         """Let the guest's user open some disks."""
         # The folder of the sockets may be a link that exists only while the cloud runs.
-        wanted = [
-            _Grant(one.id, uid, socket_of(one).parent.resolve(), export_of(one)) for one in disks
+        desired = [
+            _Grant(disk.id, uid, socket_of(disk).parent.resolve(), export_of(disk))
+            for disk in disks
         ]
         recorded = self._read()
-        if new := [one for one in wanted if one not in recorded]:
+        if new := [grant for grant in desired if grant not in recorded]:
             self._write((*recorded, *new))
-        for one in wanted:
-            grants = Grants(one.sockets)
-            if one in new or not grants.allows(uid, one.export):
-                grants.allow(uid, one.export)
+        for grant in desired:
+            grants = Grants(grant.sockets)
+            if grant in new or not grants.allows(uid, grant.export):
+                grants.allow(uid, grant.export)
 
     def revoke(self, disk_id: str | None = None) -> None:
-        """Take back the grant for one disk, or all grants."""
+        """Revoke the grant for one disk, or all grants."""
         recorded = self._read()
-        if revoked := [one for one in recorded if disk_id in (None, one.disk_id)]:
-            for one in revoked:
-                Grants(one.sockets).revoke(one.uid, one.export)
-            self._write(tuple(one for one in recorded if one not in revoked))
+        if revoked := [grant for grant in recorded if disk_id in (None, grant.disk_id)]:
+            for grant in revoked:
+                Grants(grant.sockets).revoke(grant.uid, grant.export)
+            self._write(tuple(grant for grant in recorded if grant not in revoked))
 
     def _read(self) -> tuple[_Grant, ...]:
         try:

@@ -1,4 +1,4 @@
-"""QEMU's agent inside a guest. It speaks QMP without a greeting, and is the guest's: not trusted.
+"""Client for the QEMU guest agent. It speaks QMP without a greeting, and is not trusted.
 
 https://www.qemu.org/docs/master/interop/qemu-ga-ref.html
 """
@@ -16,19 +16,23 @@ _REASON_LENGTH_MAX = 200
 
 
 async def set_password(connection: trio.socket.SocketType, user: str, password: str) -> None:
-    """Have the password of a user set, and close the connection. On cancel: it may be set.
+    """Set a user's password, and close the connection. On cancel: it may be set.
 
     Raises:
-        RefusedError: there is no agent, or it does not do so.
+        RefusedError: the guest agent does not respond, or refuses.
     """
     agent, reason = Monitor(connection), ""
-    asked = {"username": user, "password": b64encode(password.encode()).decode(), "crypted": False}
+    arguments = {
+        "username": user,
+        "password": b64encode(password.encode()).decode(),
+        "crypted": False,
+    }
     async with trio.open_nursery() as nursery:
         nursery.start_soon(agent.run)
         try:
             # Without this, the password would wait in the channel for an agent that starts later.
             await agent.execute("guest-ping", deadline_s=_PING_DEADLINE_S)
-            await agent.execute("guest-set-user-password", asked)
+            await agent.execute("guest-set-user-password", arguments)
         except LostError:
             reason = "its guest agent does not answer"
         except RefusedError as error:

@@ -11,7 +11,7 @@ from compute.protocol.desired_state import Disk
 
 
 async def measure(monitor: Monitor, spec: Spec) -> tuple[int, tuple[int, ...]]:
-    """Return how many processors a guest has, and the sizes of its added memory in MiB."""
+    """Return a guest's vCPU count, and the sizes of its hot-plugged DIMMs in MiB."""
     if not spec.guest.grows:
         return spec.guest.vcpus, ()
     dimms = [one["data"] for one in await monitor.execute("query-memory-devices")]
@@ -20,25 +20,25 @@ async def measure(monitor: Monitor, spec: Spec) -> tuple[int, tuple[int, ...]]:
 
 
 async def grow(monitor: Monitor, spec: Spec, vcpus: int, memory_mib: int) -> None:
-    """Plug in what a guest lacks of a size. On cancel: it has a part of that."""
+    """Hot-plug vCPUs and memory up to these totals. On cancel: it may be partly done."""
     _, dimms_mib = await measure(monitor, spec)
     if (more_mib := memory_mib - spec.guest.memory_mib - sum(dimms_mib)) > 0:
         backend, device = dimm(len(dimms_mib), more_mib)
-        with suppress(RefusedError):  # none is left of an earlier attempt
+        with suppress(RefusedError):  # no earlier attempt left one behind
             await monitor.execute("object-del", {"id": backend["id"]})
         await monitor.execute("object-add", backend)
         await monitor.execute("device_add", device)
-    places = await monitor.execute("query-hotpluggable-cpus")
-    for place in sorted(places, key=lambda one: one["props"]["socket-id"])[:vcpus]:
-        if "qom-path" not in place:
-            await monitor.execute("device_add", {"driver": place["type"], **place["props"]})
+    slots = await monitor.execute("query-hotpluggable-cpus")
+    for slot in sorted(slots, key=lambda one: one["props"]["socket-id"])[:vcpus]:
+        if "qom-path" not in slot:
+            await monitor.execute("device_add", {"driver": slot["type"], **slot["props"]})
 
 
 async def grow_disk(monitor: Monitor, disk: Disk) -> None:
-    """Tell a guest that a disk grew.
+    """Notify a guest that a disk grew.
 
-    NBD tells a size only to who connects. The disk's server has hung up for that, but QEMU notices
-    only when it next reads.
+    NBD sends the size only when a client connects. The server has closed the connection to force
+    that, but QEMU notices only on its next read.
     """
     name = device_name(disk.id)
     await monitor.execute(

@@ -1,4 +1,4 @@
-"""A guest that runs, spoken to through its monitor."""
+"""A running QEMU process, controlled through its monitor."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from compute.driver.qemu.folder import Spec
 from compute.driver.qemu.hotplug import measure
 from compute.protocol.desired_state import Disk
 
-LOOK_DEADLINE_S = 3.0
+OBSERVE_DEADLINE_S = 3.0
 QUIT_DEADLINE_S = 3.0
 PHASES = {
     "prelaunch": Phase.READY,
@@ -38,7 +38,7 @@ PHASES = {
     "guest-panicked": Phase.BROKEN,
     "internal-error": Phase.BROKEN,
 }
-_TELLING = frozenset(
+_STATE_EVENTS = frozenset(
     ("SHUTDOWN", "STOP", "RESUME", "DEVICE_DELETED", "GUEST_PANICKED", "MIGRATION")
 )
 _ANNOUNCEMENTS = {"initial": 50, "step": 25, "max": 500, "rounds": 20}  # pauses in ms
@@ -46,84 +46,79 @@ _PLUGGED = "/machine/peripheral"
 
 
 class Machine:
-    """A guest's running process. Its methods raise what `Monitor.execute` does.
-
-    Attributes:
-        monitor: the connection to it.
-    """
+    """A guest's running process. Methods raise the errors of `Monitor.execute`."""
 
     def __init__(
         self, connection: trio.socket.SocketType, spec: Spec | None, changed: Callable[[], None]
     ) -> None:
-        """Take a connection to its monitor; nothing works before `listen` does.
+        """Wrap a connection to the monitor. Commands complete only while `listen` is running.
 
         Args:
-            connection: to the monitor.
-            spec: what it was started with, if anybody can tell.
-            changed: is called when something happened to it.
+            spec: None if the guest's spec.json is missing or damaged.
+            changed: called when an event changes the guest's state.
         """
         self._spec = spec
         self._is_leaving = False
         self._screens = count()
         self._folders = spec.folders if spec else {}
         self._changed = changed
-        self.monitor = Monitor(connection, self._hear)
+        self.monitor = Monitor(connection, self._on_event)
 
     @property
-    def is_over(self) -> bool:
-        """Whether it has ended."""
+    def is_closed(self) -> bool:
+        """Whether the monitor connection has closed, normally because QEMU exited."""
         return self.monitor.is_closed
 
     @property
     def spec(self) -> Spec:
-        """What it was started with; raises `RefusedError` where nobody can tell."""
+        """The process's configuration; raises `RefusedError` if it is unknown."""
         if self._spec is None:
             raise RefusedError("its spec.json is damaged")
         return self._spec
 
     async def listen(self) -> None:
-        """Hear what happens to it, until it ends."""
+        """Receive responses and events until the process exits."""
         await self.monitor.run()
         self._changed()
 
     async def begin(self) -> None:
-        """Wait until it takes commands."""
+        """Wait until the monitor accepts commands."""
         await self.monitor.negotiate()
 
     async def look(self) -> Found:
-        """Return how it is."""
+        """Return the guest's observed state; `SILENT` if its monitor does not respond."""
         reason = "its monitor does not answer"
-        with trio.move_on_after(LOOK_DEADLINE_S):
+        with trio.move_on_after(OBSERVE_DEADLINE_S):
             try:
-                return await self._look()
+                return await self._observe()
             except (LostError, RefusedError) as error:
                 reason = str(error)
         return self._found(Phase.SILENT, reason)
 
-    async def _look(self) -> Found:
+    async def _observe(self) -> Found:
         await self.monitor.negotiate()
         status = (await self.monitor.execute("query-status"))["status"]
         phase = PHASES.get(status, Phase.RUNNING)
-        reason = f"its processors stopped for good ({status})" if phase is Phase.BROKEN else ""
-        whole, sizes_bytes = frozenset(await self._plugged()), await self._nodes()
-        found = replace(
+        reason = f"its vCPUs stopped permanently ({status})" if phase is Phase.BROKEN else ""
+        attached, sizes_bytes = frozenset(await self._plugged()), await self._nodes()
+        observed = replace(
             self._found(phase, reason),
-            devices=whole,
-            halves=frozenset(sizes_bytes) - whole,
+            devices=attached,
+            halves=frozenset(sizes_bytes) - attached,
             sizes_bytes=sizes_bytes,
             progress=await self._progress() if self._is_leaving else None,
         )
         if self._spec is None:
-            return found
+            return observed
         vcpus, dimms_mib = await measure(self.monitor, self._spec)
         memory_mib = self._spec.guest.memory_mib + sum(dimms_mib)
-        room_mib = self._spec.memory_mib_max if len(dimms_mib) < DIMMS_MAX else 0
+        limit_mib = self._spec.memory_mib_max if len(dimms_mib) < DIMMS_MAX else 0
         return replace(
-            found,
+            observed,
             vcpus=vcpus,
             vcpus_max=max(vcpus, self._spec.vcpus_max),
             memory_mib=memory_mib,
-            memory_mib_max=max(memory_mib, room_mib),
+            memory_mib_max=max(memory_mib, limit_mib),
         )
 
     def _found(self, phase: Phase, reason: str) -> Found:
@@ -140,13 +135,13 @@ class Machine:
         )
 
     async def resume(self) -> None:
-        """Let its processors run. One that came from another host tells its networks so."""
+        """Start the vCPUs. A migrated guest also announces itself on its networks."""
         await self.monitor.execute("cont")
         if self._spec and self._spec.guest.migration:
             await self.monitor.execute("announce-self", _ANNOUNCEMENTS)
 
     async def open_screen(self) -> trio.socket.SocketType:
-        """Return a connection to its VNC server, which listens nowhere."""
+        """Return a connection to QEMU's VNC server, which has no listening socket."""
         name = f"screen{next(self._screens)}"
         ours = await self.monitor.share_socket(name)
         try:
@@ -157,20 +152,20 @@ class Machine:
         return ours
 
     async def pause(self) -> None:
-        """Stop its processors."""
+        """Stop the vCPUs."""
         await self.monitor.execute("stop")
 
     async def press_power(self) -> None:
-        """Press its power button."""
+        """Press the ACPI power button."""
         await self.monitor.execute("system_powerdown")
 
     async def quit(self) -> None:
-        """Have it end now, its disks closed in good order."""
+        """Make QEMU close its disks cleanly and exit."""
         with suppress(LostError, RefusedError):
             await self.monitor.execute("quit", deadline_s=QUIT_DEADLINE_S)
 
     async def plug_disk(self, disk: Disk) -> None:
-        """Plug a disk in, also one that is half there."""
+        """Hot-plug a disk, cleaning up after an interrupted attempt first."""
         name = device_name(disk.id)
         if disk.id in await self._plugged():
             return
@@ -183,7 +178,7 @@ class Machine:
             raise RefusedError(explain(str(error), self._folders)) from error
 
     async def plug_port(self, port_id: str, tap: Tap) -> None:
-        """Plug an interface in, also one that is half there."""
+        """Hot-plug a network interface, cleaning up after an interrupted attempt first."""
         name = device_name(port_id)
         if port_id in await self._plugged():
             return
@@ -204,33 +199,33 @@ class Machine:
             await self._drop_node(name)
             return True
         if "net" in kind:
-            await self._drop_netdev(name)  # no frame passes from now on, and the tap is free
-        with suppress(RefusedError):  # it was asked already, and not long ago
+            await self._drop_netdev(name)  # stops all traffic at once, and releases the tap
+        with suppress(RefusedError):  # a recent request is still pending
             await self.monitor.execute("device_del", {"id": name})
         return False
 
     async def _plugged(self) -> Mapping[str, str]:
-        """Return the kinds of the disks and ports that the guest has, by their ids."""
+        """Return the QOM type of each attached disk and port, by id."""
         entries: list[dict[str, Any]] = await self.monitor.execute("qom-list", {"path": _PLUGGED})
-        found = ((device_id(entry["name"]), entry["type"]) for entry in entries)
-        return {id_: kind for id_, kind in found if id_ is not None}
+        devices = ((device_id(entry["name"]), entry["type"]) for entry in entries)
+        return {id_: kind for id_, kind in devices if id_ is not None}
 
     async def _nodes(self) -> dict[str, int]:
-        """Return the sizes of the disks that are open, whether the guest has them or not."""
+        """Return the size of each open block node, attached or not, by disk id."""
         nodes = await self.monitor.execute("query-named-block-nodes", {"flat": True})
-        found = ((device_id(node["node-name"]), node["image"]["virtual-size"]) for node in nodes)
-        return {id_: size_bytes for id_, size_bytes in found if id_ is not None}
+        sizes = ((device_id(node["node-name"]), node["image"]["virtual-size"]) for node in nodes)
+        return {id_: size_bytes for id_, size_bytes in sizes if id_ is not None}
 
     async def _drop_node(self, name: str) -> None:
-        with suppress(RefusedError):  # there is none
+        with suppress(RefusedError):  # it does not exist
             await self.monitor.execute("blockdev-del", {"node-name": name})
 
     async def _drop_netdev(self, name: str) -> None:
-        with suppress(RefusedError):  # there is none
+        with suppress(RefusedError):  # it does not exist
             await self.monitor.execute("netdev_del", {"id": name})
 
-    def _hear(self, event: Event) -> None:
+    def _on_event(self, event: Event) -> None:
         if event.name == "MIGRATION":
             self._is_leaving = event.data.get("status") == "active"
-        if event.name in _TELLING:
+        if event.name in _STATE_EVENTS:
             self._changed()

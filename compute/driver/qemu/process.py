@@ -1,4 +1,4 @@
-"""The process of a guest: nobody's child, so that it outlives whoever started it."""
+"""Starts and kills guests' processes. They are detached, so that they outlive the agent."""
 
 from __future__ import annotations
 
@@ -15,24 +15,23 @@ from compute.driver.qemu.folder import GuestFolder
 
 KILL_DEADLINE_S = 10.0
 RUN_DEADLINE_S = 60.0
-LOOK_S = 0.01
+POLL_S = 0.01
 
 
 class UnkillableError(Exception):
-    """The kernel does not let a process end."""
+    """A process does not exit after SIGKILL."""
 
 
 async def launch(folder: Path, command: Sequence[str], inherited: Sequence[int], log: int) -> None:
-    """Start a process that detaches itself. On cancel: it may be there.
+    """Start a process that detaches itself. On cancel: it may be running.
 
     Args:
-        folder: where it starts.
-        command: such as `command_line`.
-        inherited: its descriptors.
-        log: one of them, for what it says.
+        folder: the working directory.
+        inherited: the descriptors to pass on.
+        log: the descriptor for standard output and standard error.
 
     Raises:
-        OSError: it cannot be started.
+        OSError: the process cannot be started.
     """
     await trio.run_process(
         command,
@@ -41,46 +40,47 @@ async def launch(folder: Path, command: Sequence[str], inherited: Sequence[int],
         stdin=DEVNULL,
         stdout=log,
         stderr=STDOUT,
-        restore_signals=False,  # a write beyond the size that a file may have is to fail, not kill
+        restore_signals=False,  # so that a write past RLIMIT_FSIZE fails instead of killing
     )
 
 
 def run(*command: str, fds: Collection[int] = ()) -> None:
-    """Block until a program has ended, or detached itself.
+    """Run a program, and block until it exits or daemonizes.
 
     Raises:
-        OSError: it failed, with what it said.
+        OSError: it failed; the message is the first line of its output.
     """
-    with os.fdopen(os.memfd_create("said"), "w+", errors="replace") as said:  # a daemon may keep it
+    # Not a pipe: a daemon might keep that open.
+    with os.fdopen(os.memfd_create("output"), "w+", errors="replace") as output:
         try:
             subprocess.run(
                 command,
                 pass_fds=fds,
                 stdin=DEVNULL,
-                stdout=said,
+                stdout=output,
                 stderr=STDOUT,
                 timeout=RUN_DEADLINE_S,
                 check=True,
             )
         except subprocess.SubprocessError as error:
-            said.seek(0)
-            raise OSError(said.readline().strip() or f"{command[0]} failed") from error
+            output.seek(0)
+            raise OSError(output.readline().strip() or f"{command[0]} failed") from error
 
 
 async def ended(folder: GuestFolder, deadline_s: float) -> bool:
-    """Return whether a guest's process ends in time."""
+    """Wait for a guest's process to exit; return whether it did within the deadline."""
     with trio.move_on_after(deadline_s):
-        while folder.is_held():
-            await trio.sleep(LOOK_S)
+        while folder.is_running():
+            await trio.sleep(POLL_S)
         return True
     return False
 
 
 async def kill(folder: GuestFolder) -> None:
-    """End a guest's process the hard way. On cancel: it ends all the same.
+    """Send SIGKILL to a guest's process and wait for its exit. On cancel: it still exits.
 
     Raises:
-        UnkillableError: the kernel does not let it.
+        UnkillableError: the process does not exit in time.
     """
     pid = folder.pid()
     if pid is not None:
@@ -90,7 +90,7 @@ async def kill(folder: GuestFolder) -> None:
             process = None
         if process is not None:
             try:
-                if folder.is_held():  # then it is the one, as nobody else had its number yet
+                if folder.is_running():  # so the pid has not been reused
                     signal.pidfd_send_signal(process, signal.SIGKILL)
             finally:
                 os.close(process)

@@ -1,4 +1,4 @@
-"""What the installed QEMU is, and whether the processor's own virtualization works with it."""
+"""Probes the installed QEMU: its version, its machine type, and whether KVM works."""
 
 from __future__ import annotations
 
@@ -34,13 +34,12 @@ log = get_logger()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Program:
-    """The installed QEMU, and how guests are made with it.
+    """The installed QEMU, and the defaults for new guests.
 
     Attributes:
-        version: as (major, minor, micro).
-        machine: the newest versioned type of machine, such as "pc-i440fx-7.2".
-        accelerator: that guests run with.
-        cpu: the model that they see.
+        version: (major, minor, micro).
+        machine: the newest versioned machine type, such as "pc-i440fx-7.2".
+        cpu: the CPU model that guests see.
     """
 
     version: tuple[int, int, int]
@@ -49,58 +48,55 @@ class Program:
     cpu: str
 
 
-async def examine(settings: ComputeSettings, users: GuestUsers) -> Program:
-    """Return the QEMU that there is. On cancel: nothing is left running.
-
-    Args:
-        settings: what the operator wants.
-        users: that guests run as.
+async def probe_qemu(settings: ComputeSettings, users: GuestUsers) -> Program:
+    """Probe the installed QEMU. On cancel: no process is left running.
 
     Raises:
-        OperatorError: it is not installed, or does not work.
+        OperatorError: QEMU is not installed, or does not work.
     """
     codec = Codec()
-    questions = ("qmp_capabilities", "query-machines", "quit")
-    asked = b"".join(codec.encode(question, {})[1] for question in questions)
+    commands = ("qmp_capabilities", "query-machines", "quit")
+    requests = b"".join(codec.encode(name, {})[1] for name in commands)
     command = (PROGRAM, "-machine", "none", "-nodefaults", "-display", "none", "-qmp", "stdio")
     try:
         with trio.fail_after(DEADLINE_S):
-            done = await trio.run_process(command, stdin=asked, capture_stdout=True, check=False)
+            done = await trio.run_process(command, stdin=requests, capture_stdout=True, check=False)
     except FileNotFoundError as error:
         raise OperatorError(MISSING) from error
     except trio.TooSlowError as error:
         raise OperatorError(f"{PROGRAM} does not answer") from error
-    said = list(codec.decode(done.stdout))
-    version = next((one.version for one in said if isinstance(one, Greeting)), None)
-    machines = next((one.value for one in said if isinstance(one, Response) and one.value), ())
+    messages = list(codec.decode(done.stdout))
+    version = next((one.version for one in messages if isinstance(one, Greeting)), None)
+    machines = next((one.value for one in messages if isinstance(one, Response) and one.value), ())
     machine = next((one["name"] for one in machines if one.get("alias") == "pc"), None)
     if version is None or machine is None:
-        raise OperatorError(f"{PROGRAM} does not say what it is")
+        raise OperatorError(f"{PROGRAM} did not report its version and machine types")
     accelerator = await _choose(settings.accelerator, users)
     return Program(
         version=version, machine=machine, accelerator=accelerator, cpu=settings.cpu_model
     )
 
 
-async def _choose(wanted: str, users: GuestUsers) -> Accelerator:
-    """Return what guests are to run with."""
-    if wanted == "tcg" or (wanted == "auto" and not KVM.exists()):
+async def _choose(setting: str, users: GuestUsers) -> Accelerator:
+    """Resolve the `compute.accelerator` setting; "auto" chooses KVM if a test guest runs on it."""
+    if setting == "tcg" or (setting == "auto" and not KVM.exists()):
         return "tcg"
-    if wanted == "kvm" or await runs_guests("kvm", users):
+    if setting == "kvm" or await runs_guests("kvm", users):
         return "kvm"
-    log.warning("guests are emulated, as they cannot use the processor's virtualization", at=KVM)
+    log.warning("guests are emulated, because KVM is unusable", at=KVM)
     return "tcg"
 
 
 async def runs_guests(
     accelerator: Accelerator, users: GuestUsers, boot_sector: bytes = _BOOT_SECTOR
 ) -> bool:
-    """Return whether a guest of one instruction ends as it should. On cancel: it is ended.
+    """Return whether a minimal test guest runs to its end. On cancel: it is killed.
+
+    Some machines offer an accelerator on which guests hang.
 
     Args:
-        accelerator: that it runs with; some machines offer one that leaves guests hanging.
-        users: it runs as the first of them, who may have no access to it.
-        boot_sector: what it does; by default it says that it is done.
+        users: the test guest runs as the first user, who may lack access to the accelerator.
+        boot_sector: the guest's code; by default it exits QEMU with a known status.
     """
     disk = os.memfd_create("probe")
     try:

@@ -1,4 +1,4 @@
-"""The memory of a suspended guest: what a migration would send, in a file, and then its BLAKE3."""
+"""The memory file of a suspended guest: a migration stream, followed by its BLAKE3 digest."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _DIGEST_SIZE_BYTES = 32
 
 
 class SavedState:
-    """A file as a `Stream`, to be either written or read. All of it may raise `DiskError`."""
+    """A memory file as a `Stream`, either written or read. Methods raise `DiskError`."""
 
     def __init__(self, world: World, file: File) -> None:
         self._world = world
@@ -29,19 +29,19 @@ class SavedState:
         await self._world.threads.run(self._file.write, data)
 
     async def keep(self, path: Path) -> None:
-        """Give what was written its name, durably. On cancel: it may have it."""
+        """Append the digest and link the file to `path`, durably. On cancel: it may be linked."""
 
         def finish() -> None:
             self._file.write(self._hash.digest())
             self._file.sync()
             self._file.link(path)
-            self._file.sync()  # its count of links
+            self._file.sync()  # persists its link count
             self._world.disk.sync_folder(path.parent)
 
         await self._world.threads.run(finish)
 
-    async def is_sound(self) -> bool:
-        """Return whether the file is as it was written; reading begins anew afterwards."""
+    async def is_intact(self) -> bool:
+        """Return whether the contents match the digest, and rewind to the start."""
         while data := await self.receive():
             self._hash.update(data)
         digest = bytearray(_DIGEST_SIZE_BYTES)
@@ -50,7 +50,7 @@ class SavedState:
         return digest == self._hash.digest()
 
     async def receive(self) -> bytes:
-        """Return the next bytes, none at the end."""
+        """Return the next bytes; empty at the end."""
         rest_bytes = self._file.size() - _DIGEST_SIZE_BYTES - self._offset
         data = bytearray(max(0, min(rest_bytes, _PIECE_SIZE_BYTES)))
         size_bytes = await self._world.threads.run(self._file.read_into, data, self._offset)
@@ -58,6 +58,6 @@ class SavedState:
         return bytes(data[:size_bytes])
 
     async def aclose(self) -> None:
-        """Close the file; one without a name is gone then."""
+        """Close the file. If it was never linked, that deletes it."""
         self._file.close()
         await trio.lowlevel.checkpoint()

@@ -1,7 +1,7 @@
-"""How a guest's state leaves one process and enters another, on this host or elsewhere.
+"""Transfers a guest's state between QEMU processes, for live migration and suspend.
 
-The stream has three frames: the guest's `Spec` as it is by now, its config drive, and the end of
-its console. QEMU's own migration stream follows. QEMU only ever sees one end of a socket pair.
+The stream starts with three frames: the guest's current `Spec`, its config drive, and the tail of
+its console log. QEMU's own migration stream follows. QEMU only sees one end of a socket pair.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ from atoll.qmp import COMMAND_DEADLINE_S, LostError, Monitor, RefusedError
 from compute.driver.qemu.devices import device_id, slot_key
 from compute.driver.qemu.folder import Spec
 from compute.driver.qemu.hotplug import measure
-from compute.driver.qemu.process import LOOK_S
+from compute.driver.qemu.process import POLL_S
 from compute.driver.streams import Buffered, SocketEnd, pour
 from compute.protocol.desired_state import Guest
 
 SILENCE_S_MAX = 60.0
 _PARAMETERS = {"downtime-limit": 200, "max-bandwidth": 2**34}  # in ms, and in bytes a second
-_CAPABILITIES = ("events", "auto-converge")  # which slows a guest that writes faster than we send
+_CAPABILITIES = ("events", "auto-converge")  # the latter throttles a guest that writes too fast
 
 
 async def present_spec(monitor: Monitor, spec: Spec) -> Spec:
-    """Return what a process must be started with to have the hardware that a guest has now."""
+    """Return a spec that reproduces a guest's current hardware, including hot-plugged devices."""
     slots = {}
     for device in (await monitor.execute("query-pci"))[0]["devices"]:
         if key := device_id(device["qdev_id"]):
@@ -37,27 +37,29 @@ async def present_spec(monitor: Monitor, spec: Spec) -> Spec:
 
 
 def adopt(sent: Spec, here: Spec) -> Spec:
-    """Return the hardware that a guest comes with, and the disks, ports and user that it has here.
+    """Combine the sender's hardware with the disks, ports and user that the guest has here.
 
     Raises:
-        RefusedError: they do not fit each other.
+        RefusedError: the accelerator or the set of devices differs.
     """
-    wanted: Guest = here.guest
+    desired: Guest = here.guest
     if sent.accelerator != here.accelerator:
         raise RefusedError(f"it ran with {sent.accelerator}, and this host has {here.accelerator}")
-    if sorted(sent.slots) != sorted([*map(slot_key, wanted.disks), *wanted.ports]):
-        raise RefusedError("it has other disks or interfaces than it is to have here")
-    guest = replace(sent.guest, disks=wanted.disks, ports=wanted.ports, migration=wanted.migration)
+    if sorted(sent.slots) != sorted([*map(slot_key, desired.disks), *desired.ports]):
+        raise RefusedError("its disks or interfaces differ between the two hosts")
+    guest = replace(
+        sent.guest, disks=desired.disks, ports=desired.ports, migration=desired.migration
+    )
     return replace(sent, guest=guest, user=here.user, folders=here.folders)
 
 
 async def emit(monitor: Monitor, stream: Buffered) -> None:
-    """Send a guest's memory; it stands still afterwards. On cancel: it goes on, or was sent.
+    """Send a guest's memory, which leaves it stopped. On cancel: it runs, or was fully sent.
 
     Raises:
         OSError: the stream broke.
-        RefusedError: QEMU gave up.
-        LostError: QEMU has gone.
+        RefusedError: QEMU aborted the migration.
+        LostError: QEMU exited.
     """
     capabilities = [{"capability": name, "state": True} for name in _CAPABILITIES]
     await monitor.execute("migrate-set-capabilities", {"capabilities": capabilities})
@@ -71,13 +73,13 @@ async def emit(monitor: Monitor, stream: Buffered) -> None:
 
 
 async def loaded(monitor: Monitor) -> None:
-    """Wait until QEMU has taken in all that it was sent.
+    """Wait until QEMU has loaded the incoming state.
 
     Raises:
-        LostError: it could not, and ended.
+        LostError: QEMU exited, or did not finish in time.
     """
     with trio.move_on_after(COMMAND_DEADLINE_S):
         while (await monitor.execute("query-status"))["status"] == "inmigrate":
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
         return
-    raise LostError("it does not take its memory")
+    raise LostError("QEMU did not load its memory in time")

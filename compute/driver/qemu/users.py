@@ -1,7 +1,7 @@
-"""Each guest runs as a user of its own, so that none reads another's memory or disks.
+"""Gives each guest its own uid, so that no guest can read another's memory or disks.
 
-An ordinary user has a range of such users from the system (`/etc/subuid`, subuid(5)) and becomes
-one of them in a user namespace; root takes them from a range that nobody else uses.
+An ordinary user has a range of subordinate uids (`/etc/subuid`, subuid(5)), and switches to one in
+a user namespace. Root uses a fixed range that nothing else uses.
 """
 
 from __future__ import annotations
@@ -16,23 +16,24 @@ from pathlib import Path
 from atoll.errors import OperatorError
 
 KVM = Path("/dev/kvm")
-"""Where guests use the processor's virtualization. Those of an ordinary user get there only if it
-is open to all, those of root also if it belongs to a group of its own."""
+"""An ordinary user's guests can use KVM only if this is open to all. Root's guests can also use it
+if it belongs to a dedicated group.
+"""
 COUNT = 10_000
 ROOTS_FIRST = 1_900_000_000
-"""systemd leaves what lies above 1879048191 to others: https://systemd.io/UIDS-GIDS/."""
+"""systemd leaves uids above 1879048191 unused: https://systemd.io/UIDS-GIDS/."""
 _RANGES = (Path("/etc/subuid"), Path("/etc/subgid"))
 
 
 @dataclass(frozen=True, slots=True)
 class GuestUsers:
-    """The users that there are for guests, numbered from 0.
+    """The users that guests can run as, numbered from 0.
 
     Attributes:
-        first_user: id of the first.
-        first_group: id of its group.
-        is_root: whether we may become whoever we like.
-        kvm_group: that they belong to besides, if any.
+        first_user: the uid of user 0.
+        first_group: the gid of user 0.
+        is_root: whether this process can switch to any uid.
+        kvm_group: a supplementary group for access to /dev/kvm, if any.
     """
 
     first_user: int
@@ -46,7 +47,7 @@ class GuestUsers:
         """Return the users that this process may run guests as.
 
         Raises:
-            OperatorError: the system gave it none.
+            OperatorError: this user has no subordinate uids or gids.
         """
         if os.geteuid() == 0:
             return cls(ROOTS_FIRST, ROOTS_FIRST, COUNT, is_root=True, kvm_group=_kvm_group())
@@ -66,11 +67,11 @@ class GuestUsers:
         return number
 
     def uid(self, number: int) -> int:
-        """Return the id of one of the users."""
+        """Return the uid of the user with this number."""
         return self.first_user + number
 
     def command(self, number: int) -> tuple[str, ...]:
-        """Return what is put before a command to have it run as one of the users."""
+        """Return the command prefix that runs a program as the user with this number."""
         user, group = self.uid(number), self.first_group + number
         if self.is_root:
             groups = "--clear-groups" if self.kvm_group is None else f"--groups={self.kvm_group}"
@@ -80,7 +81,7 @@ class GuestUsers:
 
 
 def _range(path: Path, name: str) -> tuple[int, int]:
-    """Return the first id and the number of ids that a file of the system's gives to a user."""
+    """Return the start and length of a user's range in /etc/subuid or /etc/subgid."""
     try:
         lines = path.read_text(encoding="utf-8").splitlines()
     except FileNotFoundError:
@@ -97,7 +98,7 @@ def _range(path: Path, name: str) -> tuple[int, int]:
 
 
 def _kvm_group() -> int | None:
-    """Return the group that `KVM` is there for, unless that is root's."""
+    """Return the group that can read and write /dev/kvm; None if there is none, or it is root."""
     try:
         device = KVM.stat()
     except FileNotFoundError:

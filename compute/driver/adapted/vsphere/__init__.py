@@ -1,1 +1,1 @@
-"""VMware's ESXi, alone or under a vCenter."""
+"""Experimental driver for VMware ESXi, standalone or under a vCenter."""

@@ -1,4 +1,4 @@
-"""Virtual hardware in the words of vSphere's API. Files are named as "[datastore] path"."""
+"""Virtual hardware as objects of the vSphere API. Files are named "[datastore] path"."""
 
 from __future__ import annotations
 
@@ -10,25 +10,29 @@ from compute.driver.adapted.adapters import DISK
 from compute.protocol.desired_state import Disk, Guest
 
 PREFIX = "atoll-"
-"""Before the id of a guest in its machine's name, and before the name of a port group."""
+"""The prefix of the names of Atoll's machines and port groups."""
 DESCRIPTOR = ".vmdk"
 _SECTOR_SIZE_BYTES = 512
 _IDE = 200  # the key of the controller that every machine has
-_UNITS = frozenset(range(64)) - {7}  # which is the controller itself
-_KINDS: Any = vim.vm.device
+_UNITS = frozenset(range(64)) - {7}  # unit 7 is the controller itself
+_DEVICES: Any = vim.vm.device
 
 
 def machine(guest: Guest, console: str, drive: str | None) -> Any:
-    """Return a machine without disks and interfaces, whose files lie beside its console's."""
-    line = _KINDS.VirtualSerialPort.FileBackingInfo(fileName=console)
+    """Return the spec of a machine without disks or ports, stored beside its console log."""
+    line = _DEVICES.VirtualSerialPort.FileBackingInfo(fileName=console)
     devices = [
-        _KINDS.ParaVirtualSCSIController(key=-1, busNumber=0, sharedBus="noSharing"),
-        _KINDS.VirtualSerialPort(key=-2, backing=line, yieldOnPoll=True, connectable=_connected()),
+        _DEVICES.ParaVirtualSCSIController(key=-1, busNumber=0, sharedBus="noSharing"),
+        _DEVICES.VirtualSerialPort(
+            key=-2, backing=line, yieldOnPoll=True, connectable=_connected()
+        ),
     ]
     if drive:
-        iso = _KINDS.VirtualCdrom.IsoBackingInfo(fileName=drive)
-        place = {"controllerKey": _IDE, "unitNumber": 0}
-        devices.append(_KINDS.VirtualCdrom(key=-3, backing=iso, connectable=_connected(), **place))
+        iso = _DEVICES.VirtualCdrom.IsoBackingInfo(fileName=drive)
+        address = {"controllerKey": _IDE, "unitNumber": 0}
+        devices.append(
+            _DEVICES.VirtualCdrom(key=-3, backing=iso, connectable=_connected(), **address)
+        )
     return change(
         "add",
         *devices,
@@ -43,13 +47,13 @@ def machine(guest: Guest, console: str, drive: str | None) -> Any:
 
 
 def change(operation: str, *devices: Any, **more: Any) -> Any:
-    """Return what adds or removes devices, and leaves their files alone."""
-    changes = [_KINDS.VirtualDeviceSpec(operation=operation, device=one) for one in devices]
+    """Return a spec that adds or removes devices without touching their files."""
+    changes = [_DEVICES.VirtualDeviceSpec(operation=operation, device=one) for one in devices]
     return vim.vm.ConfigSpec(deviceChange=changes, **more)
 
 
 def descriptor(disk: Disk, size_bytes: int) -> bytes:
-    """Return the text that makes a virtual disk of a raw file (Virtual Disk Format 5.0)."""
+    """Return the VMDK descriptor for a raw file (Virtual Disk Format 5.0)."""
     sectors = size_bytes // _SECTOR_SIZE_BYTES
     return (
         '# Disk DescriptorFile\nversion=1\nCID=fffffffe\nparentCID=ffffffff\ncreateType="vmfs"\n'
@@ -60,9 +64,9 @@ def descriptor(disk: Disk, size_bytes: int) -> bytes:
 
 
 def disk_device(file: str, size_bytes: int, present: list[Any]) -> Any:
-    """Return a disk at the first free place. vSphere's snapshots must not divert its writes."""
-    (key,) = (one.key for one in present if isinstance(one, _KINDS.ParaVirtualSCSIController))
-    kind = _KINDS.VirtualDisk
+    """Return a disk on the first free unit. It is independent, so vSphere snapshots skip it."""
+    (key,) = (one.key for one in present if isinstance(one, _DEVICES.ParaVirtualSCSIController))
+    kind = _DEVICES.VirtualDisk
     return kind(
         key=-1,
         controllerKey=key,
@@ -73,29 +77,29 @@ def disk_device(file: str, size_bytes: int, present: list[Any]) -> Any:
 
 
 def port_device(group: str, mac: str) -> Any:
-    """Return an interface in a port group."""
-    backing = _KINDS.VirtualEthernetCard.NetworkBackingInfo(deviceName=group)
-    return _KINDS.VirtualVmxnet3(
+    """Return a network adapter that is connected to a port group."""
+    backing = _DEVICES.VirtualEthernetCard.NetworkBackingInfo(deviceName=group)
+    return _DEVICES.VirtualVmxnet3(
         key=-1, addressType="manual", macAddress=mac, backing=backing, connectable=_connected()
     )
 
 
 def group_name(guest_id: str, port_id: str = "") -> str:
-    """Return the name of a port's group, or how those of a guest begin; it has 59 bytes at most."""
+    """Return a port group's name (at most 59 bytes), or without a port the guest's prefix."""
     return f"{PREFIX}{guest_id[-12:]}.{port_id}"
 
 
 def by_id(present: list[Any]) -> dict[str, Any]:
-    """Return the disks and interfaces among a machine's devices."""
-    found = {}
-    for one in present:
-        if isinstance(one, _KINDS.VirtualDisk):
-            found[one.backing.fileName.rpartition("/")[2].removesuffix(DESCRIPTOR)] = one
-        elif getattr(one.backing, "deviceName", "").startswith(PREFIX):
-            found[one.backing.deviceName.partition(".")[2]] = one
-    return found
+    """Return a machine's disks and network adapters, by device id."""
+    matches = {}
+    for device in present:
+        if isinstance(device, _DEVICES.VirtualDisk):
+            matches[device.backing.fileName.rpartition("/")[2].removesuffix(DESCRIPTOR)] = device
+        elif getattr(device.backing, "deviceName", "").startswith(PREFIX):
+            matches[device.backing.deviceName.partition(".")[2]] = device
+    return matches
 
 
 def _connected() -> Any:
-    info = _KINDS.VirtualDevice.ConnectInfo
+    info = _DEVICES.VirtualDevice.ConnectInfo
     return info(startConnected=True, connected=True, allowGuestControl=False)

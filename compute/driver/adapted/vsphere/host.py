@@ -1,7 +1,7 @@
-"""One ESXi host by pyVmomi. Only vSphere's simulator has run this.
+"""Experimental: one ESXi host, through pyVmomi. It has only run against vSphere's simulator.
 
-The agent runs on a Linux machine beside it. Disks get there by a datastore, ports by VLANs.
-Machines are unregistered and never destroyed: that would delete their disks.
+The agent runs on a separate Linux machine. Disks reach ESXi through a datastore, and ports through
+VLANs. Machines are unregistered, never destroyed, because that would delete their disks.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ from compute.driver.qemu.process import run
 from compute.protocol.desired_state import Disk, Guest
 from compute.settings import ComputeSettings
 
-_API = "vim.version.version12"  # vSphere 6.7, which later ones speak, too
+_API = "vim.version.version12"  # vSphere 6.7; later versions support it too
 _PHASES = {"poweredOn": Phase.RUNNING, "suspended": Phase.PAUSED, "poweredOff": Phase.HALTED}
 
 
 class VsphereError(Exception):
-    """vSphere refuses something, or lacks it."""
+    """vSphere refused a request, or lacks a required object."""
 
 
 @asynccontextmanager
 async def open_vsphere(
     folder: Path, settings: ComputeSettings, world: World
 ) -> AsyncIterator[AdaptedDriver]:
-    """Have a driver; raises as `read_site` and `adapt` do."""
+    """Open the vSphere driver; raises as `read_site` and `adapt` do."""
     vsphere = Vsphere(read_site(world.disk, folder.with_name(FILE_NAME)), world.disk)
     try:
         yield await adapt(vsphere, folder, world)
@@ -61,7 +61,7 @@ class Vsphere:
         self._host: Any = None
 
     def describe(self) -> Host:
-        """Return what the ESXi host has."""
+        """Return the ESXi host's capacity."""
         with self._session() as host:
             summary = host.summary
         major, minor, micro = map(int, summary.config.product.version.split("."))
@@ -88,11 +88,13 @@ class Vsphere:
             return phase, frozenset(devices.by_id(machine.config.hardware.device))
 
     def define(self, guest: Guest, console: Path, drive: Path | None) -> None:
-        """Have a machine, in place of the files of an earlier one."""
+        """Create a machine, deleting the files of an earlier one."""
         for name in self._files.entries(console.parent):
             if name.startswith((devices.PREFIX, "vmware")):
                 self._files.unlink(console.with_name(name))
-        spec = devices.machine(guest, self._named(console), self._named(drive) if drive else None)
+        spec = devices.machine(
+            guest, self._datastore_path(console), self._datastore_path(drive) if drive else None
+        )
         with self._session() as host:
             spec.instanceUuid = self._instance(guest.id)
             above = host.parent
@@ -101,7 +103,7 @@ class Vsphere:
             self._finish(above.vmFolder.CreateVM_Task(spec, host.parent.resourcePool, host))
 
     def resume(self, guest_id: str) -> None:
-        """Let a machine run."""
+        """Power on a machine."""
         with self._machine(guest_id) as machine:
             self._finish(machine.PowerOnVM_Task())
 
@@ -111,12 +113,12 @@ class Vsphere:
             self._finish(machine.SuspendVM_Task())
 
     def press_power(self, guest_id: str) -> None:
-        """Ask VMware Tools in a machine to shut it down; there is no button."""
+        """Ask VMware Tools to shut down the machine; the API has no power button."""
         with self._machine(guest_id) as machine, suppress(vim.fault.ToolsUnavailable):
             machine.ShutdownGuest()
 
     def undefine(self, guest_id: str) -> None:
-        """End a machine, and remove its port groups."""
+        """Power off and unregister a machine, and delete its port groups."""
         with self._session():
             if (machine := self._find(guest_id)) is not None:
                 if machine.runtime.powerState != "poweredOff":
@@ -125,24 +127,26 @@ class Vsphere:
             self._remove_groups(devices.group_name(guest_id))
 
     def plug_disk(self, guest_id: str, disk: Disk, file: Path) -> None:
-        """Give a machine a disk."""
+        """Attach a disk to a machine."""
         if disk.is_read_only:
             raise VsphereError("vSphere has no read-only disks")
         path, size_bytes = file.with_name(disk.id + devices.DESCRIPTOR), file.stat().st_size
         self._files.replace(path, devices.descriptor(disk, size_bytes))
         with self._machine(guest_id) as machine:
-            new = devices.disk_device(self._named(path), size_bytes, machine.config.hardware.device)
+            new = devices.disk_device(
+                self._datastore_path(path), size_bytes, machine.config.hardware.device
+            )
             self._finish(machine.ReconfigVM_Task(devices.change("add", new)))
 
     def plug_port(self, guest_id: str, port: Bridged) -> None:
-        """Give a machine an interface, alone in a VLAN that ends in the port's bridge."""
+        """Attach a network adapter, on its own VLAN that ends at the port's bridge."""
         site, name = self._site, devices.group_name(guest_id, port.id)
         with self._machine(guest_id) as machine:
             network = self._host.configManager.networkSystem
             taken = {one.spec.vlanId for one in network.networkInfo.portgroup}
             if not (free := set(range(site.vlans[0], site.vlans[1] + 1)) - taken):
                 raise VsphereError(f"no VLAN from {site.vlans[0]} to {site.vlans[1]} is free")
-            # The kernel gives a VLAN to only one of two ports that ask at once; the other retries.
+            # If two ports pick the same VLAN at once, the kernel refuses one, which retries.
             vlan = ("link", site.trunk, "type", "vlan", "id", str(min(free)))
             run("ip", "link", "add", port.link, "master", port.bridge, *vlan)
             bring_up(port.link)
@@ -153,14 +157,14 @@ class Vsphere:
             self._finish(machine.ReconfigVM_Task(devices.change("add", new)))
 
     def unplug(self, guest_id: str, device_id: str) -> None:
-        """Take a device from a machine."""
+        """Detach a device from a machine."""
         with self._machine(guest_id) as machine:
             if device := devices.by_id(machine.config.hardware.device).get(device_id):
                 self._finish(machine.ReconfigVM_Task(devices.change("remove", device)))
             self._remove_groups(devices.group_name(guest_id, device_id))
 
     def close(self) -> None:
-        """Hang up; vSphere ends an idle session by itself."""
+        """Close the connections; vSphere expires the idle session itself."""
         if self._content is not None:
             self._content.rootFolder._GetStub().DropConnections()
 
@@ -170,18 +174,18 @@ class Vsphere:
             if group.spec.name.startswith(prefix):
                 network.RemovePortGroup(group.spec.name)
 
-    def _named(self, path: Path) -> str:
+    def _datastore_path(self, path: Path) -> str:
         return f"[{self._site.datastore}] {path.parent.name}/{path.name}"
 
     def _find(self, guest_id: str) -> Any:
         return self._content.searchIndex.FindByUuid(None, self._instance(guest_id), True, True)
 
     def _instance(self, guest_id: str) -> str:
-        """Return the id of a guest's machine; after an evacuation, another host has one, too."""
+        """Return a machine's instance UUID. It is per host, as an evacuation leaves a duplicate."""
         return str(uuid5(UUID(guest_id), self._host._GetMoId()))
 
     def _finish(self, task: Any) -> None:
-        """Wait for a task, by a collector that no other thread waits on."""
+        """Wait for a task, using a property collector that no other thread shares."""
         collector = self._content.propertyCollector.CreatePropertyCollector()
         try:
             CreateFilter(collector, task)
@@ -202,7 +206,7 @@ class Vsphere:
 
     @contextmanager
     def _session(self) -> Iterator[Any]:
-        """Have the host, logging in if need be, and tell faults in one line."""
+        """Yield the ESXi host, logging in if necessary, and convert faults to `VsphereError`."""
         try:
             if not self._is_logged_in():
                 self._log_in()

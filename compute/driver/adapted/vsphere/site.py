@@ -1,4 +1,4 @@
-"""`DIR/compute/vsphere.toml`: which ESXi host an agent stands for, and how the two are joined."""
+"""`DIR/compute/vsphere.toml`: the ESXi host that an agent manages, and how they connect."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ Vlan = Annotated[int, Field(ge=1, le=4094)]
 
 
 class Site(BaseModel):
-    """An ESXi host.
+    """The configuration of one ESXi host.
 
     Attributes:
-        server: its name or address, or that of its vCenter.
-        port: of HTTPS there.
-        trust: PEM file of the authority that signed its certificate; by default the system's.
-        host: its name in the inventory; only needed where there are several.
-        datastore: as which it has mounted the folder of guests.
-        switch: its standard switch whose uplink leads to `trunk`.
+        server: the name or address of the host, or of its vCenter.
+        port: the server's HTTPS port.
+        trust: PEM file of the CA that signed the server's certificate; by default the system's CAs.
+        host: the host's name in the inventory; only needed if there are several.
+        datastore: the name under which the host has mounted the guests' folder.
+        switch: the host's standard switch whose uplink leads to `trunk`.
         trunk: this machine's interface that carries the VLANs.
-        vlans: the first and the last that nothing else uses; each port takes one.
+        vlans: the first and last id of an otherwise unused range; each port takes one.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True)
@@ -47,16 +47,16 @@ class Site(BaseModel):
 
 
 def read_site(files: Disk, path: Path) -> Site:
-    """Return what a file says.
+    """Read and validate the configuration file.
 
     Raises:
-        OperatorError: it is missing or wrong.
+        OperatorError: the file is missing or invalid.
     """
     try:
         return Site.model_validate(parse_toml(read_file(files, path, _SIZE_BYTES_MAX)))
     except FileNotFoundError as error:
         raise OperatorError(f"{path}: missing; see docs/reference/hypervisors.md") from error
-    except ValidationError as error:  # whose own text would show the password
+    except ValidationError as error:  # its own message would show the password
         wrong = "; ".join(f"{one['loc'][0]}: {one['msg']}" for one in error.errors())
         raise OperatorError(f"{path}: {wrong}") from None
     except (DiskError, ValueError) as error:
